@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-/// Formats a client's address. Port 0, which stands for a port that a proxy has not reported, is left out.
+/// Formats a client's address. Omits port 0, which means that a proxy did not report the port.
 pub(crate) fn describe(address: SocketAddr) -> String {
     match address.port() {
         0 => address.ip().to_string(),

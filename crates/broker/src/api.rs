@@ -1,4 +1,4 @@
-//! The nouns of the API: what is asked, and what is answered.
+//! The request and response types of the broker's API.
 
 mod access;
 mod groups;
@@ -29,93 +29,79 @@ pub use self::share::Share;
 pub use self::totals::{Predecessor, Totals};
 use crate::error::{InvalidSetting, PublishError, TopicError};
 
-/// What a broker is told at its start.
+/// The startup configuration of a broker.
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
     /// The name under which the cluster lists this node.
     pub node_name: Option<String>,
-    /// Whether a publish to an unknown topic makes it.
+    /// Creates an unknown topic on the first publish to it.
     pub auto_create_topics: bool,
-    /// Partitions of a new topic, unless set.
     pub default_partitions: u32,
-    /// Copies of each partition of a topic that does not say, as far as there are nodes for them.
+    /// The default replication factor, capped by the number of nodes.
     pub default_copies: u16,
-    /// The mode of a new topic, unless set.
     pub default_mode: Mode,
-    /// How long the copies of a partition must be steady before its home leads it again.
-    pub home_patience: Duration,
-    /// How long commits of an empty group are kept.
+    /// The time that a partition's ISR must be stable before leadership returns to its preferred leader.
+    pub preferred_leader_delay: Duration,
+    /// The retention of the committed offsets of an empty group.
     pub commit_retention: Duration,
-    /// How often retention runs.
     pub retention_interval: Duration,
-    /// How long the first members of a group wait for each other.
+    /// The time that the first rebalance of a group waits for more members.
     pub initial_rebalance_delay: Duration,
-    /// What holds for topics that set nothing themselves. May differ from start to start: topics that
-    /// are there already follow. A topic that is to keep its records permanently on a node that does
-    /// not says so with a very long time.
+    /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
+    /// out of a default retention, a topic sets a very long one.
     pub topic_defaults: TopicSettings,
-    /// What its parts may take.
+    /// The memory budgets of the broker's components.
     pub memory: Plan,
 }
 
-/// The settings that hold for a topic: its own, and defaults where it has none.
+/// A topic's own settings, merged with the node's defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EffectiveSettings {
-    /// How long records are kept; `None` without a limit.
+    /// `None` means unlimited.
     pub retention: Option<Duration>,
-    /// How many bytes each partition keeps; `None` without end.
+    /// The size limit of each partition; `None` means unlimited.
     pub retention_bytes: Option<u64>,
-    /// Size of a segment file.
     pub segment_bytes: u64,
-    /// Largest batch taken.
+    /// The maximum size of a batch.
     pub max_message_bytes: usize,
 }
 
-/// A topic to make.
+/// A request to create a topic.
 #[derive(Debug, Clone)]
 pub struct NewTopic {
-    /// Its name.
     pub name: TopicName,
-    /// How many partitions; `None` for the node's default.
+    /// `None` uses the node's default.
     pub partitions: Option<u32>,
-    /// How many copies of each partition; `None` for as many as the node gives to topics that do not say.
+    /// `None` uses the node's default.
     pub replication_factor: Option<u16>,
-    /// Its mode.
     pub mode: Mode,
-    /// How many copies must be in sync before a record is acknowledged; `None` for half of them.
+    /// The minimum ISR size for acknowledging a record; `None` means half of the replicas, rounded up.
     pub in_sync_min: Option<u16>,
-    /// Settings.
     pub settings: TopicSettings,
-    /// Whether it is compacted or signed.
     pub kind: TopicKind,
 }
 
-/// Everything that one request may change of a topic. What is `None` or default stays.
+/// A request to change a topic. Fields that are `None` or default stay unchanged.
 #[derive(Debug, Clone, Default)]
 pub struct Reconfiguration {
-    /// The number of partitions.
     pub partitions: Option<u32>,
-    /// The copies.
     pub copies: CopyChanges,
-    /// Whether only the newest record of each key is kept.
     pub is_compacted: Option<bool>,
-    /// The settings.
     pub settings: TopicChanges,
 }
 
-/// How a topic treats its batches. It cannot be both compacted and signed: a compacted batch has no signature.
+/// The processing of a topic's batches. A topic cannot be both compacted and signed, because compaction rewrites
+/// batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicKind {
-    /// It keeps them as they come.
     Plain,
-    /// It keeps only the newest record of each key.
+    /// Retains only the newest record of each key.
     Compacted,
-    /// The publishing node signs them, so that no other node can change them. For gossiped topics only.
+    /// The origin node signs each batch, so that relaying nodes cannot alter it. For gossip topics only.
     Signed,
 }
 
 impl TopicKind {
-    /// The kind with these properties.
     pub const fn of(is_compacted: bool, is_signed: bool) -> Result<Self, TopicError> {
         match (is_compacted, is_signed) {
             (true, true) => Err(TopicError::Setting(InvalidSetting::SignedAndCompacted)),
@@ -127,7 +113,7 @@ impl TopicKind {
 }
 
 impl NewTopic {
-    /// A plain topic in leader mode, with the node's defaults.
+    /// Returns a plain topic in leader mode, with the node's defaults.
     pub fn named(name: TopicName) -> Self {
         Self {
             name,
@@ -141,39 +127,34 @@ impl NewTopic {
     }
 }
 
-/// A topic as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Its name.
     pub name: TopicName,
-    /// Its identity.
     pub id: TopicId,
-    /// Its promise.
     pub mode: Mode,
-    /// The creation time, from before any change of its mode or partitions.
+    /// The original creation time, unaffected by changes of mode or partition count.
     pub created: Timestamp,
-    /// Its settings as given.
+    /// The explicitly configured settings.
     pub settings: TopicSettings,
-    /// Its settings as they hold.
+    /// The settings with defaults applied.
     pub effective: EffectiveSettings,
-    /// What is set for its copies.
+    /// The explicitly configured replication settings.
     pub copies: CopySettings,
-    /// Whether it keeps only the newest record of each key.
     pub is_compacted: bool,
-    /// Whether its batches are signed while it is gossiped.
+    /// Applies only while the topic is in gossip mode.
     pub is_signed: bool,
-    /// Of a gossiped topic: how many nodes keep it in any case.
+    /// The number of assigned replicas of a gossip topic: nodes that store it even without a subscription.
     pub homes: usize,
-    /// Its partitions, by index.
+    /// Sorted by index.
     pub partitions: Vec<PartitionDescription>,
-    /// Its parts from before changes of mode or partitions, oldest first, if the other nodes were asked.
+    /// The topic's predecessors, oldest first. Filled in only if the other nodes were queried.
     pub predecessors: Vec<Predecessor>,
-    /// Who has published to it lately, if the other nodes were asked; the last one first.
+    /// Recent publishers, most recent first. Filled in only if the other nodes were queried.
     pub publishers: Vec<Publisher>,
 }
 
 impl TopicDescription {
-    /// How many copies its partitions have; some may still get theirs.
+    /// Returns the replication factor. Some partitions may not have all their replicas yet.
     #[must_use]
     pub fn replication_factor(&self) -> u16 {
         let placed = self.partitions.iter().map(|it| it.replicas.len()).max();
@@ -184,7 +165,7 @@ impl TopicDescription {
         u16::try_from(copies).unwrap_or(u16::MAX)
     }
 
-    /// How many copies must be in sync. Publishers to a gossiped topic choose for themselves.
+    /// Returns the minimum ISR size. `None` for a gossip topic, where each publisher chooses its durability.
     #[must_use]
     pub fn effective_in_sync_min(&self) -> Option<u16> {
         let half = || self.replication_factor().div_ceil(2);
@@ -192,65 +173,58 @@ impl TopicDescription {
     }
 }
 
-/// A partition as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Its number.
     pub index: PartitionIndex,
-    /// Who takes appends, if anybody may.
     pub leader: Option<NodeId>,
-    /// Its leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Who keeps copies; the first is its home.
+    /// The first replica is the preferred leader.
     pub replicas: Vec<NodeId>,
-    /// Who is known to have everything that was acknowledged.
+    /// The in-sync replicas, which have every acknowledged record.
     pub isr: Vec<NodeId>,
-    /// How far the other copies are behind, if the leader was asked and has answered.
+    /// The lag of each follower. Empty unless the leader was queried and responded.
     pub lags: Vec<Lag>,
-    /// What is wrong or under way with its copies, for people.
+    /// A human-readable note on replication problems or reassignments in progress.
     pub note: Option<String>,
-    /// What its leader holds; `None` when that is another node which was not asked, or does not
-    /// answer.
+    /// The leader's log bounds; `None` if a remote leader was not queried or did not respond.
     pub held: Option<Extent>,
-    /// Why its leader, which was asked, has not said what it holds.
+    /// The reason why the query of the leader failed.
     pub silence: Option<String>,
-    /// How many of its offsets hold no record.
-    pub left_out: u64,
+    /// The number of offsets within the bounds that have no record.
+    pub skipped: u64,
 }
 
 impl PartitionDescription {
-    /// How many records it holds, if that is known.
+    /// Returns the number of records, if the bounds are known.
     #[must_use]
     pub fn records(&self) -> Option<u64> {
         let held = self.held?;
-        Some(held.end.since(held.start).saturating_sub(self.left_out))
+        Some(held.end.since(held.start).saturating_sub(self.skipped))
     }
 }
 
-/// What a partition holds.
+/// The bounds and size of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
-    /// First offset kept.
+    /// The first retained offset.
     pub start: Offset,
     /// One past the last durable record.
     pub end: Offset,
-    /// Bytes on disk; nearly, when records are sealed.
+    /// The size on disk; approximate if records are sealed.
     pub bytes: u64,
 }
 
-/// Records to publish.
 #[derive(Debug, Clone)]
 pub struct Publish {
-    /// Where.
     pub topic: TopicName,
-    /// Which partition for all of them; `None`: by key, or sticky for those without.
+    /// The partition for all records. With `None`, records are partitioned by key, and keyless ones by the sticky
+    /// partitioner.
     pub partition: Option<PartitionIndex>,
-    /// What, in order.
     pub records: Vec<Record>,
 }
 
 impl Publish {
-    /// Records whose partitions the broker chooses.
+    /// Creates a publish whose partitions the broker chooses.
     pub fn new(topic: &TopicName, records: Vec<Record>) -> Self {
         Self {
             topic: topic.clone(),
@@ -259,7 +233,7 @@ impl Publish {
         }
     }
 
-    /// Sends all of them to one partition.
+    /// Sends all records to one partition.
     #[must_use]
     pub const fn to(mut self, partition: PartitionIndex) -> Self {
         self.partition = Some(partition);
@@ -267,19 +241,19 @@ impl Publish {
     }
 }
 
-/// When a publish is answered.
+/// The durability that a publish waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acks {
-    /// Once it was taken, and before anything is known of its outcome. There are no receipts.
+    /// Returns once the records are accepted, before their outcome is known. There are no receipts.
     None,
-    /// Once it is on the leader's disk. A failover may lose it.
+    /// Waits for the leader's disk. A failover may lose the records.
     Leader,
-    /// Once it is on the disks of all copies in sync; of a gossiped topic, of all nodes that are up.
+    /// Waits for the disks of all in-sync replicas; in a gossip topic, of all live nodes.
     All,
-    /// As the topic promises: of a gossiped one once it is on the disk of the node that takes it, else as `All`.
+    /// The topic's default: the receiving node's disk in a gossip topic, otherwise `All`.
     #[default]
     Usual,
-    /// Once it is on this many disks. For gossiped topics only.
+    /// Waits for this many disks. For gossip topics only.
     Copies(u16),
 }
 
@@ -300,164 +274,145 @@ impl std::str::FromStr for Acks {
     }
 }
 
-/// What an acknowledgement says. One per record (of [`Publish`]) or per batch.
+/// The acknowledgement of one record of a [`Publish`], or of one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {
-    /// The topic's promise.
     pub mode: Mode,
-    /// Where the record went.
     pub partition: PartitionIndex,
-    /// Its offset (of a batch: its first record's).
+    /// For a batch, the offset of its first record.
     pub offset: Offset,
-    /// The leader epoch under which it was accepted.
+    /// The leader epoch in which the record was accepted.
     pub leader_epoch: LeaderEpoch,
-    /// On how many disks it is.
+    /// The number of disks that have the record.
     pub copies: u16,
-    /// Its timestamp.
     pub timestamp: Timestamp,
-    /// Whether it was there already: a retry recognised by producer and sequence.
+    /// True for a retry that was recognised by producer id and sequence number, and not stored again.
     pub duplicate: bool,
 }
 
-/// What became of each record of a [`Publish`].
+/// The outcome of each record of a [`Publish`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
     /// In the order of the records; empty with [`Acks::None`].
     pub receipts: Vec<Option<Receipt>>,
-    /// Why some have no receipt.
+    /// The reason why some records have no receipt.
     pub refusal: Option<PublishError>,
 }
 
 /// An idempotent producer's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerGrant {
-    /// Never given out twice.
+    /// Unique in the cluster, and never reused.
     pub id: ProducerId,
     /// Starts at 0.
     pub epoch: ProducerEpoch,
 }
 
-/// How the node is.
 #[derive(Debug, Clone)]
 pub struct NodeStatus {
-    /// Its number in the cluster.
     pub node: NodeId,
-    /// The cluster, once it has one.
+    /// `None` until the node belongs to a cluster.
     pub cluster: Option<ClusterId>,
-    /// Its store.
     pub store: StoreStatus,
-    /// Since when it runs.
     pub started: Timestamp,
-    /// How long it has run.
     pub uptime: Duration,
-    /// Topics that users made, in the whole cluster.
+    /// The number of user topics in the cluster.
     pub topics: usize,
-    /// Their partitions.
     pub partitions: PartitionCounts,
-    /// Groups that this node coordinates.
+    /// The number of groups that this node coordinates.
     pub groups: usize,
-    /// What has to come before the cluster has registered this start, as in "waiting for …"; none once it
-    /// has. Until then the node is read from, and takes nothing.
+    /// The step that this boot's registration still waits for, phrased to follow "waiting for …". Until that is `None`,
+    /// the node is read-only.
     pub waits_for: Option<String>,
-    /// The topics that the node is subscribed to, by name.
+    /// The topics that the node subscribes to, sorted by name.
     pub subscriptions: Vec<TopicName>,
-    /// Nodes whose clocks are wrong, and by how many milliseconds they are ahead of the others; negative if behind.
+    /// Nodes with wrong clocks, and their skew in milliseconds: positive if ahead of the other nodes.
     pub clocks_off: Vec<(NodeId, i64)>,
 }
 
-/// Somebody who has published to a topic lately.
+/// A client that has recently published to a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publisher {
-    /// The address that the client has.
+    /// The client's IP address.
     pub client: String,
-    /// What its program calls itself.
+    /// The client's user agent.
     pub agent: Option<String>,
-    /// The number of the idempotent producer that it was last.
+    /// The client's most recent producer id.
     pub producer: Option<u64>,
-    /// How long ago its last message came.
+    /// The time since the client's last message.
     pub silent: Duration,
-    /// Messages that came from it since the nodes that it speaks to have started.
+    /// The number of messages received from the client since the receiving nodes started.
     pub records: u64,
 }
 
 /// A topic and its subscribed nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSubscribers {
-    /// Which topic.
     pub topic: TopicName,
-    /// Its mode; `None` if it does not exist yet.
+    /// `None` if the topic does not exist yet.
     pub mode: Option<Mode>,
-    /// The nodes that are subscribed, by command or because it is read there.
+    /// The nodes that subscribe, explicitly or because a client reads the topic there.
     pub nodes: Vec<NodeId>,
-    /// The nodes that keep it in any case.
+    /// The assigned replicas, which store the topic even without a subscription.
     pub homes: Vec<NodeId>,
 }
 
-/// The store of a node.
 #[derive(Debug, Clone)]
 pub struct StoreStatus {
-    /// Identity of the data directory, 32 hexadecimal digits.
+    /// The id of the data directory, as 32 hexadecimal digits.
     pub id: String,
-    /// Which engine: `log` or `sqlite`.
+    /// `log` or `sqlite`.
     pub engine: &'static str,
-    /// Whether it takes appends.
     pub health: seglog::Health,
 }
 
-/// The partitions of users' topics, in the whole cluster.
+/// Counts of the partitions of user topics in the whole cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct PartitionCounts {
-    /// How many there are.
     pub all: usize,
-    /// Those that this node leads.
+    /// Partitions that this node leads.
     pub led: usize,
-    /// Those that lack copies in sync.
+    /// Under-replicated partitions.
     pub lacking: usize,
-    /// Those that can be neither read nor written, because their leader is down.
+    /// Partitions that cannot be read or written, because their leader is down.
     pub unavailable: usize,
 }
 
-/// Counters since the start.
+/// Counters since the broker started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// What was acknowledged.
+    /// Acknowledged records.
     pub published: Traffic,
     /// Appends refused or failed.
     pub publishes_failed: u64,
-    /// What was handed to readers.
+    /// Records delivered to readers.
     pub delivered: Traffic,
-    /// Reads waiting for something to deliver, now.
+    /// A gauge of reads that are waiting for records.
     pub polls_waiting: u64,
-    /// Bytes accepted and not yet acknowledged, now.
+    /// A gauge of bytes that are accepted but not yet acknowledged.
     pub bytes_in_flight: u64,
-    /// Commits acknowledged.
     pub commits: u64,
-    /// Logins that were refused.
     pub logins_failed: u64,
-    /// Calls between the brokers of nodes.
     pub calls: Calls,
-    /// Bytes of batches of gossiped topics that came from other nodes.
+    /// Bytes of gossip batches received from other nodes.
     pub bytes_copied: u64,
-    /// The same that were here already.
+    /// Bytes of received gossip batches that this node already had.
     pub bytes_copied_again: u64,
 }
 
-/// An amount of records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// How many.
     pub records: u64,
-    /// The bytes of their batches.
+    /// The size of the batches that contain the records.
     pub bytes: u64,
 }
 
-/// Calls between this node's broker and others.
+/// Counts of calls between this broker and other brokers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Calls {
-    /// To other nodes.
     pub sent: u64,
-    /// Of those, the ones without an answer.
+    /// Sent calls that got no response.
     pub failed: u64,
-    /// From other nodes.
+    /// Calls from other nodes that this node served.
     pub answered: u64,
 }

@@ -11,27 +11,26 @@ use seglog::Store;
 use crate::access::Principal;
 use crate::api::{BrokerOptions, LoginOptions};
 use crate::client::{Caller, Client, Monitor};
+use crate::environment::{Clock, Cluster, Entropy};
 use crate::error::OpenError;
 use crate::metadata::Metadata;
-use crate::node::Seams;
+use crate::node::Environment;
 use crate::rpc::Rpc;
-use crate::seams::{Clock, Cluster, Entropy};
 use crate::services::Services;
 use crate::tasks::Tasks;
 
-/// A running broker. Cheap to clone; all clones are one broker.
+/// A running broker. Clones are cheap, and share it.
 #[derive(Debug, Clone)]
 pub struct Broker {
     services: Arc<Services>,
     owner: Client,
-    /// They end with the last clone.
+    /// The background tasks, which stop when the last clone is dropped.
     tasks: Arc<Tasks>,
 }
 
 impl Broker {
-    /// Opens `hark.db` in `data`, makes this node what the catalog of the cluster says as far as it is
-    /// known here, restores groups, and starts the tasks. Before, [`bind`](crate::bind) has noted in it the
-    /// start that the cluster has registered.
+    /// Opens `hark.db` in `data`, applies the locally known catalog, restores the groups and starts the background
+    /// tasks. [`bind`](crate::bind) must have recorded this boot first.
     pub fn open(
         data: &Path,
         store: Arc<dyn Store>,
@@ -40,14 +39,14 @@ impl Broker {
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> BoxFuture<'_, Result<Self, OpenError>> {
-        let seams = Seams {
+        let environment = Environment {
             store,
             cluster,
             clock,
             entropy,
         };
         Box::pin(async {
-            let (services, tasks) = Services::start(data, seams, options).await?;
+            let (services, tasks) = Services::start(data, environment, options).await?;
             let tasks = Arc::new(tasks);
             let owner = Client::new(Arc::clone(&services), Arc::default()).for_caller(Caller {
                 principal: Principal::OWNER,
@@ -61,8 +60,8 @@ impl Broker {
         })
     }
 
-    /// Lets other nodes lead the partitions that they have copies of. Call it before the doors close: until then this
-    /// node forwards requests.
+    /// Transfers the leadership of replicated partitions to other nodes. Call it before closing the doors: until they
+    /// close, this node forwards requests to the new leaders.
     pub fn leave(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let Services {
@@ -76,20 +75,21 @@ impl Broker {
                 return;
             };
             node.begin_leave();
-            let led = replication.led_copies();
+            let led = replication.led_replicas();
             let led = led.filter(|(_, _, agreed)| agreed.isr.iter().any(|node| *node != me));
             let led: Vec<_> = led.map(|(_, replica, _)| replica).collect();
-            // Takes it out of every ISR too, so that nobody waits for it.
+            // Fencing also removes this node from every ISR, so that no leader waits for it.
             let fence = Command::Fence {
                 id: me,
                 incarnation: registered.incarnation,
                 fenced: true,
             };
-            replication.hand_over(&led, |_| Some(fence)).await;
+            replication.transfer_leadership(&led, |_| Some(fence)).await;
         })
     }
 
-    /// Ends all waits, lets other nodes copy what was accepted, closes the store, and saves what a quick start needs.
+    /// Shuts down: ends all waits, lets other nodes replicate the accepted records, closes the store, and saves the
+    /// snapshots that speed up the next start.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let Services {
@@ -108,7 +108,7 @@ impl Broker {
             all.iter().for_each(|topic| topic.waiters.notify_all());
             topics.expected.notify_all();
 
-            replication.until_copied().await;
+            replication.until_replicated().await;
             gossip.until_handed_on().await;
             self.tasks.stop().await;
 
@@ -122,28 +122,28 @@ impl Broker {
             topics.save_producers().await;
             retention.save_all_ages().await;
             if let Err(error) = node.metadata.run(Metadata::close).await {
-                tracing::warn!(%error, "hark.db was not merged at the end");
+                tracing::warn!(%error, "could not close hark.db cleanly");
             }
         })
     }
 
-    /// The way in for other nodes. It does not keep the broker running.
+    /// Returns the handler for calls from other nodes. The handle does not keep the broker running.
     pub fn rpc(&self) -> Rpc {
         Rpc(Arc::clone(&self.services))
     }
 
-    /// An anonymous client, for a door. It does not keep the broker running.
+    /// Returns an anonymous client for a door. The handle does not keep the broker running.
     pub fn client(&self, login: LoginOptions) -> Client {
         Client::new(Arc::clone(&self.services), Arc::new(login))
     }
 
-    /// The state and the figures of the node.
+    /// Returns a handle for reading the node's status and metrics.
     pub fn monitor(&self) -> Monitor {
         Monitor(Arc::clone(&self.services))
     }
 }
 
-/// The owner of a broker is also its client, with all rights.
+/// The owner of a broker acts as a client with all rights.
 impl Deref for Broker {
     type Target = Client;
 

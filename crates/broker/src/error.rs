@@ -171,6 +171,7 @@ pub enum PublishError {
     Partial {
         acknowledged: usize,
         of: usize,
+        /// The message of the error that failed the remaining records.
         cause: String,
     },
     #[error("the leader of the partition does not answer: {}", .0.with_advice())]

@@ -1,26 +1,25 @@
-//! The one in-process API that every door calls.
+//! The in-process API that every door calls.
 //!
-//! Doors convert their requests into calls of a [`Client`] and the answers back, and decide nothing. Domain types
-//! carry no serialization. `services.rs` lists the services behind it; no modules import each other in a circle.
+//! A door translates its protocol into calls of a [`Client`], and makes no decisions of its own. The API's types have no
+//! serialization. `services.rs` lists the services behind the API. The top-level modules have no import cycles.
 //!
-//! What blocks runs off the async workers: the store's reads and changes, and `hark.db`. Futures may
-//! be dropped at any point: what was accepted is finished, and what was taken is given back.
+//! Blocking work on the store and on `hark.db` runs off the async workers. Futures may be dropped at any point: accepted
+//! writes still complete, and reserved resources are released.
 //!
-//! Where to start: [`Broker`] runs it, and [`Client`] has its operations.
+//! Start with [`Broker`] for the life cycle, and [`Client`] for the operations.
 
 mod access;
 mod address;
 mod admin;
 mod adoption;
 mod ages;
-mod alone;
 pub mod api;
 mod blocking;
-mod bond;
 mod broker;
 mod change_log;
 mod client;
 mod directory;
+pub mod environment;
 pub mod error;
 mod gossip;
 mod groups;
@@ -37,8 +36,9 @@ mod replicate;
 mod retention;
 mod revision;
 mod rpc;
-pub mod seams;
 mod services;
+mod standalone;
+mod storage_identity;
 mod stored;
 mod switching;
 mod tasks;
@@ -51,14 +51,14 @@ mod watchdog;
 
 pub use self::groups::reread_progress;
 pub use access::Principal;
-pub use alone::Alone;
 pub use api::*;
-pub use bond::bind;
 pub use broker::Broker;
 pub use catalog::NodeState;
 pub use client::*;
 pub use directory::{NodeNames, NodeSyntax};
 pub use error::*;
+pub use standalone::StandaloneCluster;
+pub use storage_identity::bind;
 
 pub use admin::nodes::NodeChange;
 pub use gossip::interest::quietly;

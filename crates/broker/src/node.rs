@@ -1,4 +1,5 @@
-//! What every service needs of its node: store, cluster, clock, registration and memory budget. Imports no service.
+//! The node-wide state that every service uses: store, cluster, clock, registration and memory budget. Imports no
+//! service.
 
 pub(crate) mod budget;
 pub(crate) mod counts;
@@ -20,14 +21,13 @@ use self::provisional::Provisional;
 use self::registration::Registration;
 use crate::api::{BrokerOptions, Counters};
 use crate::blocking::unblock;
+use crate::environment::{Clock, Cluster, Entropy};
 use crate::error::{FetchError, StoreFailure, TopicError};
 use crate::metadata::Metadata;
-use crate::seams::{Clock, Cluster, Entropy};
 
-/// How long the cluster may take to say who leads.
-const FRESH_PATIENCE: Duration = Duration::from_secs(2);
+/// The timeout for confirming a leader epoch with the cluster.
+const EPOCH_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The node that the services run on.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) store: Arc<dyn Store>,
@@ -45,14 +45,14 @@ pub(crate) struct Node {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Milliseconds to add to the time of this machine; 0 while its clock may be right.
+    /// Milliseconds to add to the wall clock; 0 unless the clock is known to be wrong.
     clock_correction: AtomicI64,
     leaving: AtomicBool,
     closed: AtomicBool,
 }
 
-/// What the broker was given of the world.
-pub(crate) struct Seams {
+/// The broker's injected dependencies.
+pub(crate) struct Environment {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -61,16 +61,16 @@ pub(crate) struct Seams {
 
 impl Node {
     pub(crate) fn new(
-        seams: Seams,
+        environment: Environment,
         options: BrokerOptions,
         metadata: Metadata,
         registration: Registration,
     ) -> Arc<Self> {
         Arc::new(Self {
-            store: seams.store,
-            cluster: seams.cluster,
-            clock: seams.clock,
-            entropy: seams.entropy,
+            store: environment.store,
+            cluster: environment.cluster,
+            clock: environment.clock,
+            entropy: environment.entropy,
             budget: Budget::new(&options.memory),
             provisional: Provisional::default(),
             counts: Arc::default(),
@@ -90,29 +90,30 @@ impl Node {
         self.provisional.view(self.cluster.catalog())
     }
 
-    /// Returns true if this start is registered and a majority answers, as far as this node knows.
+    /// Returns true if this boot is registered and a majority of the voters is believed to be reachable.
     pub(crate) fn can_propose(&self) -> bool {
         self.registration.check().is_ok() && self.cluster.has_majority()
     }
 
-    /// The monotonic time, for deadlines.
+    /// Returns the monotonic time.
     pub(crate) fn now(&self) -> Instant {
         self.clock.now()
     }
 
-    /// The other nodes of the cluster, up or not.
+    /// Returns the other nodes of the cluster, including those that are down.
     pub(crate) fn others(&self) -> Vec<NodeId> {
         let catalog = self.catalog();
         let all = catalog.nodes().map(|node| node.id);
         all.filter(|id| *id != self.id()).collect()
     }
 
-    /// From now on no request waits.
+    /// Marks the broker as closed, so that requests no longer wait.
     pub(crate) fn begin_close(&self) {
         self.state.closed.store(true, Ordering::SeqCst);
     }
 
-    /// Closes the store once all reads have ended; it finishes what was accepted. False if it was closed already.
+    /// Waits for all disk reads, then closes the store, which completes the accepted appends. Returns false if it was
+    /// already closed.
     pub(crate) async fn close_store(&self) -> bool {
         let all = u32::try_from(self.options.memory.disk_reads).unwrap_or(u32::MAX);
         let Ok(_no_read) = self.budget.disk_reads.acquire_many(all).await else {
@@ -126,17 +127,16 @@ impl Node {
         true
     }
 
-    /// Whether the broker was closed: nobody waits any more.
     pub(crate) fn is_closed(&self) -> bool {
         self.state.closed.load(Ordering::SeqCst)
     }
 
-    /// Whether this node is about to stop.
+    /// Returns true once the node has begun to transfer its leaderships for a shutdown.
     pub(crate) fn is_leaving(&self) -> bool {
         self.state.leaving.load(Ordering::SeqCst)
     }
 
-    /// From now on this node copies nothing more.
+    /// Marks the node as leaving, which stops it from fetching as a follower.
     pub(crate) fn begin_leave(&self) {
         self.state.leaving.store(true, Ordering::SeqCst);
     }
@@ -153,26 +153,26 @@ impl Node {
         self.counts.snapshot(self.budget.in_flight() as u64)
     }
 
-    /// Runs a read that may wait for the disk, off the async workers and not too many at once.
+    /// Runs a blocking read on the blocking pool, with a limit on concurrent reads.
     pub(crate) async fn on_disk<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Store) -> T + Send + 'static,
     ) -> Result<T, FetchError> {
         let stopping = || FetchError::Io(StoreFailure::Stopping);
-        let turn = Arc::clone(&self.budget.disk_reads).acquire_owned().await;
-        let turn = turn.map_err(|_| stopping())?;
+        let permit = Arc::clone(&self.budget.disk_reads).acquire_owned().await;
+        let permit = permit.map_err(|_| stopping())?;
         let store = Arc::clone(&self.store);
         let done = unblock(move || {
             let answer = read(&*store);
             drop(store);
-            // Last, for a close takes all turns to be sure that nobody reads.
-            drop(turn);
+            // Released last: `close_store` acquires all permits to be sure that no read still uses the store.
+            drop(permit);
             answer
         });
         done.await.map_err(|_| stopping())
     }
 
-    /// The same for work that can fail, with either error as text.
+    /// Runs fallible work like [`Self::on_disk`], and converts either error to text.
     pub(crate) async fn try_on_disk<T: Send + 'static, E: ToString + Send + 'static>(
         &self,
         work: impl FnOnce(&dyn Store) -> Result<T, E> + Send + 'static,
@@ -192,8 +192,8 @@ impl Node {
         }
     }
 
-    /// The time for messages and people. If the clock of this machine is wrong, and enough others agree on the time, it is
-    /// theirs.
+    /// Returns the wall-clock time. If this machine's clock is wrong and enough other nodes agree, returns their time
+    /// instead.
     pub(crate) fn time(&self) -> Timestamp {
         let correction = self.state.clock_correction.load(Ordering::Relaxed);
         let by = Duration::from_millis(correction.unsigned_abs());
@@ -209,31 +209,31 @@ impl Node {
         self.state.clock_correction.store(millis, Ordering::Relaxed);
     }
 
-    /// Whether a node is up, as far as is known.
+    /// Returns true unless the node is known to be down.
     pub(crate) fn is_up(&self, id: NodeId) -> bool {
         id == self.cluster.me() || !self.cluster.is_down(id)
     }
 
-    /// The number of the logs that this node writes.
+    /// Returns the partition index of this node's origin logs.
     pub(crate) fn own_slot(&self) -> Option<PartitionIndex> {
         let catalog = self.cluster.catalog();
         let me = catalog.node(self.cluster.me());
         me.map(|node| PartitionIndex(node.slot.0))
     }
 
-    /// How long a message to a node and back takes, as last measured.
+    /// Returns the last measured round-trip time to a node.
     pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
         round_trip(&*self.cluster, node)
     }
 
-    /// The same for the farthest node.
+    /// Returns the longest round-trip time to any node.
     pub(crate) fn farthest(&self) -> Duration {
         let nodes = self.cluster.overview().nodes;
         let farthest = nodes.iter().filter_map(|node| node.round_trip).max();
         farthest.unwrap_or_default()
     }
 
-    /// Proposes a command. Returns why it was not agreed on within `limit`, for a caller that only logs that.
+    /// Proposes a command with a timeout. The error is text, for callers that only log it.
     pub(crate) async fn propose_within(
         &self,
         limit: Duration,
@@ -245,9 +245,10 @@ impl Node {
         }
     }
 
-    /// Whether this is still the leader epoch, by what the cluster has agreed on until now.
+    /// Returns true if a linearizable read of the catalog confirms that `epoch` is the partition's current leader
+    /// epoch.
     pub(crate) async fn is_epoch_now(&self, partition: PartitionId, epoch: LeaderEpoch) -> bool {
-        let Ok(Ok(now)) = timeout(FRESH_PATIENCE, self.cluster.fresh()).await else {
+        let Ok(Ok(now)) = timeout(EPOCH_CHECK_TIMEOUT, self.cluster.fresh()).await else {
             return false;
         };
         let state = now.partition(partition);
@@ -255,7 +256,7 @@ impl Node {
     }
 }
 
-/// How long a message to a node and back takes, as last measured.
+/// Returns the last measured round-trip time to a node, or zero.
 pub(crate) fn round_trip(cluster: &dyn Cluster, node: NodeId) -> Duration {
     let overview = cluster.overview();
     let known = overview.nodes.iter().find(|known| known.id == node);

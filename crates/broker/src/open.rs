@@ -1,11 +1,9 @@
-//! Reads what a broker needs from the disk before its services start.
+//! Restores the broker's state from disk before the services start.
 //!
-//! What the store holds of which topics stands in `hark.db`, which topics there are in the catalog, and
-//! their ends in the store. What idempotent producers wrote is the last snapshot in `hark.db` and,
-//! behind it, the headers of the batches written since: about
-//! [`PRODUCER_REPLAY_BYTES_MAX`](model::limits::PRODUCER_REPLAY_BYTES_MAX), whatever the size of the
-//! log, because a snapshot is taken whenever so much has come. Partitions that no idempotent
-//! producer has ever written to are not read at all.
+//! `hark.db` lists the partitions in the store, the catalog lists the topics, and the store has the log bounds.
+//! Producer state is rebuilt from the last snapshot in `hark.db` plus the batch headers written since. A snapshot is
+//! taken after about [`PRODUCER_REPLAY_BYTES_MAX`](model::limits::PRODUCER_REPLAY_BYTES_MAX), which bounds the replay
+//! regardless of log size. Partitions that no idempotent producer has written to are not read at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,19 +15,18 @@ use seglog::Store;
 use crate::api::BrokerOptions;
 use crate::api::settings::{check_settings, effective};
 use crate::blocking::unblock;
-use crate::bond::stood_alone;
+use crate::environment::Cluster;
 use crate::error::{Corruption, ForeignData, OpenError};
 use crate::groups::old_log;
 use crate::metadata::rows::SavedAges;
 use crate::metadata::{Metadata, Owner, TopicRow, provisional};
-use crate::node::Seams;
+use crate::node::Environment;
 use crate::node::registration::Registration;
-use crate::seams::Cluster;
+use crate::storage_identity::was_standalone;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::defaults_of;
 
-/// The parts that were restored from the disk.
-pub(crate) struct Restored {
+pub(crate) struct RestoredState {
     pub(crate) metadata: Metadata,
     pub(crate) registration: Registration,
     pub(crate) inventory: Inventory,
@@ -39,13 +36,13 @@ pub(crate) struct Restored {
 
 pub(crate) async fn restore(
     data: &Path,
-    seams: &Seams,
+    environment: &Environment,
     options: &BrokerOptions,
-) -> Result<Restored, OpenError> {
+) -> Result<RestoredState, OpenError> {
     check_settings(&options.topic_defaults).map_err(OpenError::Defaults)?;
-    let opening = Opening {
-        store: Arc::clone(&seams.store),
-        cluster: Arc::clone(&seams.cluster),
+    let opening = Restorer {
+        store: Arc::clone(&environment.store),
+        cluster: Arc::clone(&environment.cluster),
         options: options.clone(),
     };
     let data = data.to_owned();
@@ -53,15 +50,15 @@ pub(crate) async fn restore(
     restored.map_err(|_| OpenError::Corrupt(Corruption::Interrupted))?
 }
 
-struct Opening {
+struct Restorer {
     store: Arc<dyn Store>,
     cluster: Arc<dyn Cluster>,
     options: BrokerOptions,
 }
 
-impl Opening {
-    /// Runs off the async workers: it reads and may write.
-    fn restore(&self, data: &Path) -> Result<Restored, OpenError> {
+impl Restorer {
+    /// Blocks on disk I/O.
+    fn restore(&self, data: &Path) -> Result<RestoredState, OpenError> {
         let metadata = Metadata::open(data, None)?;
         let read = |what| move |source| OpenError::Control { what, source };
         let owner = metadata.owner().map_err(read("reading the identity"))?;
@@ -83,7 +80,7 @@ impl Opening {
         self.check_partitions(&rows)?;
         self.apply_settings(&rows, &metadata)?;
         let saved = saved.into_iter().map(|saved| (saved.partition, saved));
-        Ok(Restored {
+        Ok(RestoredState {
             metadata,
             registration: Registration::new(Arc::clone(&self.cluster), owner.storage, boot),
             ages,
@@ -91,19 +88,18 @@ impl Opening {
             inventory: Inventory {
                 rows,
                 saved_producers: saved.collect(),
-                is_import_due: stood_alone(owner.cluster),
+                is_import_due: was_standalone(owner.cluster),
                 undropped: BTreeSet::new(),
                 slots: 0,
             },
         })
     }
 
-    /// The start that the cluster has registered is the one that [`bind`](crate::bind) has noted: what is
-    /// not in this `hark.db` was never made here. One that was just made knows of no records. While the
-    /// registration is waited for only the directory is compared; nothing is taken before the rest was.
-    /// Gives the start.
+    /// Checks that the boot which [`bind`](crate::bind) recorded in `hark.db` is the registered one, and returns its
+    /// id. While registration is pending, only the storage id is compared, and [`Registration`] checks the boot id
+    /// before any write. Also rejects a newly created `hark.db` beside a store with records.
     fn check_owner(&self, owner: &Owner) -> Result<BootId, OpenError> {
-        // Before the catalog, which has it by the time that nothing is waited for.
+        // Read before the catalog: once nothing is pending, the catalog contains the registration.
         let is_waiting = self.cluster.waits_for().is_some();
         let catalog = self.cluster.catalog();
         let is_mine = |boot| {
@@ -120,8 +116,7 @@ impl Opening {
         Err(OpenError::Corrupt(Corruption::RecordsWithoutMetadata))
     }
 
-    /// A topic whose partitions the store does not have lost its records: that must not look like
-    /// an empty topic.
+    /// Checks that the store has every partition that `hark.db` lists. Lost records must not look like an empty topic.
     fn check_partitions(&self, rows: &BTreeMap<TopicId, TopicRow>) -> Result<(), OpenError> {
         let held: BTreeSet<PartitionId> = self.store.partitions().into_iter().collect();
         for row in rows.values() {
@@ -135,22 +130,22 @@ impl Opening {
         Ok(())
     }
 
-    /// Tells the store of settings that it may not know: of topics changed just before a crash, and
-    /// of all that follow the node's defaults when those are new.
+    /// Passes settings to the store that it may have missed: those changed just before a crash, and those that follow
+    /// changed node defaults.
     fn apply_settings(
         &self,
         rows: &BTreeMap<TopicId, TopicRow>,
         metadata: &Metadata,
     ) -> Result<(), OpenError> {
-        let mut told = false;
+        let mut has_applied = false;
         for row in rows.values().filter(|row| !row.applied) {
             let defaults = defaults_of(&row.name, &self.options);
             let settings = effective(&row.settings, &defaults);
             self.store
                 .create_partitions(&row.held_ids(), settings.of_store())?;
-            told = true;
+            has_applied = true;
         }
-        if told {
+        if has_applied {
             let what = "noting that settings were applied";
             let marked = metadata.mark_all_applied();
             marked.map_err(|source| OpenError::Control { what, source })?;

@@ -1,4 +1,4 @@
-//! Where one partition of a topic is: here, on another node, or nowhere just now.
+//! One partition of a topic: its state in the catalog, and its local replica if there is one.
 
 pub(crate) mod list;
 pub(crate) mod senders;
@@ -11,27 +11,24 @@ use catalog::PartitionState;
 use model::{Instant, NodeId, Offset, PartitionIndex};
 use parking_lot::RwLock;
 
-use self::senders::Senders;
+use self::senders::ForwardingIds;
 use self::sequencer::Sequencer;
 use crate::api::{Extent, PartitionDescription};
 use crate::replica::Replica;
 
-/// A partition as the catalog says and as this node has made it.
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(crate) index: PartitionIndex,
-    /// Keeps the order in which appends were asked for, while they wait for their bytes' turn.
-    line: tokio::sync::Mutex<()>,
-    /// How this node signs what it sends to the leader.
-    pub(crate) senders: Senders,
-    /// Whose batches have come in how far.
+    /// The append lock. It is fair, so appends keep their order while they wait for memory.
+    append_lock: tokio::sync::Mutex<()>,
+    /// The producer ids under which this node forwards batches to the leader.
+    pub(crate) senders: ForwardingIds,
     pub(crate) sequencer: Sequencer,
     agreed: RwLock<Arc<PartitionState>>,
-    /// The copy in this node's store.
+    /// The local replica.
     replica: RwLock<Option<Arc<Replica>>>,
-    /// Whether this node is its leader.
     is_led: AtomicBool,
-    /// How far an origin log is on other nodes, as far as was heard.
+    /// The highest end offset of this origin log that another node has reported.
     end_elsewhere: AtomicU64,
 }
 
@@ -39,8 +36,8 @@ impl Partition {
     pub(crate) fn new(index: PartitionIndex, agreed: &Arc<PartitionState>) -> Self {
         Self {
             index,
-            line: tokio::sync::Mutex::default(),
-            senders: Senders::default(),
+            append_lock: tokio::sync::Mutex::default(),
+            senders: ForwardingIds::default(),
             sequencer: Sequencer::default(),
             agreed: RwLock::new(Arc::clone(agreed)),
             replica: RwLock::new(None),
@@ -49,15 +46,15 @@ impl Partition {
         }
     }
 
-    /// Stands in the line of those who append, until what is given here is dropped.
+    /// Acquires the append lock.
     pub(crate) async fn lock_appends(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        match self.line.try_lock() {
-            Ok(line) => line,
-            Err(_) => self.line.lock().await,
+        match self.append_lock.try_lock() {
+            Ok(append_lock) => append_lock,
+            Err(_) => self.append_lock.lock().await,
         }
     }
 
-    /// The partition, if this node leads it, has made it, and knows that all of it is committed.
+    /// Returns the local replica if this node is the leader and is ready to serve.
     pub(crate) fn led(&self) -> Option<Arc<Replica>> {
         if !self.is_led.load(Ordering::Acquire) {
             return None;
@@ -65,76 +62,76 @@ impl Partition {
         self.replica().filter(|replica| replica.serves())
     }
 
-    /// The partition, if this node leads it or has a copy that is in sync.
-    pub(crate) fn copy(&self) -> Option<Arc<Replica>> {
+    /// Returns the local replica if it is a serving leader or is in the ISR.
+    pub(crate) fn in_sync_replica(&self) -> Option<Arc<Replica>> {
         self.led().or_else(|| {
             let replica = self.replica()?;
             replica.is_one_of(&self.agreed().isr).then_some(replica)
         })
     }
 
-    /// The partition, if it is in this node's store.
+    /// Returns the local replica, in sync or not.
     pub(crate) fn replica(&self) -> Option<Arc<Replica>> {
         self.replica.read().clone()
     }
 
-    /// Another node has an origin log up to here.
-    pub(crate) fn hear_end(&self, end: Offset) {
+    /// Records that another node has this origin log up to `end`.
+    pub(crate) fn observe_end(&self, end: Offset) {
         self.end_elsewhere.fetch_max(end.get(), Ordering::SeqCst);
     }
 
-    /// How far an origin log is known to be on any node.
+    /// Returns the highest end offset of this origin log known on any node.
     pub(crate) fn known_end(&self) -> Offset {
         let elsewhere = Offset::new(self.end_elsewhere.load(Ordering::SeqCst)).unwrap_or_default();
         self.replica()
             .map_or(elsewhere, |replica| replica.end().max(elsewhere))
     }
 
-    /// What the catalog says.
+    /// Returns the partition's state in the catalog.
     pub(crate) fn agreed(&self) -> Arc<PartitionState> {
         Arc::clone(&self.agreed.read())
     }
 
-    /// Looks at what the catalog says without sharing it: cheaper, for loops over all partitions. `look` must take no lock.
+    /// Calls `look` with the catalog state. Avoids cloning the `Arc` in loops over all partitions. `look` must not take
+    /// a lock.
     pub(crate) fn with_agreed<T>(&self, look: impl FnOnce(&PartitionState) -> T) -> T {
         look(&self.agreed.read())
     }
 
-    /// Whether any node leads the partition.
     pub(crate) fn has_leader(&self) -> bool {
         self.agreed.read().leader.is_some()
     }
 
-    /// Records what the catalog says now.
+    /// Applies a new catalog state to the partition and its replica.
     pub(crate) fn agree(&self, agreed: &Arc<PartitionState>, me: NodeId, now: Instant) {
         let is_led = agreed.leader == Some(me);
         if !is_led {
             self.is_led.store(false, Ordering::Release);
         }
-        let is_news = *self.agreed.read() != *agreed;
+        let has_changed = *self.agreed.read() != *agreed;
         *self.agreed.write() = Arc::clone(agreed);
-        if let Some(replica) = self.replica().filter(|_| is_news) {
+        if let Some(replica) = self.replica().filter(|_| has_changed) {
             replica.agree(agreed, now);
         }
         self.is_led.store(is_led, Ordering::Release);
     }
 
-    /// The partition is in the store now.
+    /// Attaches the newly opened local replica.
     pub(crate) fn make(&self, replica: Arc<Replica>, now: Instant) {
         replica.agree(&self.agreed(), now);
         let before = self.replica.write().replace(replica);
-        debug_assert!(before.is_none(), "a partition is made once");
+        debug_assert!(before.is_none(), "a replica is attached only once");
     }
 
-    /// The partition is in the store no longer.
-    pub(crate) fn drop_copy(&self) {
+    /// Detaches the local replica.
+    pub(crate) fn drop_replica(&self) {
         *self.replica.write() = None;
     }
 
-    /// The partition as far as this node knows it.
+    /// Describes the partition from local knowledge only.
     pub(crate) fn describe(&self) -> PartitionDescription {
         let (agreed, led) = (self.agreed(), self.led());
-        let left_out = |it: &Arc<Replica>| it.origin.left_out.within(&(it.start()..it.end()));
+        let skipped = |it: &Arc<Replica>| it.origin.skipped.within(&(it.start()..it.end()));
         PartitionDescription {
             index: self.index,
             leader: agreed.leader,
@@ -143,14 +140,13 @@ impl Partition {
             isr: agreed.isr.clone(),
             lags: Vec::new(),
             note: None,
-            left_out: led.as_ref().map_or(0, left_out),
+            skipped: led.as_ref().map_or(0, skipped),
             held: led.map(|replica| extent(&replica)),
             silence: None,
         }
     }
 }
 
-/// What a partition of this node holds.
 pub(crate) fn extent(replica: &Replica) -> Extent {
     Extent {
         start: replica.start(),

@@ -7,12 +7,12 @@
 
 mod batches;
 pub(crate) mod check;
+mod commit_checks;
 mod forward;
 mod gossiped;
 pub(crate) mod producer_ids;
 mod republish;
 pub(crate) mod sources;
-mod stuck;
 mod successor;
 
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::Batch;
 
-use self::batches::{Addressed, build};
-use self::check::{Asked, Checked, Route, check_flags, check_size};
-use self::forward::Forwarded;
+use self::batches::{PartitionBatch, build};
+use self::check::{AppendOptions, CheckedPublish, Route, check_flags, check_size};
+use self::forward::ForwardedBatch;
 use self::gossiped::{drained, is_drained};
 use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
@@ -36,16 +36,16 @@ use crate::gossip::Gossip;
 use crate::node::Node;
 use crate::partition::Partition;
 use crate::remote::{Remote, too_late};
-use crate::replica::{Appended, Replica, is_deposed};
+use crate::replica::{AppendOutcome, Replica, is_deposed};
 use crate::topic::Topic;
 use crate::topics::Topics;
 
-/// How often to check whether a leader that has just begun serves.
+/// The polling interval while a new leader gets ready to serve.
 const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Takes what clients and other nodes publish.
+/// The service that accepts publishes from clients and other nodes.
 #[derive(Debug)]
-pub(crate) struct Publishing {
+pub(crate) struct PublishService {
     node: Arc<Node>,
     remote: Remote,
     topics: Arc<Topics>,
@@ -54,13 +54,13 @@ pub(crate) struct Publishing {
     pub(crate) publishers: Publishers,
 }
 
-/// A batch that was accepted.
-enum Accepted<'a> {
-    Local(oneshot::Receiver<Appended>),
-    Remote(Forwarded<'a>),
+/// An accepted batch whose outcome is pending.
+enum AcceptedBatch<'a> {
+    Local(oneshot::Receiver<AppendOutcome>),
+    Remote(ForwardedBatch<'a>),
 }
 
-impl Publishing {
+impl PublishService {
     pub(crate) fn new(
         node: Arc<Node>,
         remote: Remote,
@@ -77,8 +77,8 @@ impl Publishing {
         })
     }
 
-    /// Publishes records, and returns a receipt for each in their order; none with [`Acks::None`]. `permit` is for
-    /// creating a missing topic.
+    /// Publishes records, and returns their receipts in order; none with [`Acks::None`]. `permit` authorizes creating a
+    /// missing topic.
     pub(crate) async fn publish(
         &self,
         publish: Publish,
@@ -99,7 +99,7 @@ impl Publishing {
         })
     }
 
-    /// The same, and says which records have a receipt when others have none.
+    /// Publishes records, and reports the outcome of each, so that a partial failure is visible.
     pub(crate) async fn publish_each(
         &self,
         publish: Publish,
@@ -114,11 +114,11 @@ impl Publishing {
         let now = checked.time(self.node.time());
         let (batches, entries) =
             build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
-        // Kept where another node may know that the topic has just changed its mode.
+        // Keep the records for a retry: a remote leader may report that the topic changed its mode.
         let publish = topic.has_copies().then_some(publish);
         let outcomes = self.append_all(checked, batches).await;
         let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
-        // The first, unless it would hide that records may have been written.
+        // Report the first error, but prefer one that says that records may have been written.
         let refusal = refusals.min_by_key(|it| !matches!(it, PublishError::OutcomeUnknown(_)));
         if acks == Acks::None {
             let (receipts, refusal) = (Vec::new(), refusal.cloned());
@@ -136,9 +136,9 @@ impl Publishing {
             (Some(cause), Some(rest))
                 if *cause == PublishError::Superseded || is_drained(cause) =>
             {
-                let former = (*cause == PublishError::Superseded).then_some(&topic);
+                let predecessor = (*cause == PublishError::Superseded).then_some(&topic);
                 let published =
-                    Box::pin(self.publish_rest(former, rest, &mut receipts, acks, permit));
+                    Box::pin(self.publish_rest(predecessor, rest, &mut receipts, acks, permit));
                 published.await.err()
             }
             (refusal, _) => refusal.cloned(),
@@ -161,10 +161,10 @@ impl Publishing {
                 let meant = PartitionId { topic: id, index };
                 return Box::pin(self.append_to_merged(name, meant, batch, acks, permit)).await;
             }
-            Some(id) => self.topic_meant(name, id).await?,
+            Some(id) => self.topic_with_id(name, id).await?,
             None => self.topics.topic_to_publish(name, permit).await?,
         };
-        // A batch that nobody else holds is given its place without being copied.
+        // Clone only if a retry is possible: an unshared batch gets its offset in place.
         let is_held = topic.is_former() || topic.has_copies();
         let again = is_held.then(|| batch.clone());
         match (self.append_in(&topic, index, batch, acks).await, again) {
@@ -192,7 +192,7 @@ impl Publishing {
                 }
                 Route::OtherNode(topic) => {
                     match Box::pin(self.append_elsewhere(topic, batch.clone(), acks)).await {
-                        // All others run an older release, so this node takes it.
+                        // All other nodes run an older release, so this node appends the batch itself.
                         Err(error) if is_drained(&error) => continue,
                         taken => taken.map(|receipt| (acks != Acks::None).then_some(receipt)),
                     }
@@ -201,30 +201,34 @@ impl Publishing {
         }
     }
 
-    /// Appends a batch after the earlier ones of its producer.
+    /// Appends a batch after the earlier batches of its producer.
     async fn append_one(
         &self,
-        checked: &Checked<'_>,
+        checked: &CheckedPublish<'_>,
         index: PartitionIndex,
         batch: Batch,
     ) -> Result<Option<Receipt>, PublishError> {
-        let Checked { topic, asked, .. } = *checked;
+        let CheckedPublish { topic, options, .. } = *checked;
         let (partition, header) = (checked.partition(index)?, batch.header());
         partition.sequencer.wait(&header).await;
-        let accepted = self.accept(topic, partition, batch, asked).await?;
+        let accepted = self.accept(topic, partition, batch, options).await?;
         partition.sequencer.pass(&header);
-        if asked.acks == Acks::None {
+        if options.acks == Acks::None {
             return Ok(None);
         }
-        let outcome = self.outcome(topic, partition, accepted, asked).await;
+        let outcome = self.outcome(topic, partition, accepted, options).await;
         outcome
             .map(Some)
             .map_err(|it| self.or_unknown_topic(it, topic))
     }
 
-    /// Appends batches in order and waits for all of them. After a refusal, later batches are not tried.
-    async fn append_all(&self, checked: &Checked<'_>, batches: Vec<Addressed>) -> Vec<Appended> {
-        let Checked { topic, asked, .. } = *checked;
+    /// Appends batches in order and waits for all outcomes. Stops accepting at the first rejection.
+    async fn append_all(
+        &self,
+        checked: &CheckedPublish<'_>,
+        batches: Vec<PartitionBatch>,
+    ) -> Vec<AppendOutcome> {
+        let CheckedPublish { topic, options, .. } = *checked;
         let mut outcomes = Vec::with_capacity(batches.len());
         let mut accepted = Vec::with_capacity(batches.len());
         let accepting = async {
@@ -236,33 +240,33 @@ impl Publishing {
                     let partition = checked.partition(index)?;
                     accepted.push((
                         partition,
-                        self.accept(topic, partition, batch, asked).await?,
+                        self.accept(topic, partition, batch, options).await?,
                     ));
                 }
             }
             Ok(())
         };
         let refusal = accepting.await.err();
-        if asked.acks != Acks::None {
+        if options.acks != Acks::None {
             for (partition, accepted) in accepted {
-                outcomes.push(self.outcome(topic, partition, accepted, asked).await);
+                outcomes.push(self.outcome(topic, partition, accepted, options).await);
             }
         }
         outcomes.extend(refusal.map(Err));
-        let named = |it: Appended| it.map_err(|error| self.or_unknown_topic(error, topic));
+        let named = |it: AppendOutcome| it.map_err(|error| self.or_unknown_topic(error, topic));
         outcomes.into_iter().map(named).collect()
     }
 
-    /// Waits for memory and hands the batch to the local replica, or to the node that leads the partition. From then on
-    /// it gets an outcome, whether or not anybody waits for it.
+    /// Reserves memory, then passes the batch to the local replica or forwards it to the leader. An accepted batch runs
+    /// to completion even if the caller is cancelled.
     async fn accept<'a>(
         &self,
         topic: &Topic,
         partition: &'a Partition,
         mut batch: Batch,
-        asked: Asked,
-    ) -> Result<Accepted<'a>, PublishError> {
-        let Asked { acks, until } = asked;
+        options: AppendOptions,
+    ) -> Result<AcceptedBatch<'a>, PublishError> {
+        let AppendOptions { acks, until } = options;
         loop {
             if partition.led().is_none() {
                 self.until_serving(partition, until).await;
@@ -270,26 +274,26 @@ impl Publishing {
             if partition.led().is_none() {
                 break;
             }
-            let _line = partition.lock_appends().await;
+            let _append_lock = partition.lock_appends().await;
             let Some(replica) = partition.led() else {
                 continue;
             };
-            // A batch that nobody else holds is given its place without being copied.
-            let again = replica.is_copied().then(|| batch.clone());
+            // Clone only if a retry is possible: an unshared batch gets its offset in place.
+            let again = replica.is_replicated().then(|| batch.clone());
             match (self.append_local(&replica, batch, acks).await, again) {
-                // Another node leads in a moment.
+                // Leadership is moving, so retry with the next leader.
                 (Err(error), Some(again)) if is_deposed(&error) && Instant::now() < until => {
                     batch = again;
                 }
-                (taken, _) => return taken.map(Accepted::Local),
+                (taken, _) => return taken.map(AcceptedBatch::Local),
             }
         }
-        let sent = timeout_at(until, self.forward(topic, partition, batch, asked)).await;
+        let sent = timeout_at(until, self.forward(topic, partition, batch, options)).await;
         sent.unwrap_or_else(|_| {
             self.count_refusal();
             Err(too_late())
         })
-        .map(Accepted::Remote)
+        .map(AcceptedBatch::Remote)
     }
 
     async fn append_local(
@@ -297,22 +301,22 @@ impl Publishing {
         replica: &Arc<Replica>,
         batch: Batch,
         acks: Acks,
-    ) -> Result<oneshot::Receiver<Appended>, PublishError> {
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let is_origin = replica.is_origin_log();
         match is_origin {
-            true => self.node.registration.check_alone()?,
+            true => self.node.registration.check_not_replaced()?,
             false => self.check_replicas(replica, acks)?,
         }
-        // Before there is memory: a slow `hark.db` holds up this partition and no other.
+        // Before reserving memory, so that a slow `hark.db` delays only this partition.
         if batch.header().producer.is_some() {
             self.topics.note_producer(replica, &batch).await?;
         }
         let memory = self.node.budget.reserve_local(batch.bytes().len()).await?;
         if self.node.is_closed() {
-            // The followers may have gone before they have it.
+            // The followers may disconnect before they have replicated the batch.
             return Err(PublishError::stopping());
         }
-        // Looked at while others of this line wait, so that those who look after the line see all that was taken.
+        // Checked under the append lock, so a drain that takes the lock next sees every accepted batch.
         if is_origin && self.gossip.passes_on(replica.id.topic) {
             return Err(drained());
         }
@@ -325,7 +329,7 @@ impl Publishing {
         }
     }
 
-    /// A leader that has just begun serves once all that it began with is committed.
+    /// Waits while this node is a new leader that has not yet committed the log it inherited.
     async fn until_serving(&self, partition: &Partition, until: Instant) {
         let begins = || {
             let is_mine = partition.agreed().leader == Some(self.node.id());
@@ -341,19 +345,23 @@ impl Publishing {
         &self,
         topic: &Topic,
         partition: &Partition,
-        accepted: Accepted<'_>,
-        asked: Asked,
-    ) -> Appended {
-        match (accepted, partition.replica().filter(|it| it.is_copied())) {
-            (Accepted::Remote(sent), _) => {
-                self.forwarded_outcome(topic, partition, sent, asked).await
+        accepted: AcceptedBatch<'_>,
+        options: AppendOptions,
+    ) -> AppendOutcome {
+        match (
+            accepted,
+            partition.replica().filter(|it| it.is_replicated()),
+        ) {
+            (AcceptedBatch::Remote(sent), _) => {
+                self.forwarded_outcome(topic, partition, sent, options)
+                    .await
             }
-            (local, Some(replica)) => self.confirmed(&replica, asked, local.outcome()).await,
+            (local, Some(replica)) => self.confirmed(&replica, options, local.outcome()).await,
             (local, None) => local.outcome().await,
         }
     }
 
-    /// A partition that is gone, or that nobody leads any more, may mean that its topic is.
+    /// Reports a missing or leaderless partition as an unknown topic, by name, if the topic was deleted.
     fn or_unknown_topic(&self, error: PublishError, topic: &Topic) -> PublishError {
         let is_gone = match &error {
             PublishError::Topic(TopicError::Unknown(_)) => true,
@@ -372,10 +380,10 @@ impl Publishing {
     }
 }
 
-impl Accepted<'_> {
-    async fn outcome(self) -> Appended {
+impl AcceptedBatch<'_> {
+    async fn outcome(self) -> AppendOutcome {
         match self {
-            // The store dropped its callback, which only a store that died does.
+            // Only a crashed store drops its callback.
             Self::Local(appended) => appended
                 .await
                 .unwrap_or(Err(PublishError::Stopped(StoreFailure::Gone))),

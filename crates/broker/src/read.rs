@@ -1,12 +1,12 @@
-//! The one way to read: polls, streams, groups, stored batches and reads for other nodes.
+//! The single read path, for polls, streams, groups, stored batches and fetches by other nodes.
 //!
 //! ```text
 //! ReadRequest ─► start ─► wait ⟲ scan: memory, store or leader ─► stored ─► Batches
 //!                                                              └► decode ─► Polled
 //! ```
 //!
-//! A waiting read holds its positions, a waiter and a timer. Rare steps and steps that need the disk are boxed, so
-//! that ten thousand waiting reads take little memory.
+//! A waiting read holds its positions, a waiter and a timer. Rare steps and steps that need the disk are boxed, so that
+//! ten thousand waiting reads take little memory.
 
 mod by_time;
 mod confirm;
@@ -35,22 +35,22 @@ use tokio::time::{Instant, sleep, sleep_until};
 pub(crate) use self::decode::Decoder;
 pub(crate) use self::output::Output;
 pub(crate) use self::progress::Read;
-use self::progress::next_answer;
-use self::scan::Scanned;
+use self::progress::next_response;
+use self::scan::ScanOutcome;
 pub(crate) use self::scan::{Purpose, Scan};
 pub(crate) use self::start::check_cursor;
-use self::stored::Stored;
+use self::stored::BatchCollector;
 use crate::api::{Batches, Polled, Positions, ReadRequest, deadline};
 use crate::error::{FetchError, TopicRef};
 use crate::gossip::Gossip;
 use crate::gossip::interest::is_quiet;
 use crate::node::Node;
-use crate::node::budget::AnswerMemory;
+use crate::node::budget::ResponseMemory;
 use crate::remote::Remote;
 use crate::replicate::Replication;
 use crate::topics::Topics;
 
-/// How long a read waits for the memory of its answer before it can be interrupted.
+/// The minimum time that a read waits for response memory before it can be interrupted.
 const MEMORY_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// Ends a wait early. The read keeps its state and can wait again.
@@ -58,7 +58,7 @@ type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
 
 /// Reads records for clients, groups and other nodes.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ReadService {
     pub(crate) node: Arc<Node>,
     pub(crate) remote: Remote,
     pub(crate) topics: Arc<Topics>,
@@ -66,29 +66,30 @@ pub(crate) struct Reading {
     pub(crate) gossip: Arc<Gossip>,
 }
 
-/// What the reads of several topics share when they make one answer.
+/// The state shared by the reads of several topics that build one response.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SharedAnswer {
+pub(crate) struct SharedResponse {
     bytes: Arc<AtomicUsize>,
     is_due: Arc<SetOnce<()>>,
 }
 
-impl SharedAnswer {
-    /// Makes all of the reads answer with what they have. Idempotent.
+impl SharedResponse {
+    /// Makes all of the reads return what they have so far. Idempotent.
     pub(crate) fn end_waits(&self) {
         let _ = self.is_due.set(());
     }
 }
 
-impl Reading {
-    /// Reads stored batches for one topic of an answer.
+impl ReadService {
+    /// Reads stored batches for one topic of a response.
     pub(crate) async fn read(
         &self,
         mut request: ReadRequest,
-        shared: SharedAnswer,
+        shared: SharedResponse,
     ) -> Result<Batches, FetchError> {
-        let output =
-            |request: &ReadRequest| Stored::new(request.min_bytes, Arc::clone(&shared.bytes));
+        let output = |request: &ReadRequest| {
+            BatchCollector::new(request.min_bytes, Arc::clone(&shared.bytes))
+        };
         let interrupt = pin!(shared.is_due.wait().map(|()| ()));
         let (until, known) = (deadline(request.wait), self.node.catalog());
         let Some(mut read) = self.run(&mut request, output, until, interrupt).await? else {
@@ -132,8 +133,8 @@ impl Reading {
         self.node.counts.delivered.add(records as u64, bytes as u64);
     }
 
-    /// Reads by the topic's name, which passes to another topic when that is created again or changes its mode.
-    /// `None` if the topic does not exist yet.
+    /// Runs a read by topic name, following the name when the topic is recreated or changes its mode. Returns `None` if
+    /// the topic does not exist yet.
     async fn run<O: Output>(
         &self,
         request: &mut ReadRequest,
@@ -157,7 +158,7 @@ impl Reading {
                 let read =
                     Box::pin(self.open_read(request, successor.take(), output(request), until))
                         .await?;
-                self.wait(read, &mut AnswerMemory::default(), interrupt.as_mut())
+                self.wait(read, &mut ResponseMemory::default(), interrupt.as_mut())
                     .await
             };
             match read.await {
@@ -169,14 +170,15 @@ impl Reading {
                     let Some(next) = next.filter(|_| may_move_on) else {
                         return Ok(Some(read));
                     };
-                    successor =
-                        Some(Box::pin(self.move_on(request, &read.scan.topic, next)).await?);
+                    successor = Some(
+                        Box::pin(self.enter_successor(request, &read.scan.topic, next)).await?,
+                    );
                     if O::DECODES {
                         // A stream needs the new cursor at once, even if the successor has no records yet.
                         until = Instant::now();
                     }
                 }
-                Err(error) if named.is_some_and(|topic| self.may_return(&topic, &error)) => {
+                Err(error) if named.is_some_and(|topic| self.may_be_recreated(&topic, &error)) => {
                     request.positions.rewind();
                 }
                 Err(error) => {
@@ -186,12 +188,12 @@ impl Reading {
         }
     }
 
-    /// Reads until there is enough, the deadline passes, nothing more can come, or `interrupt` fires. An answer to
-    /// another node reserves its `memory` before anything is read.
+    /// Reads until there is enough data, the deadline passes, no more records can arrive, or `interrupt` fires. A
+    /// response to another node reserves its `memory` before anything is read.
     pub(crate) async fn wait<O: Output>(
         &self,
         mut read: Box<Read<O>>,
-        memory: &mut AnswerMemory,
+        memory: &mut ResponseMemory,
         mut interrupt: Interrupt<'_>,
     ) -> Result<Box<Read<O>>, FetchError> {
         loop {
@@ -200,20 +202,20 @@ impl Reading {
                 return Ok(read);
             }
             if read.follow_leaders(&self.remote, remote) {
-                Box::pin(read.receive_first_answers()).await;
+                Box::pin(read.receive_first_responses()).await;
             }
-            if read.scan.has_news() {
+            if read.scan.has_updates() {
                 if memory.is_missing() {
-                    let bytes = read.scan.answer_bytes_max();
+                    let bytes = read.scan.response_bytes_max();
                     if !Box::pin(self.reserve(memory, bytes, interrupt.as_mut())).await {
                         return Ok(read);
                     }
                 }
-                if read.scan.run(None, &|| self.node.time())? != Scanned::All {
+                if read.scan.run(None, &|| self.node.time())? != ScanOutcome::All {
                     read = Box::pin(self.scan_store(read)).await?;
                 }
                 if read.scan.output.is_empty() {
-                    memory.give_back();
+                    memory.release();
                 }
             }
             let Some(until) = self
@@ -223,7 +225,7 @@ impl Reading {
                 return Ok(read);
             };
             let Some(waiter) = &read.waiter else {
-                // Scans again, for a batch may have arrived before the waiter was registered.
+                // Scan again, because a batch may have arrived before the waiter was registered.
                 read.waiter = Some(read.scan.waiter());
                 continue;
             };
@@ -234,14 +236,14 @@ impl Reading {
             tokio::select! {
                 biased;
                 () = &mut interrupt => {}
-                parts = next_answer(&mut read.fetches) => read.scan.receive(parts),
+                parts = next_response(&mut read.fetches) => read.scan.receive(parts),
                 () = waiter.notified() => {}
                 () = sleep_until(until) => {}
             }
         }
     }
 
-    /// When to scan again at the latest; `None` if the read is over.
+    /// Returns the latest time for the next scan, or `None` if the read is complete.
     fn next_scan<O: Output>(&self, read: &Read<O>) -> Result<Option<Instant>, FetchError> {
         let Read { scan, deadline, .. } = read;
         if scan.output.is_enough() || !O::DECODES && scan.positions.is_empty() {
@@ -258,7 +260,7 @@ impl Reading {
             }
             _ => *deadline,
         };
-        // A member of a group stays in a finished topic until the other members have finished it too.
+        // A group member stays in a superseded topic until the other members have finished it too.
         let is_finished = scan.purpose != Purpose::Group
             && self
                 .topics
@@ -271,10 +273,10 @@ impl Reading {
         Ok(Some(held.map_or(until, |held| until.min(now + held))))
     }
 
-    /// False if the wait for memory was interrupted.
+    /// Reserves response memory. Returns false if the wait was interrupted.
     async fn reserve(
         &self,
-        memory: &mut AnswerMemory,
+        memory: &mut ResponseMemory,
         bytes: usize,
         interrupt: Interrupt<'_>,
     ) -> bool {
@@ -291,7 +293,7 @@ impl Reading {
         }
     }
 
-    /// Scans on a thread that may block. Damaged batches are repaired from other copies where possible.
+    /// Scans on the blocking pool. Repairs damaged batches from other replicas where possible.
     async fn scan_store<O: Output>(
         &self,
         mut read: Box<Read<O>>,
@@ -303,7 +305,7 @@ impl Reading {
                 .on_disk(move |store| (read.scan.run(Some(store), &|| now), read));
             let scanned;
             (scanned, read) = scan.await?;
-            let Scanned::Damaged(damaged) = scanned? else {
+            let ScanOutcome::Damaged(damaged) = scanned? else {
                 return Ok(read);
             };
             for (index, at) in damaged {

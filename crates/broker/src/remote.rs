@@ -1,25 +1,24 @@
-//! What other nodes hold: asks the brokers that lead it.
+//! The client side of calls to the brokers of other nodes.
 //!
 //! ```text
-//! append ─► lane of the partition ─► one call at a time, with all that waits ─► outcomes
-//! read   ─► who leads what, by the catalog ─► one call for each leader, all at once ─► parts
-//! group  ─► partition of `__groups` ─► its leader, the coordinator ─► answer
+//! append ─► queue of the partition ─► one call at a time, with all queued batches ─► outcomes
+//! read   ─► leaders from the catalog ─► one concurrent call per leader ─► parts
+//! group  ─► partition of `__groups` ─► its leader, the coordinator ─► response
 //! ```
 //!
-//! A question that met a node which does not lead, or does not know yet that it does, is asked once
-//! more as of a fresh catalog: such a node has done nothing. A request that was lost on a cut link is sent
-//! again if it is safe to repeat ([`retry`]). A node that is known to be down is not asked at all, and calls to a node
-//! that fails meanwhile end early ([`failover`]).
+//! A node that is not the leader, or does not know it yet, rejects a request without side effects. The caller then
+//! refreshes its catalog and retries once. A request lost on a broken link is resent if it is idempotent ([`retry`]). A
+//! node that is known to be down is not called, and calls to a node that fails end early ([`failover`]).
 
 pub(crate) mod answer;
 mod append;
 mod codec;
-pub(crate) mod copying;
 mod failover;
 mod fetches;
 mod gather;
 pub(crate) mod message;
 mod profiles;
+pub(crate) mod replication;
 mod retry;
 mod spread;
 mod status;
@@ -35,30 +34,31 @@ use bytes::Bytes;
 use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::answer::Answered;
-use self::append::Lanes;
+pub(crate) use self::answer::ReservedResponse;
+use self::append::AppendQueues;
 pub(crate) use self::append::too_late;
 use self::failover::Suspects;
 pub(crate) use self::fetches::{FetchSize, Fetches};
-use self::message::{Ask, Request};
 pub(crate) use self::message::{
-    Copied, Followed, Following, GroupAsk, Lane, Led, Moved, Next, Pushed, Response, Session,
+    ChangedReplica, FollowedReplica, FollowerLog, GroupRequest, Lane, NextStep, PartitionEpoch,
+    Pushed, ReplicaUpdate, Response, Session,
 };
+use self::message::{Request, RequestKind};
+use crate::environment::{CallError, Cluster};
 use crate::error::Outage;
 use crate::node::counts::Counts;
-use crate::seams::{CallError, Cluster};
 
-/// How long a fresh catalog is waited for.
-const REFRESH_PATIENCE: Duration = Duration::from_secs(2);
-/// How long a question that is answered at once may take.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
-/// The same, for a node that the controller believes to be down.
-const FENCED_PATIENCE: Duration = Duration::from_secs(1);
+/// The timeout for refreshing the catalog.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a request that is not a long poll.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of such a request to a fenced node.
+const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most retries of a request whose route was replaced.
 const REROUTED_RETRIES_MAX: usize = 2;
 
-/// What is read of these bytes, as a request and as an answer, written again. To fuzz what is read from
-/// other nodes: whatever is understood at all must come out as it went in.
+/// Decodes the bytes as a request and as a response, and encodes each again. For fuzzing: anything that decodes must
+/// round-trip exactly.
 #[doc(hidden)]
 #[must_use]
 pub fn reread(bytes: &Bytes) -> [Option<Bytes>; 2] {
@@ -68,39 +68,39 @@ pub fn reread(bytes: &Bytes) -> [Option<Bytes>; 2] {
     [request, response.ok().map(|response| response.encode())]
 }
 
-/// The brokers of the other nodes. Cheap to clone.
+/// A client for the brokers of the other nodes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Remote {
     pub(crate) cluster: Arc<dyn Cluster>,
-    lanes: Arc<Lanes>,
+    queues: Arc<AppendQueues>,
     suspects: Arc<Suspects>,
     counts: Arc<Counts>,
     /// The topic whose leaders coordinate the groups.
     groups_topic: TopicId,
 }
 
-/// Who is to be asked about some partitions.
+/// Partitions grouped by their leader.
 #[derive(Debug, Default)]
 struct Leaders {
-    /// As of this revision of the catalog.
+    /// The catalog revision that the grouping is based on.
     revision: u64,
-    others: BTreeMap<NodeId, Vec<Led>>,
-    /// Led by nobody, or by this node, which is then about to make them.
-    nobody: Vec<PartitionIndex>,
+    others: BTreeMap<NodeId, Vec<PartitionEpoch>>,
+    /// Partitions without a leader, or led by this node before it has opened them.
+    no_leader: Vec<PartitionIndex>,
 }
 
-/// Why there is no answer.
+/// A failed call to another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Trouble {
-    /// It has done nothing: it does not lead, or does not know yet that it does.
+pub(crate) enum RpcError {
+    /// Not executed: the node is not the leader, or does not know it yet.
     Moved(Outage),
-    /// It has done nothing: it was not reached, or did not understand.
+    /// Not executed: the node was unreachable, or rejected the request.
     Unavailable(Outage),
-    /// What it has done is not known.
+    /// The request may or may not have been executed.
     Unknown(Outage),
 }
 
-impl Trouble {
+impl RpcError {
     pub(crate) fn into_text(self) -> String {
         self.into_cause().to_string()
     }
@@ -120,14 +120,14 @@ impl Remote {
     ) -> Self {
         Self {
             cluster,
-            lanes: Arc::default(),
+            queues: Arc::default(),
             suspects: Arc::default(),
             counts,
             groups_topic,
         }
     }
 
-    /// Who leads these partitions, by the newest catalog.
+    /// Groups partitions by their leader in the newest local catalog.
     fn leaders(&self, topic: TopicId, partitions: &[PartitionIndex]) -> Leaders {
         let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
         let mut leaders = Leaders {
@@ -139,70 +139,84 @@ impl Remote {
             let state = topic.and_then(|topic| topic.partition(*index));
             match state.and_then(|state| Some((state.leader?, state.leader_epoch))) {
                 Some((leader, epoch)) if leader != me => {
-                    let led = Led {
+                    let led = PartitionEpoch {
                         index: *index,
                         epoch,
                     };
                     leaders.others.entry(leader).or_default().push(led);
                 }
-                _ => leaders.nobody.push(*index),
+                _ => leaders.no_leader.push(*index),
             }
         }
         leaders
     }
 
-    /// Who leads one partition, and as of which revision.
-    fn leader(&self, topic: TopicId, index: PartitionIndex) -> Result<(NodeId, Led, u64), Trouble> {
+    /// Returns a partition's remote leader, its epoch and the catalog revision.
+    fn leader(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+    ) -> Result<(NodeId, PartitionEpoch, u64), RpcError> {
         let leaders = self.leaders(topic, &[index]);
         let found = leaders.others.into_iter().next();
         let found = found.and_then(|(node, led)| Some((node, led.first().copied()?)));
-        let (node, led) = found.ok_or_else(nobody)?;
+        let (node, led) = found.ok_or_else(no_leader)?;
         Ok((node, led, leaders.revision))
     }
 
-    /// How long this node is given to answer.
-    pub(crate) fn patience(&self, node: NodeId) -> Duration {
+    /// Returns the timeout for a request to `node`.
+    pub(crate) fn request_timeout(&self, node: NodeId) -> Duration {
         match self.cluster.catalog().node(node) {
-            Some(node) if !node.fenced => ANSWER_PATIENCE,
-            _ => FENCED_PATIENCE,
+            Some(node) if !node.fenced => RESPONSE_TIMEOUT,
+            _ => FENCED_TIMEOUT,
         }
     }
 
-    /// One question, and an answer that is one. A node that is known to be down is not asked.
-    pub(crate) async fn ask(
+    /// Sends a request, and converts the generic rejections into errors. Fails immediately if the node is known to be
+    /// down.
+    pub(crate) async fn request(
         &self,
         to: NodeId,
         revision: u64,
-        ask: Ask,
-        patience: Duration,
-    ) -> Result<Response, Trouble> {
-        match self.ask_once(to, revision, ask, patience).await? {
+        request: RequestKind,
+        request_timeout: Duration,
+    ) -> Result<Response, RpcError> {
+        match self
+            .request_raw(to, revision, request, request_timeout)
+            .await?
+        {
             Response::NotLeader { leader, .. } => {
-                Err(Trouble::Moved(Outage::NotLeader { node: to, leader }))
+                Err(RpcError::Moved(Outage::NotLeader { node: to, leader }))
             }
             Response::Behind { revision } => {
-                Err(Trouble::Moved(Outage::Behind { node: to, revision }))
+                Err(RpcError::Moved(Outage::Behind { node: to, revision }))
             }
             Response::Refused(why) => {
                 let why = Box::new(codec::parse_outage(&why));
-                Err(Trouble::Unavailable(Outage::Rejected(to, why)))
+                Err(RpcError::Unavailable(Outage::Rejected(to, why)))
             }
             answer => Ok(answer),
         }
     }
 
-    /// The answer as it is, also one that says why there is none.
-    async fn ask_once(
+    /// Sends a request, and returns the response as is, including rejections.
+    async fn request_raw(
         &self,
         to: NodeId,
         revision: u64,
-        ask: Ask,
-        patience: Duration,
-    ) -> Result<Response, Trouble> {
+        request: RequestKind,
+        request_timeout: Duration,
+    ) -> Result<Response, RpcError> {
         if self.cluster.is_down(to) {
-            return Err(Trouble::Unavailable(Outage::Down(to)));
+            return Err(RpcError::Unavailable(Outage::Down(to)));
         }
-        let (mut request, mut timeout) = (Request { revision, ask }, patience);
+        let (mut request, mut timeout) = (
+            Request {
+                revision,
+                kind: request,
+            },
+            request_timeout,
+        );
         let mut retries = 0..REROUTED_RETRIES_MAX;
         let called = loop {
             let sent = Instant::now();
@@ -210,16 +224,16 @@ impl Remote {
             let called = tokio::select! {
                 biased;
                 called = self.cluster.call(to, request.encode(), timeout) => Ok(called),
-                trouble = self.until_failed_over(to, &request.ask) => Err(trouble),
+                error = self.until_failed_over(to, &request.kind) => Err(error),
             };
             if !matches!(called, Ok(Ok(_))) {
                 self.counts.calls.failed.add(1);
             }
             match called? {
                 Err(CallError::Rerouted)
-                    if request.ask.is_repeatable() && retries.next().is_some() =>
+                    if request.kind.is_repeatable() && retries.next().is_some() =>
                 {
-                    timeout = timeout.saturating_sub(request.ask.shorten_wait(sent.elapsed()));
+                    timeout = timeout.saturating_sub(request.kind.shorten_wait(sent.elapsed()));
                 }
                 called => break called,
             }
@@ -228,32 +242,34 @@ impl Remote {
             let may_have_arrived = error.may_have_arrived();
             let why = Outage::Call(to, Box::new(error));
             match may_have_arrived {
-                true => Trouble::Unknown(why),
-                false => Trouble::Unavailable(why),
+                true => RpcError::Unknown(why),
+                false => RpcError::Unavailable(why),
             }
         })?;
         Response::decode(answer)
-            .map_err(|error| Trouble::Unknown(Outage::InvalidResponse(to, Box::new(error))))
+            .map_err(|error| RpcError::Unknown(Outage::InvalidResponse(to, Box::new(error))))
     }
 
-    /// Learns what the cluster has agreed on meanwhile, as far as that can be had.
+    /// Brings the local catalog up to date, on a best-effort basis.
     pub(crate) async fn refresh(&self) {
         // The next attempt reports what is still wrong.
-        let _ = timeout(REFRESH_PATIENCE, self.cluster.fresh()).await;
+        let _ = timeout(REFRESH_TIMEOUT, self.cluster.fresh()).await;
     }
 }
 
-/// Nobody can be asked.
-pub(crate) const fn nobody() -> Trouble {
-    Trouble::Unavailable(Outage::NoLeader)
+pub(crate) const fn no_leader() -> RpcError {
+    RpcError::Unavailable(Outage::NoLeader)
 }
 
-/// An answer to something else than what was asked.
-pub(crate) const fn unfitting(to: NodeId) -> Trouble {
-    Trouble::Unknown(Outage::UnexpectedResponse(to))
+/// Returns the error for a response of the wrong type.
+pub(crate) const fn unexpected_response(to: NodeId) -> RpcError {
+    RpcError::Unknown(Outage::UnexpectedResponse(to))
 }
 
-/// Why an answer is not the expected one.
-fn unexpected(from: NodeId, answer: Result<Response, Trouble>) -> Outage {
-    answer.err().unwrap_or_else(|| unfitting(from)).into_cause()
+/// Returns the cause of a call that did not yield the expected response.
+fn unexpected(from: NodeId, answer: Result<Response, RpcError>) -> Outage {
+    answer
+        .err()
+        .unwrap_or_else(|| unexpected_response(from))
+        .into_cause()
 }

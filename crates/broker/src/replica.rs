@@ -1,23 +1,22 @@
-//! One replica: gives batches their offsets, hands them to the store, and tells who waits.
+//! The local replica of a partition: assigns offsets, passes batches to the store, and notifies waiting clients.
 //!
-//! A partition has copies on other nodes, or is one: `replica` says what of it is committed, and only that
-//! is acknowledged and shown to readers.
+//! The `replica` crate's state machine computes the high watermark. Only records below it are visible to readers, and
+//! acknowledged with `acks=all`.
 //!
-//! Two locks. `log` decides offsets and is held across [`Appender::append`], so that the order of
-//! offsets is the order in the store. `outcomes` is what the store's thread takes when a batch is
-//! durable or lost; nothing is called under it. So the store may take a batch while it refuses
-//! others, and neither waits for the other. A failure is noted in `outcomes` and applied by the next
-//! one that takes `log`.
+//! There are two locks. `log` assigns offsets and is held across [`Appender::append`], so that offset order is store
+//! order. The store's thread takes only `outcomes` when a batch is durable or lost, and no callback runs under that
+//! lock. So appends and completions never wait for each other. A failed write is recorded in `outcomes`, and the next
+//! holder of `log` rolls it back.
 
-mod begun;
-mod copying;
-pub(crate) mod fresh;
-mod left_out;
+mod first_sequences;
 pub(crate) mod origin;
 mod outcome;
+pub(crate) mod partial;
 pub(crate) mod producers;
+mod replication;
 pub(crate) mod signer;
-pub(crate) mod unfinished;
+mod skipped;
+pub(crate) mod tail;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -29,26 +28,25 @@ use seglog::{AppendError, Bounds, Store};
 use tokio::sync::{Notify, oneshot};
 use wire::Batch;
 
-use self::begun::Begun;
-use self::fresh::Fresh;
-pub(crate) use self::left_out::LeftOut;
-use self::origin::{Grown, Origin};
-pub(crate) use self::outcome::Appended;
+use self::first_sequences::FirstSequences;
+use self::origin::{GrownLogs, Origin};
+pub(crate) use self::outcome::AppendOutcome;
 use self::outcome::Outcomes;
+use self::partial::PartialBatchCache;
 use self::producers::{ProducerTable, Remembered, Verdict};
-use self::unfinished::Unfinished;
+pub(crate) use self::skipped::SkippedOffsets;
+use self::tail::TailCache;
 use crate::ages::Marks;
 use crate::api::Acks;
 use crate::error::{Outage, PublishError, StoreFailure, TopicError, TopicRef};
 use crate::node::counts::Counts;
 use crate::waiters::Waiters;
 
-/// This node's copy of a partition.
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) id: PartitionId,
     pub(crate) cache: Cache,
-    /// How old its records are.
+    /// The ages of the records, for time-based retention.
     pub(crate) marks: Mutex<Marks>,
     context: Context,
     log: Mutex<Log>,
@@ -59,105 +57,107 @@ pub(crate) struct Replica {
     pub(crate) origin: Origin,
 }
 
-/// What readers find without the store.
+/// The caches that let readers bypass the store.
 #[derive(Debug)]
 pub(crate) struct Cache {
-    pub(crate) fresh: Fresh,
-    pub(crate) unfinished: Unfinished,
+    pub(crate) tail: TailCache,
+    pub(crate) partial: PartialBatchCache,
 }
 
-/// What `hark.db` knows of the producers that write here.
+/// The state of the producer snapshot in `hark.db`.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
-    /// Whether `hark.db` knows that idempotent producers write here.
+    /// True once `hark.db` records that idempotent producers write to this partition.
     pub(crate) has_producers: AtomicBool,
-    /// Bytes taken since the producers were last saved.
+    /// The bytes appended since the last snapshot.
     pub(crate) unsaved_bytes: AtomicU64,
 }
 
-/// How far the log reaches. Read without a lock.
+/// The log's bounds and size, readable without a lock.
 #[derive(Debug)]
 struct Watermarks {
     start: AtomicU64,
-    /// Bytes on disk: as the store said last, and what was appended since.
+    /// The size on disk: the store's last measurement plus later appends.
     bytes: AtomicU64,
-    /// One past the last committed record; written under `outcomes` only.
+    /// The high watermark. Written only under `outcomes`.
     end: AtomicU64,
-    /// One past the last record on this disk.
+    /// One past the last record that is durable on this node.
     synced_end: AtomicU64,
 }
 
-/// What the catalog makes of this replica.
+/// The replica's role according to the catalog.
 #[derive(Debug, Default)]
 struct Role {
-    /// The leader epoch under which batches are taken.
     leader_epoch: AtomicU32,
-    /// Whether this node leads it, and may serve it.
+    /// True if this node is the leader and is ready to serve.
     serves: AtomicBool,
-    /// Whether another node is about to lead it: until then it takes nothing.
+    /// True during a leadership transfer, which rejects appends.
     resigns: AtomicBool,
-    /// Whether other nodes keep copies.
-    is_copied: AtomicBool,
-    /// Whether one copy is too few for the topic.
-    must_be_copied: AtomicBool,
+    /// True if the partition has replicas on other nodes.
+    is_replicated: AtomicBool,
+    /// True if the topic's minimum ISR size is above one.
+    needs_followers: AtomicBool,
 }
 
-/// What a partition holds when the broker opens it.
+/// The state recovered from disk when a replica is opened.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct RecoveredState {
     pub(crate) bounds: Bounds,
-    /// Bytes on disk.
     pub(crate) bytes: u64,
-    /// What idempotent producers wrote, if any ever did.
+    /// `None` if no idempotent producer has ever written to the partition.
     pub(crate) producers: Option<ProducerTable>,
-    pub(crate) left_out: LeftOut,
-    /// How old its records are.
+    pub(crate) skipped: SkippedOffsets,
+    /// The ages of the records, for time-based retention.
     pub(crate) marks: Marks,
 }
 
-/// What a replica shares with its node and topic.
+/// The state that a replica shares with its node and topic.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) me: NodeId,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) counts: Arc<Counts>,
-    /// Notified when there is more for those who copy from this node.
-    pub(crate) copying: Arc<Notify>,
+    /// Notified when followers have new batches to fetch.
+    pub(crate) replication: Arc<Notify>,
     pub(crate) mode: Mode,
-    /// Told when there is more of it, if this node is the origin.
-    pub(crate) grown: Option<Arc<Grown>>,
-    /// Whether it takes nothing more, because its topic goes on as another one.
+    /// Notified when the log grows. Set only for this node's own origin log.
+    pub(crate) grown: Option<Arc<GrownLogs>>,
+    /// True once the topic is superseded, and accepts no new batches.
     pub(crate) closed: Arc<AtomicBool>,
-    /// Whether publishers wrote to another topic of this name before.
+    /// True if the topic has a predecessor.
     pub(crate) follows_others: bool,
 }
 
-/// Where the next batch goes.
+/// The state that appends are serialized on.
 #[derive(Debug)]
 struct Log {
-    /// Whether this node leads: else only the leader's batches are taken.
+    /// A follower accepts only batches replicated from the leader.
     leads: bool,
-    /// The epoch of the last record, once it was looked up.
+    /// The cached leader epoch of the last record.
     last_epoch: Option<LeaderEpoch>,
     next: Offset,
-    /// The first offset of the last epoch that began here, and where the log ended before it.
+    /// The first offset of the latest origin epoch begun here, and the log's end before it.
     epoch_start: Option<(Offset, Offset)>,
     producers: ProducerTable,
-    /// Where producers began here that may have written to the topic before this one.
-    begun: Option<Begun>,
-    /// Grows whenever batches were taken back, so that a late failure of an earlier attempt is told
-    /// from a failure of this one.
+    /// Set if producers may have written to a predecessor of this topic.
+    first_sequences: Option<FirstSequences>,
+    /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
     attempt: u64,
 }
 
-/// The outcome of a batch to come, or why the store does not take it.
-type Appending = Result<oneshot::Receiver<Appended>, AppendError>;
+/// A receiver for the outcome of a batch, or the store's immediate rejection.
+type Appending = Result<oneshot::Receiver<AppendOutcome>, AppendError>;
 
 impl Replica {
-    /// A partition as it was found. It takes nothing before it is known who [leads](Self::agree).
-    pub(crate) fn new(id: PartitionId, held: Held, cache: Cache, context: Context) -> Self {
+    /// Creates a replica from its recovered state. It accepts no appends until [`Self::agree`] sets its role.
+    pub(crate) fn new(
+        id: PartitionId,
+        held: RecoveredState,
+        cache: Cache,
+        context: Context,
+    ) -> Self {
         let mut replica = replica::Replica::new(context.me, held.bounds.end);
-        // Only what was committed is ever deleted.
+        // Only committed records are ever deleted.
         replica.heard_committed(held.bounds.start);
         Self {
             id,
@@ -173,13 +173,13 @@ impl Replica {
                 next: held.bounds.end,
                 epoch_start: None,
                 producers: held.producers.unwrap_or_default(),
-                begun: context.follows_others.then(Begun::default),
+                first_sequences: context.follows_others.then(FirstSequences::default),
                 attempt: 0,
             }),
             outcomes: Mutex::new(Outcomes::new(replica)),
             role: Role::default(),
             origin: Origin {
-                left_out: held.left_out,
+                skipped: held.skipped,
                 signer: OnceLock::new(),
             },
             extent: Watermarks {
@@ -192,86 +192,83 @@ impl Replica {
         }
     }
 
-    /// The first offset kept, as far as it has been heard: it only moves forward.
+    /// Returns the first retained offset, as last reported by the store.
     pub(crate) fn start(&self) -> Offset {
         Offset::new(self.extent.start.load(Ordering::SeqCst)).unwrap_or_default()
     }
 
-    /// One past the last committed record: readers see what is before.
+    /// Returns the high watermark. Readers see only the records before it.
     pub(crate) fn end(&self) -> Offset {
         Offset::new(self.extent.end.load(Ordering::SeqCst)).unwrap_or_default()
     }
 
-    /// One past the last record on this disk.
+    /// Returns the offset after the last record that is durable on this node.
     pub(crate) fn synced_end(&self) -> Offset {
         Offset::new(self.extent.synced_end.load(Ordering::SeqCst)).unwrap_or_default()
     }
 
-    /// Whether this node leads it and has found that all it began with is committed.
+    /// Returns true if this node is the leader and has committed the log that it inherited.
     pub(crate) fn serves(&self) -> bool {
         self.role.serves.load(Ordering::Acquire)
     }
 
-    /// Whether this node is one of these.
     pub(crate) fn is_one_of(&self, nodes: &[NodeId]) -> bool {
         nodes.contains(&self.context.me)
     }
 
-    /// Whether it is an origin log.
     pub(crate) const fn is_origin_log(&self) -> bool {
         matches!(self.context.mode, Mode::Gossip)
     }
 
-    /// Whether other nodes keep copies, or must before anything is committed.
-    pub(crate) fn is_copied(&self) -> bool {
+    /// Returns true if the partition has replicas on other nodes, or needs them to commit anything.
+    pub(crate) fn is_replicated(&self) -> bool {
         self.is_origin_log()
-            || self.role.is_copied.load(Ordering::Relaxed)
-            || self.role.must_be_copied.load(Ordering::Relaxed)
+            || self.role.is_replicated.load(Ordering::Relaxed)
+            || self.role.needs_followers.load(Ordering::Relaxed)
     }
 
-    /// Bytes on disk, nearly: what sealing adds counts from the next time that records go.
+    /// Returns the approximate size on disk. The overhead of sealing is counted only after the next deletion.
     pub(crate) fn bytes(&self) -> u64 {
         self.extent.bytes.load(Ordering::Relaxed)
     }
 
-    /// The leader epoch under which batches are taken.
     pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.role.leader_epoch.load(Ordering::Acquire))
     }
 
-    /// How many copies must be in sync, if the topic says so.
+    /// Sets the topic's minimum ISR size.
     pub(crate) fn require(&self, in_sync_min: Option<u16>) {
-        let must_be_copied = in_sync_min.is_some_and(|min| min > 1);
+        let needs_followers = in_sync_min.is_some_and(|min| min > 1);
         self.role
-            .must_be_copied
-            .store(must_be_copied, Ordering::Relaxed);
+            .needs_followers
+            .store(needs_followers, Ordering::Relaxed);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.require(in_sync_min.map(usize::from));
         let due = self.commit(&mut outcomes);
         drop(outcomes);
-        due.tell();
+        due.send();
     }
 
-    /// Records who leads and who keeps copies. What this node took as the leader before, and what is not
-    /// committed, has an unknown outcome once another node leads.
+    /// Applies the partition's catalog state. If this node loses leadership, its uncommitted batches fail with an
+    /// unknown outcome.
     pub(crate) fn agree(&self, agreed: &PartitionState, now: Instant) {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
         let led = std::mem::replace(&mut log.leads, agreed.leader == Some(self.context.me));
         if log.leads && !led {
-            // Chosen without all that is committed, it lacks batches that the leader has told of.
+            // After an unclean election, the producer table from the old leader may cover batches that this log lacks.
             let end = log.next;
             log.producers.roll_back(end);
         }
         if !log.leads {
-            self.cache.fresh.clear();
+            self.cache.tail.clear();
             self.role.resigns.store(false, Ordering::Release);
         }
         self.role
             .leader_epoch
             .store(agreed.leader_epoch.0, Ordering::Release);
         self.role
-            .is_copied
+            .is_replicated
             .store(agreed.replicas.len() > 1, Ordering::Relaxed);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.agree(agreed, log.next, now);
@@ -279,85 +276,85 @@ impl Replica {
         let given_up = (!log.leads).then(|| Self::give_up(&mut outcomes, outcome::MOVED));
         drop(outcomes);
         drop(log);
-        due.tell();
+        due.send();
         if let Some(given_up) = given_up {
-            given_up.tell();
+            given_up.send();
         }
         self.context.waiters.notify(self.id.index);
     }
 
-    /// Takes nothing more, so that another node can lead with all that was taken.
+    /// Stops accepting appends, so that the next leader can catch up on all accepted batches.
     pub(crate) fn resign(&self) {
         let (_log, _outcome) = (self.log.lock(), self.outcomes.lock());
         self.role.resigns.store(true, Ordering::Release);
         self.role.serves.store(false, Ordering::Release);
     }
 
-    /// Nobody else leads: goes on.
+    /// Accepts appends again after a failed leadership transfer.
     pub(crate) fn resume(&self) {
         self.role.resigns.store(false, Ordering::Release);
         let due = self.commit(&mut self.outcomes.lock());
-        due.tell();
+        due.send();
         self.context.waiters.notify(self.id.index);
     }
 
-    /// Whether all that was taken is committed.
+    /// Returns true if every accepted batch is committed.
     pub(crate) fn is_drained(&self) -> bool {
         let log = self.log.lock();
         log.next == self.end()
     }
 
-    /// Records where the partition begins now. True if that is news.
+    /// Advances the start offset. Returns true if it changed.
     pub(crate) fn moved_start(&self, start: Offset) -> bool {
         self.extent.start.fetch_max(start.get(), Ordering::SeqCst) < start.get()
     }
 
-    /// Records where the partition begins and of how large it is. May wait for the disk.
+    /// Updates the start offset and size after a deletion. May block.
     pub(crate) fn shrunk(&self, store: &dyn Store, start: Offset) {
         if self.moved_start(start) {
             self.measure(store);
         }
     }
 
-    /// Records how large it is. May wait for the disk.
+    /// Updates the size from the store. May block.
     pub(crate) fn measure(&self, store: &dyn Store) {
         if let Ok(bytes) = store.size(self.id) {
             self.extent.bytes.store(bytes, Ordering::Relaxed);
         }
     }
 
-    /// Takes a batch. The receiver hears once it is as durable as `acks` says, or lost; dropping it changes
-    /// nothing.
-    /// `budget` is dropped then.
+    /// Appends a batch as the leader. The receiver gets the outcome once the batch is as durable as `acks` requires, or
+    /// has failed. Dropping the receiver does not cancel the append. `budget` is dropped when the local write
+    /// completes.
     pub(crate) fn append(
         self: &Arc<Self>,
         store: &dyn Store,
         mut batch: Batch,
         acks: Acks,
         budget: impl Send + Sync + 'static,
-    ) -> Result<oneshot::Receiver<Appended>, PublishError> {
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let budget = Arc::new(budget);
         let mut log = self.log.lock();
         loop {
             self.apply_losses(&mut log);
-            // Looked at where the epoch is written, so that nobody writes under the epoch of a successor.
+            // Checked under the lock that guards the epoch, so that no batch is written in the next leader's epoch.
             if !log.leads || self.role.resigns.load(Ordering::Acquire) {
                 return Err(deposed());
             }
             let attempt = log.attempt;
-            let judged = judge(&log, &batch, self.is_origin_log());
-            // What it has taken before it still knows.
+            let judged = check_producer(&log, &batch, self.is_origin_log());
+            // A closed replica still answers retries of batches that it accepted.
             if self.context.closed.load(Ordering::SeqCst) && !matches!(judged, Ok(Some(_))) {
                 return Err(PublishError::Superseded);
             }
             if let Some(original) = judged? {
                 match self.follow(&log, original) {
-                    Some(answer) => return Ok(answer),
-                    // Its loss was noted a moment ago: judge again.
+                    Some(reply) => return Ok(reply),
+                    // The original was just lost, so roll back and check again.
                     None => continue,
                 }
             }
-            // Placed while nobody else holds its bytes, so that they are not copied.
+            // Assign the offset while the buffer is unshared, which avoids a copy.
             batch = batch.placed_at(log.next, self.leader_epoch());
             match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
                 Err(AppendError::OutOfOrder { .. }) if self.apply_losses(&mut log) > attempt => {}
@@ -366,8 +363,8 @@ impl Replica {
         }
     }
 
-    /// What is committed of the producers, for nothing else is sure to stay: the encoded table, and where the
-    /// log ends with it. `None` while that is not known.
+    /// Returns the encoded producer table up to the high watermark, and that offset. Uncommitted batches may still be
+    /// lost, so they are left out. Returns `None` while the high watermark is unknown.
     pub(crate) fn saved_producers(&self) -> Option<(Vec<u8>, Offset)> {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
@@ -379,7 +376,7 @@ impl Replica {
         Some((log.producers.encode(end), end))
     }
 
-    /// Hands over a batch that has its place.
+    /// Passes a batch with assigned offsets to the store.
     fn store(
         self: &Arc<Self>,
         log: &mut Log,
@@ -397,18 +394,18 @@ impl Replica {
             Some(signer) => signer.sign(self.id, batch),
             None => batch,
         };
-        let (answer, receiver) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         let header = batch.header();
         let (this, kept, attempt) = (Arc::clone(self), batch.clone(), log.attempt);
         let done = Box::new(move |result| {
-            this.finish(attempt, (kept, acks), result, answer);
+            this.finish(attempt, (kept, acks), result, reply);
             drop(budget);
         });
         store.append(self.id, batch, done)?;
         log.next = next;
         log.last_epoch = Some(header.leader_epoch);
-        if let Some(begun) = &mut log.begun {
-            begun.note(&header);
+        if let Some(first_sequences) = &mut log.first_sequences {
+            first_sequences.note(&header);
         }
         log.producers.record(&header, self.end());
         Ok(receiver)
@@ -423,14 +420,14 @@ pub(crate) const fn deposed() -> PublishError {
     PublishError::LeaderUnavailable(Outage::Deposed)
 }
 
-/// Whether a batch was not taken because another node leads by now, or is about to.
+/// Returns true if a batch was rejected because leadership has moved or is moving.
 pub(crate) const fn is_deposed(error: &PublishError) -> bool {
     matches!(error, PublishError::LeaderUnavailable(Outage::Deposed))
 }
 
-/// What the producers' rules say of a batch: the original, if it was taken before.
-/// Of a producer that was at another node meanwhile some are missing in an origin log.
-fn judge(
+/// Checks a batch against the producer table, and returns the original if it is a retry. An origin log allows sequence
+/// gaps, because the producer may have used another node.
+fn check_producer(
     log: &Log,
     batch: &Batch,
     is_origin_log: bool,
@@ -446,9 +443,12 @@ fn judge(
         Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
             Ok(None)
         }
-        // It was on its way to a node that has died since, and others have overtaken it.
+        // The batch was sent to a node that failed around a change of mode, and later batches overtook it.
         Verdict::OutOfOrder { .. }
-            if log.begun.as_ref().is_some_and(|it| it.is_before(producer)) =>
+            if log
+                .first_sequences
+                .as_ref()
+                .is_some_and(|it| it.is_before(producer)) =>
         {
             Ok(None)
         }

@@ -1,5 +1,5 @@
-//! Replication of led topics. Followers ask their leader for what comes next ([`follow`]), the leader answers
-//! ([`serve`]) and tells the cluster which of them are in sync ([`in_sync`]).
+//! Leader-follower replication. Followers fetch from their leader ([`follow`]), and the leader serves them ([`serve`])
+//! and maintains the ISR ([`in_sync`]).
 
 mod follow;
 pub(crate) mod in_sync;
@@ -21,19 +21,17 @@ use crate::replica::Replica;
 use crate::topics::Topics;
 use crate::watchdog::Watchdog;
 
-/// How long what was taken has to be committed, if the followers are near.
-const DRAIN_PATIENCE: Duration = Duration::from_millis(200);
-/// How often to check whether it is.
+/// The time for committing accepted batches before a leadership transfer, in addition to two round trips.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
-/// How long the cluster has to agree.
-const AGREE_PATIENCE: Duration = Duration::from_secs(2);
+/// The timeout for proposing a leadership transfer.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a replication that closes waits for its followers.
-const COPIED_WITHIN: Duration = Duration::from_millis(500);
-/// How often it looks whether they are done.
-const COPIED_INTERVAL: Duration = Duration::from_millis(2);
+/// The time that a shutdown waits for the followers to catch up.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
+const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Keeps the replicas of led partitions equal.
+/// The service that replicates the partitions of leader-mode topics.
 #[derive(Debug)]
 pub(crate) struct Replication {
     node: Arc<Node>,
@@ -41,7 +39,7 @@ pub(crate) struct Replication {
     topics: Arc<Topics>,
     watchdog: Arc<Watchdog>,
     followers: Followers,
-    /// When a repair of each partition last failed. Held during a repair.
+    /// The time of each partition's last failed repair. The lock also serializes repairs.
     repairs: tokio::sync::Mutex<BTreeMap<PartitionId, Instant>>,
 }
 
@@ -62,17 +60,18 @@ impl Replication {
         })
     }
 
-    /// Lets other nodes lead these partitions, as `command` says. It is given those of which everything is committed in
-    /// time; this node goes on with the others, unless the command is about them too.
+    /// Transfers the leadership of `partitions`. Stops their appends, waits for them to drain, and proposes the result
+    /// of `command`, which receives the partitions that drained in time. Partitions that this node still leads
+    /// afterwards accept appends again.
     ///
-    /// The partitions take no records meanwhile. Publishers wait, and continue with the next leader.
-    pub(crate) async fn hand_over(
+    /// Publishers wait during the transfer, and then continue with the next leader.
+    pub(crate) async fn transfer_leadership(
         &self,
         partitions: &[Arc<Replica>],
         command: impl FnOnce(&BTreeSet<PartitionId>) -> Option<Command>,
     ) {
         partitions.iter().for_each(|replica| replica.resign());
-        let until = Instant::now() + DRAIN_PATIENCE + self.node.farthest() * 2;
+        let until = Instant::now() + DRAIN_TIMEOUT + self.node.farthest() * 2;
         let is_drained = || partitions.iter().all(|replica| replica.is_drained());
         while !is_drained() && Instant::now() < until {
             sleep(DRAIN_INTERVAL).await;
@@ -80,8 +79,8 @@ impl Replication {
         let drained = partitions.iter().filter(|replica| replica.is_drained());
         if let Some(command) = command(&drained.map(|replica| replica.id).collect()) {
             let partitions = partitions.len();
-            if let Err(error) = self.node.propose_within(AGREE_PATIENCE, command).await {
-                tracing::debug!(partitions, %error, "could not hand over partitions");
+            if let Err(error) = self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
+                tracing::debug!(partitions, %error, "could not transfer leadership");
             }
         }
         let catalog = self.node.catalog();
@@ -93,22 +92,22 @@ impl Replication {
         kept.for_each(|replica| replica.resume());
     }
 
-    /// Waits a moment until the followers have what this node has taken as a leader: other nodes wait for
-    /// its answers, and would do so until the connection is cut.
-    pub(crate) async fn until_copied(&self) {
+    /// Waits briefly until the followers have all batches that this leader accepted. Otherwise nodes that forwarded
+    /// them would get no receipt.
+    pub(crate) async fn until_replicated(&self) {
         let topics = self.topics.all();
-        let is_copied = || {
+        let is_replicated = || {
             topics
                 .iter()
                 .flat_map(|it| it.replicas())
                 .all(|it| it.is_written() && !it.has_waiting())
         };
         let copied = async {
-            while !is_copied() {
-                sleep(COPIED_INTERVAL).await;
+            while !is_replicated() {
+                sleep(SHUTDOWN_INTERVAL).await;
             }
         };
-        // What is left then has an unknown outcome.
-        drop(timeout(COPIED_WITHIN + self.node.farthest() * 2, copied).await);
+        // Batches still uncommitted after the timeout get an unknown outcome.
+        drop(timeout(SHUTDOWN_TIMEOUT + self.node.farthest() * 2, copied).await);
     }
 }

@@ -1,7 +1,7 @@
-//! A revision that only grows, and a notification for each time that it does.
+//! A monotonic counter with change notifications.
 //!
-//! A `watch` of tokio wakes those who wait in an order drawn at random, which no seed of a simulation
-//! reaches. Here they are woken in the order in which they began to wait.
+//! Tokio's `watch` wakes its receivers in a random order that a simulation's seed does not control. This type wakes
+//! them in the order in which they started waiting.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,19 +10,19 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// The newest revision. Clones are the same one.
+/// A shared revision counter. Clones refer to the same counter.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Revision(Arc<Shared>);
+pub(crate) struct Revision(Arc<Counter>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct Counter {
     newest: AtomicU64,
     changed: Notify,
 }
 
-/// Hears of each new revision.
+/// A watcher of a [`Revision`]. Background tasks also receive one as their shutdown signal.
 #[derive(Debug)]
-pub(crate) struct News {
+pub(crate) struct RevisionWatcher {
     revision: Revision,
     seen: u64,
 }
@@ -32,27 +32,27 @@ impl Revision {
         self.0.newest.load(Ordering::SeqCst)
     }
 
-    /// Never back.
+    /// Raises the revision to `to`, if that is higher.
     pub(crate) fn raise(&self, to: u64) {
         if self.0.newest.fetch_max(to, Ordering::SeqCst) < to {
             self.0.changed.notify_waiters();
         }
     }
 
-    /// To the next one.
+    /// Increments the revision.
     pub(crate) fn advance(&self) {
         self.0.newest.fetch_add(1, Ordering::SeqCst);
         self.0.changed.notify_waiters();
     }
 
-    /// Waits for this revision, or a later one.
+    /// Waits until the revision is at least `revision`.
     pub(crate) async fn reached(&self, revision: u64) {
         self.wait_for(|newest| newest >= revision).await;
     }
 
     async fn wait_for(&self, is_it: impl Fn(u64) -> bool) {
         loop {
-            // Before the look: what comes after it is not missed.
+            // Created before the check, so that no notification is missed.
             let changed = self.0.changed.notified();
             if is_it(self.get()) {
                 return;
@@ -61,22 +61,22 @@ impl Revision {
         }
     }
 
-    /// What comes after the present one.
-    pub(crate) fn news(&self) -> News {
-        News {
+    /// Returns a watcher for revisions after the current one.
+    pub(crate) fn watcher(&self) -> RevisionWatcher {
+        RevisionWatcher {
             revision: self.clone(),
             seen: self.get(),
         }
     }
 }
 
-impl News {
-    /// What came until now is no longer signalled.
+impl RevisionWatcher {
+    /// Marks the current revision as seen.
     pub(crate) fn mark_seen(&mut self) {
         self.seen = self.revision.get();
     }
 
-    /// Waits for a revision that was not seen.
+    /// Waits for an unseen revision, and marks it as seen.
     pub(crate) async fn changed(&mut self) {
         let seen = self.seen;
         self.revision.wait_for(|newest| newest > seen).await;
@@ -93,7 +93,7 @@ impl News {
     }
 }
 
-/// Ticks at once, then at this interval. Missed ticks are not made up for.
+/// Returns an interval that ticks immediately and then every `period`, without catching up on missed ticks.
 pub(crate) fn every(period: Duration) -> Interval {
     let mut ticks = interval(period.max(Duration::from_millis(1)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,4 +1,4 @@
-//! Answers the brokers of other nodes.
+//! The server side of calls between brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,36 +15,38 @@ use crate::api::{Acks, ReadRequest, Start, deadline};
 use crate::directory::Profile;
 use crate::error::{PublishError, TopicError};
 use crate::groups::STAND_IN;
-use crate::node::budget::AnswerMemory;
+use crate::node::budget::ResponseMemory;
 use crate::partition::extent;
 use crate::remote::FetchSize;
-use crate::remote::answer::{Answered, not_leader};
+use crate::remote::answer::{ReservedResponse, not_leader};
 use crate::remote::message::receipt::PeerReceipt;
-use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Request, Response};
+use crate::remote::message::{
+    GroupRequest, GroupResponse, PartitionEpoch, Request, RequestKind, Response,
+};
 use crate::services::Services;
 use crate::topic::Topic;
-use crate::topic::lookup::Sought;
+use crate::topic::lookup::SearchResult;
 use crate::topics::internal::GROUPS_ID;
 
-/// How long this node has to learn what a caller knows already.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
+/// The time that this node has to catch up to a caller's catalog revision.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The answer to a question, or the one that ends it early.
-type Answer = Result<Answered, Response>;
+/// A response. `Err` holds an early rejection, so that handlers can use `?`.
+type HandlerResult = Result<ReservedResponse, Response>;
 
-/// The broker as other nodes call it. Cheap to clone.
+/// The handler for requests from other nodes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Rpc(pub(crate) Arc<Services>);
 
 impl Rpc {
-    /// Answers a request. The caller has verified that it comes from `from`. Dropping the future cancels a wait.
+    /// Handles a request. The caller must have authenticated `from`. Dropping the future cancels a long poll.
     pub fn answer(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let services = Arc::clone(&self.0);
         Box::pin(async move {
             let answer = match Request::decode(request) {
                 Ok(request) => services.answer(from, request).await,
                 Err(error) => {
-                    tracing::warn!(%from, %error, "an invalid request");
+                    tracing::warn!(%from, %error, "could not decode a request from another node");
                     Response::Refused(error.to_string()).into()
                 }
             };
@@ -55,40 +57,49 @@ impl Rpc {
 }
 
 impl Services {
-    async fn answer(&self, from: NodeId, request: Request) -> Answered {
-        let Request { revision, ask } = request;
-        // Followers are answered to the end: what was taken is acknowledged once they have it.
-        if self.node.is_closed() && !matches!(ask, Ask::Follow { .. } | Ask::Producers { .. }) {
+    async fn answer(&self, from: NodeId, request: Request) -> ReservedResponse {
+        let Request {
+            revision,
+            kind: request,
+        } = request;
+        // Followers are served during shutdown, so that accepted batches can still be committed.
+        if self.node.is_closed()
+            && !matches!(
+                request,
+                RequestKind::Follow { .. } | RequestKind::Producers { .. }
+            )
+        {
             return stopping().into();
         }
-        if let Err(early) = self.catch_up(revision, &ask).await {
+        if let Err(early) = self.catch_up(revision, &request).await {
             return early.into();
         }
-        let answer = self.answer_ask(from, ask).await;
-        answer.unwrap_or_else(Answered::from)
+        let answer = self.dispatch(from, request).await;
+        answer.unwrap_or_else(ReservedResponse::from)
     }
 
-    /// Learns what the caller knows already, where that is needed: to make a large topic takes long, and
-    /// what this node leads already is answered for meanwhile.
-    async fn catch_up(&self, revision: u64, ask: &Ask) -> Result<(), Response> {
-        let partitions = ask.partitions();
+    /// Waits until this node has applied the caller's catalog revision. Skips the wait if this node already leads the
+    /// requested partitions, because creating a large topic can take long.
+    async fn catch_up(&self, revision: u64, request: &RequestKind) -> Result<(), Response> {
+        let partitions = request.partitions();
         if let Some((topic, led)) = &partitions
             && self.led_topic(*topic, led).is_ok()
         {
             return Ok(());
         }
-        let reached = timeout(CATCH_UP_PATIENCE, self.topics.applied.reached(revision)).await;
-        // Who coordinates a group stands in the catalog, however much is still to be made of that.
+        let reached = timeout(CATCH_UP_TIMEOUT, self.topics.applied.reached(revision)).await;
+        // Other requests proceed anyway. A group's coordinator, for example, follows from the catalog even before that
+        // is fully applied.
         if reached.is_err() && partitions.is_some() {
             return Err(self.behind());
         }
         Ok(())
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each question")]
-    async fn answer_ask(&self, from: NodeId, ask: Ask) -> Answer {
-        Ok(match ask {
-            Ask::Fetch {
+    #[expect(clippy::too_many_lines, reason = "one arm per request kind")]
+    async fn dispatch(&self, from: NodeId, request: RequestKind) -> HandlerResult {
+        Ok(match request {
+            RequestKind::Fetch {
                 topic,
                 positions,
                 max_bytes,
@@ -99,38 +110,38 @@ impl Services {
                     max_bytes: max_bytes as usize,
                     max_records: max_records.map(|count| count as usize),
                 };
-                Box::pin(self.answer_fetch(from, topic, &positions, size, wait)).await?
+                Box::pin(self.serve_fetch(from, topic, &positions, size, wait)).await?
             }
-            Ask::Append {
+            RequestKind::Append {
                 topic,
                 partition,
                 batches,
             } => {
-                let appended = self.answer_append(topic, partition, batches, Acks::All);
+                let appended = self.serve_append(topic, partition, batches, Acks::All);
                 Box::pin(appended).await?
             }
-            Ask::AppendQuickly {
+            RequestKind::AppendQuickly {
                 topic,
                 partition,
                 batches,
             } => {
-                let appended = self.answer_append(topic, partition, batches, Acks::Leader);
+                let appended = self.serve_append(topic, partition, batches, Acks::Leader);
                 Box::pin(appended).await?
             }
-            Ask::Resolve {
+            RequestKind::Resolve {
                 topic,
                 partitions,
                 start,
             } => {
                 let topic = self.led_topic(topic, &partitions)?;
-                let resolved = Box::pin(self.answer_resolve(&topic, &partitions, &start));
+                let resolved = Box::pin(self.serve_resolve(&topic, &partitions, &start));
                 resolved.await.into()
             }
-            Ask::Extents { topic, partitions } => {
+            RequestKind::Extents { topic, partitions } => {
                 let topic = self.led_topic(topic, &partitions)?;
                 extents(&topic, &partitions).into()
             }
-            Ask::Poll(poll) => {
+            RequestKind::Poll(poll) => {
                 let request = ReadRequest {
                     copy: Some(self.node.id()),
                     ..poll.into()
@@ -140,17 +151,17 @@ impl Services {
                     .map_or_else(Response::FetchFailed, Response::Polled)
                     .into()
             }
-            Ask::Lags { topic, partitions } => {
+            RequestKind::Lags { topic, partitions } => {
                 let topic = self.led_topic(topic, &partitions)?;
                 Response::Lags(self.admin.local_lags(&topic, indexes(&partitions))).into()
             }
-            Ask::Last { topic, partitions } => {
+            RequestKind::Last { topic, partitions } => {
                 let topic = self.led_topic(topic, &partitions)?;
                 let last = Box::pin(self.read.last_local(&topic, indexes(&partitions))).await;
                 last.map_or_else(Response::FetchFailed, Response::Last)
                     .into()
             }
-            Ask::Seek {
+            RequestKind::Seek {
                 topic,
                 partition,
                 key,
@@ -159,7 +170,7 @@ impl Services {
                 let topic = self.led_topic(topic, &[partition])?;
                 let sought = self.read.seek_local(&topic, partition.index, &key, before);
                 match Box::pin(sought).await {
-                    Ok(Sought {
+                    Ok(SearchResult {
                         found: None,
                         before: Some(before),
                     }) => Response::Further(before),
@@ -168,46 +179,45 @@ impl Services {
                 }
                 .into()
             }
-            Ask::DeleteRecords {
+            RequestKind::DeleteRecords {
                 topic,
                 partition,
                 before,
-            } => Box::pin(self.answer_delete_records(topic, partition, before)).await?,
-            Ask::Group { coordinator, ask } => {
+            } => Box::pin(self.serve_delete_records(topic, partition, before)).await?,
+            RequestKind::Group {
+                coordinator,
+                request,
+            } => {
                 self.check_coordinator(coordinator)?;
-                // Boxed, as all that is large: every answer takes the memory of the largest.
-                Box::pin(self.answer_group_ask(from, coordinator.index, ask)).await
+                // Large futures are boxed, because every request would otherwise take the memory of the largest arm.
+                Box::pin(self.serve_group_request(from, coordinator.index, request)).await
             }
-            Ask::Follow {
+            RequestKind::Follow {
                 session,
                 copies,
                 moved,
                 max_bytes,
                 wait,
             } => {
-                let follow = self.replication.answer_follow(
-                    from,
-                    session,
-                    (copies, &moved),
-                    max_bytes,
-                    wait,
-                );
+                let follow =
+                    self.replication
+                        .serve_follow(from, session, (copies, &moved), max_bytes, wait);
                 Box::pin(follow).await
             }
-            Ask::Producers { topic, partition } => {
-                self.replication.answer_producers(topic, partition).into()
+            RequestKind::Producers { topic, partition } => {
+                self.replication.serve_producers(topic, partition).into()
             }
-            Ask::Take { topic, batch, acks } => {
-                let taken = Box::pin(self.publish.take_for_drained(topic, batch, acks)).await;
+            RequestKind::Take { topic, batch, acks } => {
+                let taken = Box::pin(self.publish.append_for_drained(topic, batch, acks)).await;
                 let copies = taken.as_ref().map_or(0, |receipt| receipt.copies);
                 let taken = taken.map(|receipt| (receipt.partition, receipt.into()));
                 Response::TakenFor { taken, copies }.into()
             }
-            Ask::Ended { node, incarnation } => {
+            RequestKind::Ended { node, incarnation } => {
                 Box::pin(self.watchdog.hear_of_end(node, Incarnation(incarnation))).await;
                 Response::Noted.into()
             }
-            Ask::Batches {
+            RequestKind::Batches {
                 topic,
                 partition,
                 from: start,
@@ -215,34 +225,36 @@ impl Services {
             } => {
                 Box::pin(
                     self.replication
-                        .answer_batches(from, topic, partition, start..to),
+                        .serve_batches(from, topic, partition, start..to),
                 )
                 .await?
             }
-            Ask::Push { parts } => Box::pin(self.gossip.take_pushed(from, parts)).await.into(),
-            Ask::Tell {
+            RequestKind::Push { parts } => {
+                Box::pin(self.gossip.take_pushed(from, parts)).await.into()
+            }
+            RequestKind::Tell {
                 topic,
                 heads,
                 is_all,
             } => self.gossip.hear_heads(from, topic, &heads, is_all).into(),
-            Ask::Pull {
+            RequestKind::Pull {
                 log,
                 from: at,
                 max_bytes,
             } => Box::pin(self.gossip.answer_pull(from, log, at, max_bytes)).await,
-            Ask::Await { log, end, wait } => {
+            RequestKind::Await { log, end, wait } => {
                 let until = deadline(wait);
                 Box::pin(self.gossip.answer_await(log, end, until))
                     .await
                     .into()
             }
-            Ask::Subscribe { topic, is_on } => {
+            RequestKind::Subscribe { topic, is_on } => {
                 match Box::pin(self.gossip.subscribe_by_id(topic, is_on)).await {
                     Ok(()) => Response::Noted.into(),
                     Err(error) => Response::Refused(error.to_string()).into(),
                 }
             }
-            Ask::ChangeSubscriptions {
+            RequestKind::ChangeSubscriptions {
                 node,
                 topics,
                 is_on,
@@ -251,36 +263,40 @@ impl Services {
                 Err(TopicError::TooMany(why)) => Response::Profile(Err(why)).into(),
                 Err(error) => Response::Refused(error.to_string()).into(),
             },
-            Ask::Profiles { profiles } => {
+            RequestKind::Profiles { profiles } => {
                 self.directory.note_sender(from);
                 match Box::pin(self.directory.receive(profiles)).await {
                     Ok(()) => Response::Noted.into(),
                     Err(error) => Response::Refused(error.to_string()).into(),
                 }
             }
-            Ask::Provisional { topic, name } => {
+            RequestKind::Provisional { topic, name } => {
                 match Box::pin(self.adoption.on_announcement(topic, &name)).await {
                     Ok(stage) => Response::Stage(stage).into(),
                     Err(error) => Response::Refused(error.to_string()).into(),
                 }
             }
-            Ask::Logs { topic } => {
+            RequestKind::Logs { topic } => {
                 let topic = self.topics.gossiped_by_id(topic);
                 let logs = topic.map(|topic| self.gossip.local_logs(&topic));
                 Response::Logs(logs.unwrap_or_default()).into()
             }
-            Ask::Understands { version } if version <= NEWEST_VERSION => Response::Noted.into(),
-            Ask::Understands { version } => {
+            RequestKind::Understands { version } if version <= NEWEST_VERSION => {
+                Response::Noted.into()
+            }
+            RequestKind::Understands { version } => {
                 Response::Refused(format!("it does not know version {version}")).into()
             }
-            Ask::Health(health) => Response::Health(self.watchdog.hear_health(from, health)).into(),
-            Ask::Visits { group } => Response::Visits(self.groups.visits_of(&group)).into(),
-            Ask::Publishers { topic } => {
+            RequestKind::Health(health) => {
+                Response::Health(self.watchdog.hear_health(from, health)).into()
+            }
+            RequestKind::Visits { group } => Response::Visits(self.groups.visits_of(&group)).into(),
+            RequestKind::Publishers { topic } => {
                 Response::Publishers(self.publish.local_publishers(topic)).into()
             }
-            Ask::Time => Response::Time(self.node.clock.wall()).into(),
-            Ask::Ages { logs } => Response::Ages(self.retention.told_ages(&logs)).into(),
-            Ask::Groups { after } => {
+            RequestKind::Time => Response::Time(self.node.clock.wall()).into(),
+            RequestKind::Ages { logs } => Response::Ages(self.retention.told_ages(&logs)).into(),
+            RequestKind::Groups { after } => {
                 let listed = self.groups.local_groups(after.as_deref(), FETCH_BYTES_MAX);
                 let (mut groups, more) = Box::pin(listed).await;
                 Box::pin(self.groups.add_lags(&mut groups)).await;
@@ -289,13 +305,13 @@ impl Services {
         })
     }
 
-    async fn answer_append(
+    async fn serve_append(
         &self,
         topic: TopicId,
-        partition: Led,
+        partition: PartitionEpoch,
         batches: Vec<Batch>,
         acks: Acks,
-    ) -> Answer {
+    ) -> HandlerResult {
         let topic = self.led_topic(topic, &[partition])?;
         let partition = topic.partition(partition.index);
         let partition = partition.ok_or_else(|| not_leader(&self.node, None))?;
@@ -307,12 +323,12 @@ impl Services {
         Ok(self.published(outcomes.collect()).into())
     }
 
-    async fn answer_delete_records(
+    async fn serve_delete_records(
         &self,
         topic: TopicId,
-        partition: Led,
+        partition: PartitionEpoch,
         before: Offset,
-    ) -> Answer {
+    ) -> HandlerResult {
         let topic = self.led_topic(topic, &[partition])?;
         let led = topic.led(partition.index);
         let led = led.ok_or_else(|| not_leader(&self.node, None))?;
@@ -321,10 +337,10 @@ impl Services {
         Ok(answer.into())
     }
 
-    /// In words that the caller understands.
+    /// Builds the append response in a form that the cluster version supports.
     fn published(&self, outcomes: Vec<Result<PeerReceipt, PublishError>>) -> Response {
         if self.node.catalog().version() == 0 {
-            return Response::Appended(outcomes);
+            return Response::AppendOutcome(outcomes);
         }
         let copies = outcomes
             .iter()
@@ -335,32 +351,37 @@ impl Services {
         }
     }
 
-    async fn answer_fetch(
+    async fn serve_fetch(
         &self,
         from: NodeId,
         topic: TopicId,
-        positions: &[(Led, Offset)],
+        positions: &[(PartitionEpoch, Offset)],
         size: FetchSize,
         wait: Duration,
-    ) -> Answer {
-        let led: Vec<Led> = positions.iter().map(|(led, _)| *led).collect();
+    ) -> HandlerResult {
+        let led: Vec<PartitionEpoch> = positions.iter().map(|(led, _)| *led).collect();
         let led_topic = || self.led_topic(topic, &led);
         let positions = positions.iter().map(|(led, at)| (led.index, *at)).collect();
-        let mut memory = AnswerMemory::to(from);
+        let mut memory = ResponseMemory::to(from);
         let parts = self
             .read
             .read_for_peer(led_topic()?, positions, size, wait, &mut memory);
         let response = Response::Fetched(parts.await.map_err(Response::FetchFailed)?);
         if self.node.is_closed() {
-            // After an empty answer the other node would ask again at once.
+            // An empty response would make the other node fetch again immediately.
             return Err(stopping());
         }
         // Leadership may have moved during the wait.
         led_topic()?;
-        Ok(Answered { response, memory })
+        Ok(ReservedResponse { response, memory })
     }
 
-    async fn answer_resolve(&self, topic: &Arc<Topic>, led: &[Led], start: &Start) -> Response {
+    async fn serve_resolve(
+        &self,
+        topic: &Arc<Topic>,
+        led: &[PartitionEpoch],
+        start: &Start,
+    ) -> Response {
         if matches!(start, Start::Cursor(_)) {
             return Response::Refused("a cursor says itself where it stands".to_owned());
         }
@@ -368,24 +389,28 @@ impl Services {
         resolved.map_or_else(Response::FetchFailed, Response::Resolved)
     }
 
-    async fn answer_group_ask(
+    async fn serve_group_request(
         &self,
         from: NodeId,
         index: PartitionIndex,
-        ask: GroupAsk,
-    ) -> Answered {
-        let mut memory = AnswerMemory::to(from);
-        let mut answer = self.groups.answer_group(index, ask, &mut memory).await;
-        if let Ok(GroupAnswer::Described(group)) = &mut answer {
+        request: GroupRequest,
+    ) -> ReservedResponse {
+        let mut memory = ResponseMemory::to(from);
+        let mut answer = self.groups.answer_group(index, request, &mut memory).await;
+        if let Ok(GroupResponse::Described(group)) = &mut answer {
             Box::pin(self.groups.add_lags(std::slice::from_mut(group))).await;
         }
         let answer = answer.map(Box::new);
         let response = answer.map_or_else(Response::GroupFailed, Response::Group);
-        Answered { response, memory }
+        ReservedResponse { response, memory }
     }
 
-    /// A topic, all of whose partitions that are asked for this node leads under these epochs.
-    fn led_topic(&self, id: TopicId, partitions: &[Led]) -> Result<Arc<Topic>, Response> {
+    /// Returns the topic if this node leads all of `partitions` in the given epochs.
+    fn led_topic(
+        &self,
+        id: TopicId,
+        partitions: &[PartitionEpoch],
+    ) -> Result<Arc<Topic>, Response> {
         let topic = self
             .topics
             .by_id(id)
@@ -396,7 +421,7 @@ impl Services {
         Ok(topic)
     }
 
-    fn check_led(&self, topic: &Topic, led: Led) -> Result<(), Response> {
+    fn check_led(&self, topic: &Topic, led: PartitionEpoch) -> Result<(), Response> {
         let partition = topic
             .partition(led.index)
             .ok_or_else(|| not_leader(&self.node, None))?;
@@ -407,7 +432,7 @@ impl Services {
         }
         match partition.led() {
             Some(_) => Ok(()),
-            // It is to lead, and has not made the partition yet.
+            // This node is the leader, but is not ready to serve the partition.
             None => Err(match self.topics.applied.failure(topic.id) {
                 Some(why) => Response::Refused(why.to_string()),
                 None => self.behind(),
@@ -415,7 +440,7 @@ impl Services {
         }
     }
 
-    fn check_coordinator(&self, coordinator: Led) -> Result<(), Response> {
+    fn check_coordinator(&self, coordinator: PartitionEpoch) -> Result<(), Response> {
         if coordinator.index == STAND_IN {
             return Ok(());
         }
@@ -441,11 +466,11 @@ fn stopping() -> Response {
     Response::Refused("the node is stopping".to_owned())
 }
 
-fn indexes(led: &[Led]) -> Vec<PartitionIndex> {
+fn indexes(led: &[PartitionEpoch]) -> Vec<PartitionIndex> {
     led.iter().map(|led| led.index).collect()
 }
 
-fn extents(topic: &Topic, led: &[Led]) -> Response {
+fn extents(topic: &Topic, led: &[PartitionEpoch]) -> Response {
     let extents = led.iter().filter_map(|led| {
         let replica = topic.led(led.index)?;
         Some((led.index, extent(&replica)))

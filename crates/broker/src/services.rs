@@ -1,4 +1,4 @@
-//! The parts list of a broker. Each service gets handles to the ones before it, and knows none after it.
+//! Wires up the broker's services. Each depends only on services created before it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use crate::error::OpenError;
 use crate::gossip::Gossip;
 use crate::groups::Groups;
 
-use crate::node::{Node, Seams};
+use crate::node::{Environment, Node};
 use crate::open::restore;
-use crate::publish::Publishing;
-use crate::read::Reading;
+use crate::publish::PublishService;
+use crate::read::ReadService;
 use crate::reconcile::Reconciler;
 use crate::remote::Remote;
 use crate::replicate::Replication;
 use crate::retention::Retention;
-use crate::revision::{News, every};
+use crate::revision::{RevisionWatcher, every};
 use crate::switching::Switching;
 use crate::tasks::Tasks;
 use crate::topics::Topics;
@@ -39,23 +39,28 @@ pub(crate) struct Services {
     pub(crate) retention: Arc<Retention>,
     pub(crate) replication: Arc<Replication>,
     pub(crate) gossip: Arc<Gossip>,
-    pub(crate) publish: Arc<Publishing>,
+    pub(crate) publish: Arc<PublishService>,
     pub(crate) adoption: Arc<Adoption>,
-    pub(crate) read: Arc<Reading>,
+    pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) admin: Arc<Admin>,
 }
 
 impl Services {
-    /// Restores what is on the disk, applies the catalog, and starts the tasks.
+    /// Restores the state on disk, applies the catalog, and starts the background tasks.
     #[expect(clippy::too_many_lines, reason = "one line for each handle")]
     pub(crate) async fn start(
         data: &Path,
-        seams: Seams,
+        environment: Environment,
         options: BrokerOptions,
     ) -> Result<(Arc<Self>, Tasks), OpenError> {
-        let restored = restore(data, &seams, &options).await?;
-        let node = Node::new(seams, options, restored.metadata, restored.registration);
+        let restored = restore(data, &environment, &options).await?;
+        let node = Node::new(
+            environment,
+            options,
+            restored.metadata,
+            restored.registration,
+        );
         for entry in restored.provisional {
             node.provisional.put(entry);
         }
@@ -88,7 +93,8 @@ impl Services {
             directory.clone(),
             data,
         );
-        let publish = Publishing::new(node.clone(), remote.clone(), topics.clone(), gossip.clone());
+        let publish =
+            PublishService::new(node.clone(), remote.clone(), topics.clone(), gossip.clone());
         let switching = Arc::new(Switching {
             node: node.clone(),
             topics: topics.clone(),
@@ -101,7 +107,7 @@ impl Services {
             topics: topics.clone(),
             publish: publish.clone(),
         });
-        let read = Arc::new(Reading {
+        let read = Arc::new(ReadService {
             node: node.clone(),
             remote: remote.clone(),
             topics: topics.clone(),
@@ -168,7 +174,7 @@ impl Services {
         tasks.spawn(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);
         tasks.spawn(reconciler, Reconciler::follow_catalog);
-        tasks.spawn(&self.publish, Publishing::stock_producer_ids);
+        tasks.spawn(&self.publish, PublishService::refill_producer_ids);
         tasks.spawn(&self.topics, Topics::balance_replicas);
         tasks.spawn(&self.replication, Replication::follow_leaders);
         tasks.spawn(&self.replication, Replication::watch_followers);
@@ -185,16 +191,16 @@ impl Services {
         tasks
     }
 
-    async fn expire_regularly(self: Arc<Self>, mut stopped: News) {
+    async fn expire_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(self.node.options.retention_interval);
         while stopped.unless_changed(ticks.tick()).await.is_some() {
             self.groups.coordinators.forget_silent();
             self.groups.visits.forget_silent(self.node.time());
             self.publish.publishers.forget_silent(self.node.now());
-            // An old catalog may not know that records are to be kept for longer.
+            // Before registration, the catalog may be stale and miss a longer retention.
             if self.node.registration.check().is_ok() {
                 self.topics.drop_moved().await;
-                // A start cannot read in the log what is deleted now.
+                // Snapshot the producers first, because a restart cannot replay deleted batches.
                 self.topics.save_producers().await;
                 self.retention.retain().await;
             }

@@ -1,4 +1,4 @@
-//! The messages in the data directory of a node that does not run, read without any cluster.
+//! Reads the messages in the data directory of a stopped node, without a cluster.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,32 +11,26 @@ use crate::api::Delivered;
 use crate::error::OpenError;
 use crate::metadata::{Metadata, TopicRow};
 
-/// How much is read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// A topic of which a data directory has messages. One that has changed its mode or its number of partitions is several of
-/// the same name.
+/// A topic in a data directory. A topic that changed its mode or partition count appears as several with the same name.
 #[derive(Debug, Clone)]
 pub struct StoredTopic(TopicRow);
 
-/// What cannot be read of a partition.
+/// A part of a partition that could not be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreadable {
-    /// The partition.
     pub partition: PartitionId,
     /// The first offset that is missing.
     pub from: Offset,
-    /// Why.
     pub why: String,
 }
 
-/// Names a batch among all of its producer's.
-type Number = (ProducerId, ProducerEpoch, Sequence);
+/// The identity of a batch of an idempotent producer.
+type BatchKey = (ProducerId, ProducerEpoch, Sequence);
 
-/// The topics of users in a data directory: by name, and those of one name in the order in which they followed each other.
-///
-/// # Errors
-/// `hark.db` is missing or cannot be read.
+/// Returns the user topics in a data directory, sorted by name and then by creation time. Fails if `hark.db` is missing
+/// or unreadable.
 pub fn stored_topics(data: &Path) -> Result<Vec<StoredTopic>, OpenError> {
     let metadata = Metadata::open(data, None)?;
     let rows = metadata.topics().map_err(|source| OpenError::Control {
@@ -50,18 +44,15 @@ pub fn stored_topics(data: &Path) -> Result<Vec<StoredTopic>, OpenError> {
 }
 
 impl StoredTopic {
-    /// The name under which users know it.
     #[must_use]
     pub const fn name(&self) -> &TopicName {
         &self.0.name
     }
 
-    /// Gives each message to `take`, partition by partition, until that fails. Gives what could not be read.
+    /// Passes each message to `take`, partition by partition, and stops at its first error. Returns the parts that
+    /// could not be read.
     ///
-    /// Messages that were on their way to other nodes are among them, whether or not they were acknowledged.
-    ///
-    /// # Errors
-    /// That of `take`.
+    /// Includes messages that were not yet replicated, whether or not they were acknowledged.
     pub fn read<E>(
         &self,
         store: &dyn Store,
@@ -69,7 +60,7 @@ impl StoredTopic {
     ) -> Result<Vec<Unreadable>, E> {
         let (mut unreadable, mut seen) = (Vec::new(), BTreeSet::new());
         for id in self.0.held_ids() {
-            let mut reading = Reading {
+            let mut reading = PartitionScan {
                 id,
                 store,
                 is_origin_log: false,
@@ -82,23 +73,22 @@ impl StoredTopic {
     }
 }
 
-/// One partition that is read from its start to its end.
-struct Reading<'a> {
+/// A scan of one whole partition.
+struct PartitionScan<'a> {
     id: PartitionId,
     store: &'a dyn Store,
-    /// Whether it is the log of one node in a gossiped topic.
     is_origin_log: bool,
-    /// Batches of such logs that have been read: two nodes may have taken the same one.
-    seen: &'a mut BTreeSet<Number>,
+    /// The batches read from origin logs so far, for skipping duplicates that two nodes accepted.
+    seen: &'a mut BTreeSet<BatchKey>,
     unreadable: &'a mut Vec<Unreadable>,
 }
 
-impl Reading<'_> {
+impl PartitionScan<'_> {
     fn run<E>(&mut self, take: &mut impl FnMut(Delivered) -> Result<(), E>) -> Result<(), E> {
         let bounds = match self.store.bounds(self.id) {
             Ok(bounds) => bounds,
             Err(error) => {
-                self.miss(Offset::ZERO, error.to_string());
+                self.record_unreadable(Offset::ZERO, error.to_string());
                 return Ok(());
             }
         };
@@ -113,11 +103,11 @@ impl Reading<'_> {
                     }
                 }
                 Err(ReadError::Damaged { at, resume_at }) if resume_at > next => {
-                    self.miss(at, "the records are damaged".to_owned());
+                    self.record_unreadable(at, "the records are damaged".to_owned());
                     next = resume_at;
                 }
                 Err(error) => {
-                    self.miss(next, error.to_string());
+                    self.record_unreadable(next, error.to_string());
                     break;
                 }
             }
@@ -147,7 +137,7 @@ impl Reading<'_> {
         let records = match compress::records(batch) {
             Ok(records) => records,
             Err(error) => {
-                self.miss(header.base_offset, error.to_string());
+                self.record_unreadable(header.base_offset, error.to_string());
                 return Ok(());
             }
         };
@@ -155,7 +145,7 @@ impl Reading<'_> {
             let (offset, record) = match item {
                 Ok(item) => item,
                 Err(error) => {
-                    self.miss(header.base_offset, error.to_string());
+                    self.record_unreadable(header.base_offset, error.to_string());
                     return Ok(());
                 }
             };
@@ -170,7 +160,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    fn miss(&mut self, from: Offset, why: String) {
+    fn record_unreadable(&mut self, from: Offset, why: String) {
         self.unreadable.push(Unreadable {
             partition: self.id,
             from,

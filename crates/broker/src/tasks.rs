@@ -1,4 +1,4 @@
-//! What the broker does by itself, from time to time.
+//! The broker's background tasks.
 
 use std::sync::Arc;
 
@@ -6,9 +6,9 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::revision::{News, Revision};
+use crate::revision::{Revision, RevisionWatcher};
 
-/// The running tasks; they end when this is dropped.
+/// The running tasks. Dropping this signals them to stop.
 #[derive(Debug, Default)]
 pub(crate) struct Tasks {
     stop: Revision,
@@ -16,23 +16,23 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
-    /// Starts a task of a service, which gets the signal to stop.
-    pub(crate) fn spawn<S, F>(&self, service: &Arc<S>, task: fn(Arc<S>, News) -> F)
+    /// Spawns a task of a service, and passes it the shutdown signal.
+    pub(crate) fn spawn<S, F>(&self, service: &Arc<S>, task: fn(Arc<S>, RevisionWatcher) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         // Boxed, so that the runtime's code for tasks is compiled once.
-        let task: BoxFuture<'_, ()> = Box::pin(task(Arc::clone(service), self.stop.news()));
+        let task: BoxFuture<'_, ()> = Box::pin(task(Arc::clone(service), self.stop.watcher()));
         self.running.lock().push(tokio::spawn(task));
     }
 
-    /// Lets each finish what it is doing, and waits for that.
+    /// Signals shutdown, and waits for all tasks to finish.
     pub(crate) async fn stop(&self) {
         self.stop.advance();
         let running = std::mem::take(&mut *self.running.lock());
         for task in running {
             if task.await.is_err() {
-                tracing::error!("a task of the broker ended badly");
+                tracing::error!("a background task of the broker panicked");
             }
         }
     }

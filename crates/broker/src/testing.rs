@@ -1,4 +1,4 @@
-//! For the simulator, and for fuzz targets, which want decoders as functions of bytes.
+//! Hooks for the simulator, and decoder entry points for fuzz targets.
 
 use bytes::Bytes;
 use model::Offset;
@@ -8,20 +8,20 @@ use crate::gossip::interest;
 use crate::replica::producers::ProducerTable;
 use crate::topic::duplicates::Duplicates;
 
-/// Any bytes as a record of `__subscriptions`, and what is understood written again.
+/// Decodes a record of `__subscriptions`, and encodes it again.
 #[must_use]
 pub fn reread_subscriptions(bytes: &[u8]) -> Option<Bytes> {
     interest::reread(bytes)
 }
 
-/// The same for what `hark.db` keeps of the producers of a partition.
+/// Decodes a producer snapshot from `hark.db`, and encodes it again.
 #[must_use]
 pub fn reread_producers(bytes: &[u8]) -> Option<Bytes> {
     let table = ProducerTable::decode(bytes)?;
     Some(table.encode(Offset::MAX).into())
 }
 
-/// The same for what it keeps of batches that stand in two logs, without how far these were read.
+/// Decodes a duplicates table from `hark.db`, and encodes it again without its log ends.
 #[must_use]
 pub fn reread_duplicates(bytes: &[u8]) -> Option<Bytes> {
     let duplicates = Duplicates::decode(bytes)?;

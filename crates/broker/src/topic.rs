@@ -25,13 +25,12 @@ use crate::partition::list::Partitions;
 use crate::replica::Replica;
 use crate::waiters::Waiters;
 
-/// A topic that exists, or existed until a moment ago.
+/// A topic that is open on this node. References to it may outlive its deletion.
 pub(crate) struct Topic {
     pub(crate) id: TopicId,
     pub(crate) name: TopicName,
     pub(crate) created: Timestamp,
     pub(crate) partitions: Partitions,
-    /// Fixed for its life.
     kind: Kind,
     me: NodeId,
     pub(crate) waiters: Arc<Waiters>,
@@ -39,33 +38,31 @@ pub(crate) struct Topic {
     pub(crate) state: State,
 }
 
-/// What changes without the catalog.
+/// The topic's node-local state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     deleted: AtomicBool,
-    /// Whether another topic has its name now, so that it takes nothing more.
-    pub(crate) former: Arc<AtomicBool>,
-    /// Whether the topic that had this name before takes nothing more.
+    /// True once a successor has taken over the name, so that this topic accepts no new records.
+    pub(crate) superseded: Arc<AtomicBool>,
+    /// True once the topic accepts records, which requires its predecessor to be closed.
     is_open: AtomicBool,
-    /// Counts publishes, so that small ones are spread over the partitions.
+    /// Counts publishes, to spread keyless records over the partitions.
     publishes: AtomicU64,
-    /// Counts reads, so that no partition is always first.
+    /// Counts reads, to vary the partition that is read first.
     reads: AtomicU64,
 }
 
-/// What the catalog and the node set.
+/// The topic's configuration from the catalog and the node.
 #[derive(Debug)]
 struct Config {
-    /// What the catalog says of it.
     agreed: RwLock<Arc<catalog::Topic>>,
-    /// The same of its copies.
     copies: RwLock<CopySettings>,
-    /// The node's, for what the topic does not set.
+    /// The node's defaults for unset settings.
     defaults: TopicSettings,
 }
 
 impl Topic {
-    /// A topic of which nothing is in this node's store yet.
+    /// Creates a topic without any local replicas.
     pub(crate) fn new(
         agreed: Arc<catalog::Topic>,
         name: TopicName,
@@ -74,7 +71,7 @@ impl Topic {
         defaults: TopicSettings,
         waiters: Arc<Waiters>,
     ) -> Self {
-        let former = Arc::new(AtomicBool::new(agreed.name.is_former()));
+        let superseded = Arc::new(AtomicBool::new(agreed.name.is_former()));
         let states = (0..).map(PartitionIndex).zip(&agreed.partitions);
         let partitions = states.map(|(index, state)| {
             let partition = Partition::new(index, state);
@@ -95,13 +92,12 @@ impl Topic {
                 defaults,
             },
             state: State {
-                former,
+                superseded,
                 ..State::default()
             },
         }
     }
 
-    /// The identity of the partition of this number.
     pub(crate) const fn partition_id(&self, index: PartitionIndex) -> PartitionId {
         PartitionId {
             topic: self.id,
@@ -109,32 +105,30 @@ impl Topic {
         }
     }
 
-    /// The partition of this number, wherever it is.
     pub(crate) fn partition(&self, index: PartitionIndex) -> Option<&Partition> {
         self.partitions.get(usize::try_from(index.0).ok()?)
     }
 
-    /// The partition of this number, if this node leads it.
+    /// Returns a partition's local replica if it is a serving leader.
     pub(crate) fn led(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         self.partition(index)?.led()
     }
 
-    /// The partition of this number, if this node leads it or has a copy that is in sync.
-    pub(crate) fn copy(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
-        self.partition(index)?.copy()
+    /// Returns a partition's local replica if it is a serving leader or is in the ISR.
+    pub(crate) fn in_sync_replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
+        self.partition(index)?.in_sync_replica()
     }
 
-    /// This node's replica of a partition, in sync or not.
+    /// Returns a partition's local replica, in sync or not.
     pub(crate) fn replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         self.partition(index)?.replica()
     }
 
-    /// The replicas in this node's store.
+    /// Returns all local replicas.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = Arc<Replica>> {
         self.partitions.iter().filter_map(Partition::replica)
     }
 
-    /// Numbers of all partitions.
     pub(crate) fn indexes(&self) -> impl Iterator<Item = PartitionIndex> {
         (0..self.partition_count()).map(PartitionIndex)
     }
@@ -144,12 +138,12 @@ impl Topic {
         self.partitions.len() as u32
     }
 
-    /// What the catalog says of it.
+    /// Returns the topic's entry in the catalog.
     pub(crate) fn agreed(&self) -> Arc<catalog::Topic> {
         Arc::clone(&self.config.agreed.read())
     }
 
-    /// Records what the catalog says now, and tells readers whose partitions have moved.
+    /// Applies a new catalog entry, and wakes the readers, whose partitions may have moved.
     pub(crate) fn agree(
         &self,
         agreed: Arc<catalog::Topic>,
@@ -169,77 +163,74 @@ impl Topic {
         self.waiters.notify_all();
     }
 
-    /// What is set for its copies.
     pub(crate) fn copies(&self) -> CopySettings {
         *self.config.copies.read()
     }
 
-    /// The settings that hold.
+    /// Returns the settings with defaults applied.
     pub(crate) fn effective(&self) -> EffectiveSettings {
         effective(&self.config.agreed.read().settings, &self.config.defaults)
     }
 
-    /// Whether the topic is gone: readers that wait must stop.
     pub(crate) fn is_deleted(&self) -> bool {
         self.state.deleted.load(Ordering::SeqCst)
     }
 
-    /// Whether both this node and others have copies of any of its partitions.
-    pub(crate) fn is_copied(&self) -> bool {
+    /// Returns true if this node holds a replica of a partition that has several.
+    pub(crate) fn is_replicated(&self) -> bool {
         let agreed = self.config.agreed.read();
         let mut states = agreed.partitions.iter();
         states.any(|state| state.replicas.len() > 1 && state.is_held_by(self.me))
     }
 
-    /// Whether this node leads a partition of which others have copies.
-    pub(crate) fn leads_copies(&self) -> bool {
+    /// Returns true if this node leads a partition that has followers.
+    pub(crate) fn leads_followers(&self) -> bool {
         let agreed = self.config.agreed.read();
         let mut states = agreed.partitions.iter();
         states.any(|state| state.replicas.len() > 1 && state.is_led_by(self.me))
     }
 
-    /// Whether clients find it by its name.
+    /// Returns true if clients can find the topic by its name.
     pub(crate) fn is_listed(&self) -> bool {
         !self.name.is_internal() && !self.is_former()
     }
 
-    /// Whether another topic has its name now.
+    /// Returns true if a successor has taken over the topic's name.
     pub(crate) fn is_former(&self) -> bool {
-        self.state.former.load(Ordering::SeqCst)
+        self.state.superseded.load(Ordering::SeqCst)
     }
 
-    /// Whether the topic that had this name before takes nothing more.
+    /// Returns true if the topic accepts records without waiting for its predecessor to close.
     pub(crate) fn is_open(&self) -> bool {
         self.state.is_open.load(Ordering::Relaxed)
     }
 
-    /// It takes records from now on.
     pub(crate) fn open(&self) {
         self.state.is_open.store(true, Ordering::Relaxed);
     }
 
-    /// Tells readers that the topic is gone.
+    /// Marks the topic as deleted, and wakes its readers.
     pub(crate) fn delete(&self) {
         self.state.deleted.store(true, Ordering::SeqCst);
         self.waiters.notify_all();
     }
 
-    /// Where the records without a key of the next publish go.
+    /// Returns the partitioner for the keyless records of the next publish.
     pub(crate) fn spread(&self) -> Spread {
         let first = self.state.publishes.fetch_add(1, Ordering::Relaxed);
         Spread::new(self.partition_count(), first)
     }
 
-    /// Which of `of` partitions a read begins with. Spread, so that two readers that take turns do
-    /// not each always begin with the same ones.
+    /// Returns the index, below `of`, of the partition to read first. Uses no plain rotation, which would give two
+    /// alternating readers the same partitions every time.
     pub(crate) fn first_to_read(&self, of: usize) -> usize {
         let count = self.state.reads.fetch_add(1, Ordering::Relaxed);
-        // The golden ratio's multiples fill the range evenly.
+        // Fibonacci hashing spreads consecutive counts evenly.
         let spread = count.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         usize::try_from(spread).unwrap_or(0) % of.max(1)
     }
 
-    /// The topic as far as this node knows it.
+    /// Describes the topic from local knowledge only.
     pub(crate) fn describe(&self) -> TopicDescription {
         let agreed = self.agreed();
         TopicDescription {
@@ -266,7 +257,7 @@ impl fmt::Debug for Topic {
     }
 }
 
-/// The partition of this number, or an error that names both.
+/// Returns a partition, or an error that names the topic and the index.
 pub(crate) fn partition_in(topic: &Topic, index: PartitionIndex) -> Result<&Partition, FetchError> {
     topic.partition(index).ok_or_else(|| FetchError::Partition {
         topic: topic.name.to_string(),
@@ -274,7 +265,7 @@ pub(crate) fn partition_in(topic: &Topic, index: PartitionIndex) -> Result<&Part
     })
 }
 
-/// The same, if this node leads it.
+/// Returns a partition's local replica, or an error if this node does not lead it.
 pub(crate) fn led_locally(
     topic: &Topic,
     index: PartitionIndex,
@@ -283,7 +274,7 @@ pub(crate) fn led_locally(
     partition.led().ok_or_else(|| led_elsewhere(topic, index))
 }
 
-/// Why this node has nothing to tell of a partition.
+/// Returns the error for a partition that this node does not lead.
 pub(crate) fn led_elsewhere(topic: &Topic, index: PartitionIndex) -> FetchError {
     let leader = topic
         .partition(index)

@@ -18,34 +18,34 @@ use model::{Mode, PartitionId, TopicId, TopicName};
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
 
-use self::applied::{Applied, Inventory};
-use self::expected::Expected;
-use self::replicas::Shared;
+use self::applied::{AppliedCatalog, Inventory};
+use self::expected::AwaitedTopics;
+use self::replicas::ReplicaResources;
 use self::snapshots::Snapshots;
 use crate::ages::Ages;
 use crate::api::TopicDescription;
+use crate::environment::ClusterError;
 use crate::error::{Outage, TopicError};
 use crate::metadata::rows::SavedAges;
 use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::Replica;
-use crate::seams::ClusterError;
 use crate::topic::{GossipedTopic, Topic};
 
-/// How long the cluster is asked for a topic that this node does not know.
-const LOOK_AGAIN_PATIENCE: Duration = Duration::from_secs(1);
+/// The timeout for refreshing the catalog when a topic is not known locally.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The topics, by name and by id. Clients find only those of users.
+/// The service that holds this node's open topics, by name and by id. Clients see only user topics.
 #[derive(Debug)]
 pub(crate) struct Topics {
     node: Arc<Node>,
     remote: Remote,
     maps: RwLock<Maps>,
-    /// Topics that do not exist yet, and have readers.
-    pub(crate) expected: Expected,
-    pub(crate) applied: Applied,
+    /// Topics that do not exist yet, but have waiting readers.
+    pub(crate) expected: AwaitedTopics,
+    pub(crate) applied: AppliedCatalog,
     pub(crate) ages: Ages,
-    pub(crate) shared: Shared,
+    pub(crate) shared: ReplicaResources,
     snapshots: Snapshots,
 }
 
@@ -53,14 +53,14 @@ pub(crate) struct Topics {
 struct Maps {
     by_name: BTreeMap<TopicName, Arc<Topic>>,
     by_id: BTreeMap<TopicId, Arc<Topic>>,
-    /// Those with partitions of which both this node and others have copies.
+    /// Topics in which this node holds a replica of a replicated partition.
     copied: BTreeMap<TopicId, Arc<Topic>>,
-    /// Those of them with partitions that this node leads.
+    /// The subset of those in which this node leads such a partition.
     led: BTreeMap<TopicId, Arc<Topic>>,
 }
 
 impl Maps {
-    /// The name may already be another topic's.
+    /// Removes the name, unless it already belongs to another topic.
     fn forget_name(&mut self, topic: &Topic) {
         let named = self.by_name.get(&topic.name);
         if named.is_some_and(|named| named.id == topic.id) {
@@ -78,10 +78,10 @@ impl Topics {
     ) -> Arc<Self> {
         Arc::new(Self {
             maps: RwLock::default(),
-            expected: Expected::default(),
-            applied: Applied::new(inventory),
+            expected: AwaitedTopics::default(),
+            applied: AppliedCatalog::new(inventory),
             ages: Ages::new(ages),
-            shared: Shared::new(&node),
+            shared: ReplicaResources::new(&node),
             snapshots: Snapshots::default(),
             node,
             remote,
@@ -97,59 +97,61 @@ impl Topics {
         self.any_by_id(id).filter(|topic| !topic.name.is_internal())
     }
 
-    /// The topics of users, by name.
+    /// Returns the current user topics, sorted by name.
     pub(crate) fn all(&self) -> Vec<Arc<Topic>> {
         let mut topics: Vec<_> = self.maps.read().by_name.values().cloned().collect();
         topics.retain(|topic| !topic.name.is_internal());
         topics
     }
 
-    /// An internal one too.
+    /// Returns a topic by id, including internal topics.
     pub(crate) fn any_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
         self.maps.read().by_id.get(&id).cloned()
     }
 
-    /// A gossiped topic, of users or internal.
+    /// Returns a gossip topic by id, including internal topics.
     pub(crate) fn gossiped_by_id(&self, id: TopicId) -> Option<GossipedTopic> {
         self.any_by_id(id)?.gossiped()
     }
 
-    /// A gossiped topic of users.
     pub(crate) fn gossiped_by_name(&self, name: &TopicName) -> Option<GossipedTopic> {
         self.by_name(name)?.gossiped()
     }
 
-    /// All gossiped topics, internal and former ones too.
+    /// Returns all gossip topics, including internal and superseded ones.
     pub(crate) fn gossiped(&self) -> Vec<GossipedTopic> {
         let topics = self.with_internal();
         topics.iter().filter_map(Topic::gossiped).collect()
     }
 
-    /// This node's replica of a partition.
     pub(crate) fn replica(&self, id: PartitionId) -> Option<Arc<Replica>> {
         self.any_by_id(id.topic)?.replica(id.index)
     }
 
-    /// All topics, those too whose name another one has now.
+    /// Returns all topics, including internal and superseded ones.
     pub(crate) fn with_internal(&self) -> Vec<Arc<Topic>> {
         self.maps.read().by_id.values().cloned().collect()
     }
 
-    /// The topics with partitions of which both this node and others have copies.
+    /// Returns the topics in which this node holds a replica of a replicated partition.
     pub(crate) fn copied(&self) -> Vec<Arc<Topic>> {
         self.maps.read().copied.values().cloned().collect()
     }
 
-    /// Those of them with partitions that this node leads: they are looked at many times a second.
+    /// Returns the topics in which this node leads a replicated partition. Indexed, because it is called many times a
+    /// second.
     pub(crate) fn led(&self) -> Vec<Arc<Topic>> {
         self.maps.read().led.values().cloned().collect()
     }
 
-    /// Records where the copies of a known topic are now.
-    pub(crate) fn note_copies(&self, topic: &Arc<Topic>) {
+    /// Updates the replication indexes after a topic's assignment has changed.
+    pub(crate) fn index_replicas(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
         let Maps { copied, led, .. } = &mut *maps;
-        for (topics, is_one) in [(copied, topic.is_copied()), (led, topic.leads_copies())] {
+        for (topics, is_one) in [
+            (copied, topic.is_replicated()),
+            (led, topic.leads_followers()),
+        ] {
             if is_one {
                 topics.insert(topic.id, Arc::clone(topic));
             } else {
@@ -166,7 +168,7 @@ impl Topics {
         }
     }
 
-    /// Another topic has its name from now on.
+    /// Releases the name of a superseded topic.
     pub(crate) fn retire(&self, topic: &Topic) {
         self.maps.write().forget_name(topic);
     }
@@ -179,14 +181,14 @@ impl Topics {
         maps.forget_name(topic);
     }
 
-    /// A topic of users, as far as this node knows.
+    /// Returns a user topic, without asking the cluster.
     pub(crate) fn topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         let found = self.by_name(name);
         found.ok_or_else(|| TopicError::Unknown(name.into()))
     }
 
-    /// A topic of users. One that this node does not know may have been made through another node a
-    /// moment ago: the cluster is asked once before it is said not to exist.
+    /// Returns a user topic. Refreshes the catalog once before reporting it as unknown, because it may just have been
+    /// created through another node.
     pub(crate) async fn find_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         match self.by_name(name) {
             Some(topic) => Ok(topic),
@@ -198,9 +200,9 @@ impl Topics {
         }
     }
 
-    /// Waits until this node knows every topic that was acknowledged before.
+    /// Waits until this node has applied every topic change acknowledged before this call.
     pub(crate) async fn refresh(&self) -> Result<(), TopicError> {
-        let until = Instant::now() + LOOK_AGAIN_PATIENCE;
+        let until = Instant::now() + REFRESH_TIMEOUT;
         let unavailable = |why: Outage| Err(TopicError::Unavailable(why));
         let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
             Ok(Ok(catalog)) => catalog,
@@ -215,18 +217,18 @@ impl Topics {
         }
     }
 
-    /// Asks the cluster once for the topic of this identity, if nobody here has ever heard of it.
-    pub(crate) async fn look_for(&self, id: TopicId) -> Result<(), TopicError> {
+    /// Refreshes the catalog once if this id is neither open nor known to be deleted.
+    pub(crate) async fn refresh_if_unknown(&self, id: TopicId) -> Result<(), TopicError> {
         if self.by_id(id).is_none() && !self.node.catalog().is_deleted(id) {
             Box::pin(self.refresh()).await?;
         }
         Ok(())
     }
 
-    /// A topic as far as this node knows it by itself.
+    /// Describes a topic without querying other nodes.
     pub(crate) fn described(&self, topic: &Topic) -> TopicDescription {
         let mut described = topic.describe();
-        let created = self.topics_before(topic).into_iter().map(|it| it.created);
+        let created = self.predecessors_of(topic).into_iter().map(|it| it.created);
         described.created = created.fold(described.created, Ord::min);
         described.is_compacted = self.node.catalog().is_compacted(topic.id);
         if !topic.needs_leaders() {
@@ -236,7 +238,7 @@ impl Topics {
         described
     }
 
-    /// How many partitions groups share: of a gossiped topic, one for each node that there ever was.
+    /// Returns the number of partitions that groups assign. A gossip topic has one for every node that ever joined.
     pub(crate) fn partitions_of(&self, topic: &catalog::Topic) -> u32 {
         match topic.mode {
             Mode::Gossip => self.node.catalog().slots(),

@@ -14,11 +14,11 @@ use tokio::task::yield_now;
 
 use crate::node::counts::Counts;
 
-/// The notifier itself wakes up to this many waiters. A task wakes larger numbers, so that the thread that makes records
-/// durable is not delayed.
+/// The notifier wakes up to this many waiters itself. A task wakes larger numbers, so that the store's thread is not
+/// delayed.
 const WAKE_INLINE_MAX: usize = 8;
-/// Number of waiters that the task wakes before it lets other tasks run. Each waiter has an answer to write, and a
-/// publisher must not wait for ten thousand of them.
+/// The number of waiters that the task wakes before it yields. Each waiter has a response to write, and a publisher
+/// must not queue behind ten thousand of them.
 const WAKE_AT_ONCE: usize = 32;
 
 /// The waiters of one topic.
@@ -47,7 +47,7 @@ struct State {
     due: Option<BTreeMap<Event, u64>>,
 }
 
-/// What has changed.
+/// The subject of a notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Topic,
@@ -65,12 +65,13 @@ impl Waiters {
         }
     }
 
-    /// A caller that has made a record visible sees every waiter that has not seen the record.
+    /// Returns true if no reader waits. A caller that has made a record visible sees every waiter that has not seen the
+    /// record.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.load(Ordering::SeqCst) == 0
     }
 
-    /// Registers a reader of these partitions. It must look for records once more before it sleeps.
+    /// Registers a reader of these partitions. The reader must check for records again before it sleeps.
     pub(crate) fn wait_for(
         self: &Arc<Self>,
         partitions: impl IntoIterator<Item = PartitionIndex>,
@@ -79,7 +80,7 @@ impl Waiters {
         self.register(events.chain([Event::Topic]).collect())
     }
 
-    /// The same for all partitions, at the cost of one.
+    /// Registers a reader of all partitions with a single entry.
     pub(crate) fn wait_for_any(self: &Arc<Self>) -> Waiter {
         self.register(vec![Event::AnyPartition, Event::Topic])
     }
@@ -173,7 +174,7 @@ impl State {
 }
 
 impl Waiter {
-    /// Ends once there was a notification since the last such wait ended.
+    /// Completes once a notification has arrived since the previous wait completed.
     pub(crate) fn notified(&self) -> Notified<'_> {
         self.signal.notified()
     }
@@ -203,9 +204,9 @@ mod tests {
         woken.load(Ordering::SeqCst)
     }
 
-    /// A publish passes through several tasks, and stands behind those that are woken each time.
+    /// A publish passes through several tasks, and queues behind the woken readers at each step.
     #[tokio::test]
-    async fn others_get_their_turn_while_a_thousand_are_woken() {
+    async fn other_tasks_run_while_a_thousand_readers_are_woken() {
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
         let (count, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
         for _ in 0..FOLLOWERS {
@@ -239,7 +240,7 @@ mod tests {
         assert_eq!(woken(&count), FOLLOWERS);
     }
 
-    /// Nobody is left behind by notifications that come while others are woken.
+    /// Notifications that arrive while the task is waking readers still reach every reader.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn no_notification_is_lost() {
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));

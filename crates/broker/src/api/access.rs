@@ -3,30 +3,29 @@
 use login::{Secret, Token};
 use model::Timestamp;
 
-/// Whom a node lets in, besides the users of its cluster.
+/// A node's own login settings, which apply in addition to the cluster's users and rules.
 #[derive(Debug, Clone, Default)]
 pub struct LoginOptions {
-    /// Refuses every client without a login, also before the first user and despite rules for `anonymous`.
+    /// Rejects every anonymous client, even before the first user exists and despite rules for `anonymous`.
     pub is_required: bool,
-    /// The first user is about to be added, so the node is not open until then.
+    /// Keeps the node closed to anonymous clients while the first user is being added.
     pub awaits_first_user: bool,
-    /// Has all rights on this node. Only those who can read its data directory know it.
+    /// A token with all rights on this node. Learning it requires read access to the data directory.
     pub local_token: Option<Token>,
 }
 
-/// Whether clients have to log in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoginMode {
-    /// There is no user, and every client may do everything.
+    /// There are no users, and every client has all rights.
     Off,
-    /// Rules say what a client without a login may do.
+    /// The access rules determine the rights of anonymous clients.
     Optional,
-    /// A client without a login is refused.
+    /// Anonymous clients are rejected.
     Required,
 }
 
 impl LoginMode {
-    /// The word for it in every API.
+    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -37,35 +36,29 @@ impl LoginMode {
     }
 }
 
-/// A user as it is, without its secrets.
+/// A user, without its secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserDescription {
-    /// Its name.
     pub name: String,
-    /// Whether it may do everything.
     pub is_admin: bool,
-    /// Whether it can log in with a password.
     pub has_password: bool,
     /// Oldest first.
     pub tokens: Vec<TokenDescription>,
 }
 
-/// A token, without its text.
+/// A token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenDescription {
-    /// Unique among those of its user.
+    /// Unique among the user's tokens.
     pub name: String,
-    /// When it was created.
     pub created: Timestamp,
-    /// From when on it is refused.
     pub expires: Option<Timestamp>,
 }
 
-/// What is set of a user. What is `None` stays as it is.
+/// Changes to a user. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, Default)]
 pub struct UserChanges {
-    /// Its password. Logins with the old one end; tokens stay valid.
+    /// A new password ends the sessions that used the old one. Tokens stay valid.
     pub password: Option<Secret>,
-    /// Whether it may do everything.
     pub is_admin: Option<bool>,
 }

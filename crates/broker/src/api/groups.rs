@@ -1,4 +1,4 @@
-//! Groups: what is asked of them, and what is answered.
+//! The request and response types of consumer groups.
 
 use std::time::Duration;
 
@@ -7,52 +7,45 @@ use wire::cursor::Cursor;
 
 use super::{Polled, Start};
 
-/// A member that reads as part of a group. The consumer's name is its identity: the same name
-/// coming back takes its old place (a static member).
+/// A request to join a group. Membership is static: a consumer that rejoins under the same name replaces its old self.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupSubscribe {
-    /// The group; made when first named.
+    /// The group is created on first use.
     pub group: String,
-    /// The consumer's name, unique in its group.
+    /// The consumer's name, unique in the group.
     pub consumer: String,
-    /// Topics it reads.
     pub topics: Vec<TopicName>,
-    /// How long it may be silent.
     pub session_timeout: Duration,
 }
 
-/// What a member has been given.
+/// The partitions assigned to a group member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assignment {
-    /// Which rebalance gave it.
+    /// The generation of the rebalance that produced this assignment.
     pub generation: u32,
-    /// The member's partitions.
     pub partitions: Vec<(TopicName, Vec<PartitionIndex>)>,
 }
 
-/// A poll by a member of a group. Joins the group first if it is not in it.
+/// A poll by a group member. Joins the group first if necessary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupPoll {
-    /// The group.
     pub group: String,
-    /// The consumer's name.
     pub consumer: String,
-    /// The topic to read (the member subscribes to it if it does not yet).
+    /// The topic to read. The member subscribes to it if necessary.
     pub topic: TopicName,
-    /// What the member has finished: committed before anything is read. Without it reading goes on
-    /// at the group's commits, so records that were not committed come again. Never moves a commit
-    /// back.
+    /// The position up to which the member has processed records. It is committed before reading, but never moves a
+    /// commit backwards. Without it the poll starts at the group's commits, so uncommitted records are redelivered.
     pub done: Option<Cursor>,
-    /// Where a partition begins that the group never committed. Unless it is the earliest, the place
-    /// found is committed at once, so that "latest" is looked up once and not at every poll.
+    /// The start position for partitions without a commit. Any position but the earliest is committed immediately, so
+    /// that "latest" is resolved once and not on every poll.
     pub start: Start,
-    /// Commit what this answer holds while answering: at most once.
+    /// Commits the returned records before responding, which gives at-most-once delivery.
     pub auto_commit: bool,
     /// See [`Poll::max_records`].
     pub max_records: usize,
     /// See [`Poll::wait`].
     pub wait: Duration,
-    /// How long the member may be silent between two polls.
+    /// The maximum time between two polls.
     pub session_timeout: Duration,
 }
 
@@ -62,11 +55,13 @@ pub struct MemberOptions {
     /// The end of the records that the member is still processing. The poll continues there instead of at the group's
     /// commits, and no other member gets those partitions until the records are committed.
     pub after: Option<Cursor>,
-    /// The node whose replicas are read. If it does not answer, the leaders are read.
+    /// The node whose replicas to read. The poll falls back to the leaders if that node does not respond.
     pub prefer: Option<NodeId>,
-    /// Whether the member only looks at records: it advances by `after` alone, and no handover waits for it.
+    /// Marks a member that only inspects records: it advances by `after` alone, and rebalances do not wait for its
+    /// commits.
     pub never_commits: bool,
-    /// The most records of the topic that a member that reads ahead has uncommitted. The poll waits for its commits.
+    /// The maximum number of the topic's records that the member may read ahead of its commits. At the limit the poll
+    /// waits.
     pub max_uncommitted: Option<u32>,
 }
 
@@ -79,94 +74,81 @@ impl From<Option<Cursor>> for MemberOptions {
     }
 }
 
-/// The answer to a group poll. The cursor covers the member's partitions only. While the group is
-/// still waiting for other members, generation 0 with no partitions: poll again.
+/// The response to a group poll. The cursor covers only the member's partitions. While the group waits for more
+/// members, the assignment is empty with generation 0, and the client should poll again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupPolled {
-    /// What there was.
     pub polled: Polled,
-    /// What the member holds now.
     pub assignment: Assignment,
 }
 
-/// Progress of a group.
+/// A request to commit a group's offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commit {
-    /// The group.
     pub group: String,
-    /// The member that commits; `None` only while the group has no members.
+    /// The committing member. `None` is allowed only while the group has no members.
     pub consumer: Option<String>,
-    /// What is finished.
+    /// The position up to which records are processed.
     pub cursor: Cursor,
 }
 
-/// All groups, as far as they could be asked for.
+/// The groups of all coordinators that responded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupList {
-    /// By name.
+    /// Sorted by name.
     pub groups: Vec<GroupDescription>,
-    /// Whose groups are missing.
+    /// The coordinators whose groups are missing from the list.
     pub silent: Vec<SilentCoordinator>,
 }
 
-/// A coordinator of groups that does not answer.
+/// A group coordinator that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SilentCoordinator {
-    /// The node; `None` when none coordinates these groups at the moment.
+    /// `None` if some groups currently have no coordinator.
     pub node: Option<NodeId>,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason: String,
 }
 
-/// A group as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its name.
     pub name: String,
     /// `empty`, `preparing_rebalance`, `completing_rebalance` or `stable`.
     pub state: &'static str,
-    /// The last completed rebalance.
+    /// The generation of the last completed rebalance.
     pub generation: u32,
-    /// Who is in it.
     pub members: Vec<GroupMember>,
-    /// What it has finished.
     pub commits: Vec<GroupCommit>,
-    /// Partitions that it reads and never committed, where there is something to read.
+    /// Subscribed partitions that have records but no commit.
     pub uncommitted: Vec<GroupCommit>,
-    /// When it last committed, as far as the nodes that its clients speak to remember.
+    /// The time of the last commit, as remembered by the nodes that the group's clients connect to.
     pub committed: Option<Timestamp>,
 }
 
-/// One member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
     pub member_id: String,
-    /// The consumer's name, if it gave one.
     pub consumer: Option<String>,
-    /// Its partitions.
     pub partitions: Vec<(TopicName, Vec<PartitionIndex>)>,
-    /// Where it connects from, as far as the node that it speaks to remembers.
+    /// The client's address, as remembered by the node that it connects to.
     pub client: Option<String>,
-    /// When it was last heard there.
+    /// The time of the client's last request to that node.
     pub heard: Option<Timestamp>,
-    /// Whether two programs use its name at the same time, and both get its messages.
+    /// True if two programs use this consumer name at once, so that both receive its messages.
     pub is_shared: bool,
 }
 
-/// One commit.
+/// The committed offset of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupCommit {
-    /// Topic.
     pub topic: TopicName,
-    /// Partition.
     pub partition: PartitionIndex,
     /// The next offset the group will read.
     pub offset: Offset,
-    /// One past the last record; `None` while the partition's leader does not answer.
+    /// The high watermark; `None` if the partition's leader does not respond.
     pub end: Option<Offset>,
-    /// Records between them; `None` with `end`.
+    /// The number of records between `offset` and `end`; `None` if `end` is unknown.
     pub lag: Option<u64>,
-    /// Why the end is not known.
+    /// The reason why `end` is unknown.
     pub reason: Option<String>,
 }

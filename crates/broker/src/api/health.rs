@@ -2,30 +2,28 @@
 
 use seglog::{DiskSpace, Health};
 
-/// Whether a store takes records.
+/// The ability of a store to accept appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// It does.
     Ok,
-    /// Its disk is full; it serves readers.
+    /// The store still serves reads.
     DiskFull,
-    /// It has failed, or the node is about to stop.
+    /// The store has failed, or the node is shutting down.
     Stopped,
 }
 
-/// How the store of a node is, and its disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeHealth {
-    /// Whether it takes records.
     pub condition: Condition,
-    /// How full the file system with its data is, if that is known.
+    /// The usage of the data directory's file system, if known.
     pub disk: Option<DiskSpace>,
 }
 
 impl NodeHealth {
-    /// Whether others must hear it at once. At its start a node has not looked at its disk yet.
-    pub(crate) fn is_news_after(&self, told: Self) -> bool {
-        self.condition != told.condition || self.disk.is_some() && told.disk.is_none()
+    /// Returns true if other nodes must be notified immediately: the condition changed, or the disk usage was measured
+    /// for the first time.
+    pub(crate) fn is_urgent_after(&self, reported: Self) -> bool {
+        self.condition != reported.condition || self.disk.is_some() && reported.disk.is_none()
     }
 }
 
@@ -40,7 +38,7 @@ impl From<&Health> for Condition {
 }
 
 impl Condition {
-    /// The word for it in every API.
+    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

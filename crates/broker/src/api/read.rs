@@ -1,4 +1,4 @@
-//! Requests to read, and their answers.
+//! The request and response types of reads.
 
 use std::time::Duration;
 
@@ -11,60 +11,57 @@ use wire::cursor::Cursor;
 use super::Share;
 use crate::error::FetchError;
 
-/// A read of one topic that waits for something to deliver.
+/// A long-polling read of one topic.
 #[derive(Debug, Clone)]
 pub struct ReadRequest {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partitions, and from where.
     pub positions: Positions,
-    /// Most records to decode, 1 to `POLL_RECORDS_MAX`. Does not limit stored batches.
+    /// The maximum number of records to decode, 1 to `POLL_RECORDS_MAX`. Does not limit reads of stored batches.
     pub max_records: usize,
-    /// Bytes of stored batches to wait for. A poll waits for one record.
+    /// The bytes of stored batches to wait for. A decoding read waits for one record instead.
     pub min_bytes: usize,
-    /// About the most bytes to answer with. The first batch or record always comes whole.
+    /// A soft limit on the response size. The first batch or record is always returned whole.
     pub max_bytes: Share,
-    /// How long to wait.
     pub wait: Duration,
     /// The order of decoded records.
     pub order: Order,
-    /// Reads the copies of this node as far as they are known to be committed, and the leaders of the other partitions.
-    /// Only polls from a start are passed to another node; if it does not answer, the leaders are read.
+    /// The node whose replicas to read, up to the high watermark known there. Other partitions are read from their
+    /// leaders. Only polls with [`Positions::Start`] are forwarded to another node, and they fall back to the leaders
+    /// if that node does not respond.
     pub copy: Option<NodeId>,
-    /// Whether the reader had these records before. Then they do not count as delivered.
+    /// True if the reader has already received these records, so that they are not counted as delivered again.
     pub is_repeated: bool,
 }
 
-/// Which partitions are read, and from where.
+/// The partitions to read, and the start position in each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Positions {
-    /// For readers that continue by cursor. The read waits for a topic that a publish would create, and follows it
-    /// through changes of its mode. Missing records are gaps.
+    /// For readers that resume by cursor. The read waits for a topic that a publish would create, and follows the topic
+    /// through changes of mode. Missing records are reported as gaps.
     Start {
-        /// Where to begin.
         start: Start,
-        /// Which partitions; `None` for all.
+        /// `None` means all partitions.
         partitions: Option<Vec<PartitionIndex>>,
     },
-    /// For readers that keep their own offsets. In [`Batches`] each position gets a part, in this order, with control
-    /// batches. Missing records are an error of that part.
+    /// For readers that track their own offsets. Each position yields one part of [`Batches`], in this order, including
+    /// control batches. Missing records are reported as an error of that part.
     Exact(Vec<(PartitionIndex, Offset)>),
 }
 
-/// The order of records of several partitions. Within a partition they always keep their order.
+/// The order of records across partitions. The order within a partition is always preserved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Order {
     /// Partition by partition.
     #[default]
     Partition,
-    /// By timestamp. The newest records wait a moment for earlier ones that are on their way.
+    /// By timestamp. The newest records are held back briefly, in case earlier ones are still in transit.
     Time,
 }
 
-/// Where reading begins.
+/// The start position of a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
-    /// The first record kept.
+    /// The first retained record.
     Earliest,
     /// The next record published.
     Latest,
@@ -72,75 +69,65 @@ pub enum Start {
     Offset(Offset),
     /// The first record at or after this time.
     Time(Timestamp),
-    /// Where an earlier answer ended.
+    /// The cursor of an earlier response.
     Cursor(Cursor),
 }
 
-/// The short form of a [`ReadRequest`] for records. Nodes pass polls to each other in this form.
+/// A compact [`ReadRequest`] for decoded records. Nodes forward polls to each other in this form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Poll {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partitions; `None` for all.
+    /// `None` means all partitions.
     pub partitions: Option<Vec<PartitionIndex>>,
-    /// Where to begin.
     pub start: Start,
-    /// Most records to answer with, 1 to `POLL_RECORDS_MAX`.
+    /// 1 to `POLL_RECORDS_MAX`.
     pub max_records: usize,
-    /// How long to wait when there is nothing.
+    /// The maximum time to wait for the first record.
     pub wait: Duration,
 }
 
-/// The answer to a poll: what there was, and where to go on.
+/// The response to a poll.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Polled {
-    /// In order within each partition. May be empty once the wait is over.
+    /// Ordered within each partition. Empty if the wait timed out.
     pub records: Vec<Delivered>,
-    /// Places where records that once were there can no longer be read. Each is told once.
+    /// Ranges of records that can no longer be read. Each gap is reported once.
     pub gaps: Vec<Gap>,
-    /// Partitions whose records this answer lacks. They come once the partitions can be read again.
+    /// Partitions that could not be read. Later polls return their records once they are available again.
     pub unavailable: Vec<Unavailable>,
-    /// Give it back to get what comes next.
+    /// The start position for the next poll.
     pub cursor: Cursor,
 }
 
-/// Offsets `from..to` that a reader expected and cannot have.
+/// Offsets `from..to`, whose records are no longer readable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gap {
-    /// Partition.
     pub partition: PartitionIndex,
-    /// First missing offset.
     pub from: Offset,
-    /// Where reading goes on.
     pub to: Offset,
-    /// Why.
     pub reason: GapReason,
 }
 
-/// Why records are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GapReason {
-    /// Retention or an explicit deletion took them.
+    /// Removed by retention or by an explicit deletion.
     Deleted,
-    /// They cannot be read: the disk returned other bytes than were written, or their publisher
-    /// compressed or encoded them in a way that nobody can undo.
+    /// Corrupted on disk, or encoded by the publisher in a way that cannot be decoded.
     Damaged,
 }
 
-/// One partition's part of an answer to another node.
+/// One partition of a fetch response to another node.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct FetchedPartition {
-    /// Partition.
     pub(crate) index: PartitionIndex,
-    /// First offset kept.
+    /// The first retained offset.
     pub(crate) start: Offset,
-    /// One past the last committed record.
+    /// The high watermark.
     pub(crate) end: Offset,
-    /// Whole batches, or why there are none.
     pub(crate) batches: Result<Vec<Batch>, FetchError>,
 }
 
-/// The answer to a read: batches as they are stored, without signatures.
+/// The response to a read of stored batches. Signatures are stripped.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Batches {
     /// One for each partition that had batches, or for each of [`Positions::Exact`].
@@ -153,34 +140,30 @@ pub struct Batches {
     pub cursor: Cursor,
 }
 
-/// Batches of one partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Part {
-    /// Partition.
     pub index: PartitionIndex,
-    /// Where the reader was: the first batch may begin with records that it has read already.
+    /// The requested offset. The first batch may start before it.
     pub from: Offset,
-    /// First offset kept.
+    /// The first retained offset.
     pub start: Offset,
-    /// One past the last committed record.
+    /// The high watermark.
     pub end: Offset,
-    /// Whole batches, or why there are none.
     pub batches: Result<Vec<Batch>, FetchError>,
 }
 
-/// A partition that could not be read. Nothing is lost: its records are missing from this answer only.
+/// A partition that could not be read. Its records are missing only from this response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unavailable {
-    /// Which one.
     pub partition: PartitionIndex,
-    /// The node that leads it, if one does.
+    /// The partition's leader, if any.
     pub node: Option<NodeId>,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason: String,
 }
 
 impl ReadRequest {
-    /// A read from the leaders, with the largest limits, that answers as soon as there is anything.
+    /// Creates a read from the leaders, with the largest limits, that returns as soon as any record is available.
     #[must_use]
     pub fn new(topic: TopicName, positions: Positions, wait: Duration) -> Self {
         Self {
@@ -229,7 +212,7 @@ impl Positions {
         }
     }
 
-    /// Starts at the earliest record instead.
+    /// Resets the start position to the earliest record.
     pub(crate) fn rewind(&mut self) {
         if let Self::Start { start, .. } = self {
             *start = Start::Earliest;
@@ -238,7 +221,7 @@ impl Positions {
 }
 
 impl Polled {
-    /// The answer to a reader whose topic does not exist yet.
+    /// Returns the empty response for a topic that does not exist yet.
     pub(crate) const fn before_topic() -> Self {
         Self {
             records: Vec::new(),
@@ -261,20 +244,20 @@ impl Batches {
     }
 }
 
-/// Stands for the end of a partition until its leader has said where that is. No record has this offset.
-pub(crate) const END_TO_COME: Offset = Offset::MAX;
-/// The same at the first record kept.
-pub(crate) const BEGIN_TO_COME: Offset = match Offset::new(Offset::MAX.get() - 1) {
+/// A placeholder for the end of a partition, until its leader has reported the offset. No record has this offset.
+pub(crate) const UNRESOLVED_END: Offset = Offset::MAX;
+/// A placeholder for the first retained offset, like [`UNRESOLVED_END`].
+pub(crate) const UNRESOLVED_START: Offset = match Offset::new(Offset::MAX.get() - 1) {
     Some(offset) => offset,
     None => Offset::MAX,
 };
 
-/// Whether this stands for an offset that is not known yet.
-pub(crate) fn is_to_come(at: Offset) -> bool {
-    at >= BEGIN_TO_COME
+/// Returns true for the two placeholder offsets.
+pub(crate) fn is_unresolved(at: Offset) -> bool {
+    at >= UNRESOLVED_START
 }
 
-/// When a wait that begins now ends.
+/// Returns the deadline of a wait that starts now, capped at `POLL_TIMEOUT_MAX`.
 pub(crate) fn deadline(wait: Duration) -> Instant {
     Instant::now() + wait.min(POLL_TIMEOUT_MAX)
 }

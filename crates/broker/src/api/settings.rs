@@ -1,4 +1,4 @@
-//! Which settings a topic can have, and which it has.
+//! Validates topic settings, and merges them with the node's defaults.
 
 use model::Mode;
 use model::limits::{
@@ -10,7 +10,7 @@ use seglog::PartitionSettings;
 use super::{CopySettings, EffectiveSettings, NewTopic, TopicChanges, TopicSettings};
 use crate::error::{InvalidSetting, TopicError};
 
-/// Checks everything about a topic to be made but whether its name is free. Gives its partitions.
+/// Validates a new topic, except that its name is free. Returns its partition count.
 pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32, TopicError> {
     let partitions = topic.partitions.unwrap_or(default_partitions);
     if topic.name.is_internal() {
@@ -46,7 +46,7 @@ pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32
     Ok(partitions)
 }
 
-/// The settings after a change, if they can be.
+/// Applies `changes`, and validates the result.
 pub(crate) fn changed(
     mut settings: TopicSettings,
     changes: &TopicChanges,
@@ -65,10 +65,7 @@ fn put<T>(setting: &mut Option<T>, change: Option<Option<T>>) {
     }
 }
 
-/// Whether these can be settings of a topic, or a node's defaults for topics.
-///
-/// # Errors
-/// [`TopicError::Setting`] with the name of the setting and its bounds.
+/// Checks that a topic's settings, or a node's topic defaults, are within their bounds.
 pub fn check_settings(settings: &TopicSettings) -> Result<(), TopicError> {
     let segment = SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX;
     let message = MESSAGE_BYTES_LIMIT_MIN..=BATCH_BYTES_MAX;
@@ -86,7 +83,7 @@ pub fn check_settings(settings: &TopicSettings) -> Result<(), TopicError> {
     Ok(())
 }
 
-/// What holds for a topic that sets this where the node has these defaults.
+/// Merges a topic's own settings with the node's defaults and the built-in defaults.
 pub(crate) fn effective(own: &TopicSettings, defaults: &TopicSettings) -> EffectiveSettings {
     let segment_bytes = own.segment_bytes.or(defaults.segment_bytes);
     let max_message_bytes = own.max_message_bytes.or(defaults.max_message_bytes);
@@ -99,7 +96,7 @@ pub(crate) fn effective(own: &TopicSettings, defaults: &TopicSettings) -> Effect
 }
 
 impl EffectiveSettings {
-    /// What the store is to know of them.
+    /// Returns the settings that the store needs.
     pub(crate) const fn of_store(&self) -> PartitionSettings {
         PartitionSettings {
             segment_bytes: self.segment_bytes,
@@ -120,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_topic_can_be() {
+    fn new_topics_are_validated() {
         type Change = fn(&mut NewTopic);
         let cases: &[(Change, Result<u32, &str>)] = &[
             (|_| {}, Ok(4)),
@@ -192,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_own_settings_come_before_the_nodes_and_those_before_the_built_in() {
+    fn topic_settings_override_node_defaults_and_built_in_defaults() {
         let own = TopicSettings {
             retention_bytes: Some(1),
             max_message_bytes: Some(200),

@@ -1,4 +1,4 @@
-//! How much a reader takes at once.
+//! The byte limit of a read, which shrinks under load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,35 +6,34 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use memory::Pool;
 use model::limits::{FETCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
 
-/// About the total size of all reads in progress.
+/// The approximate total size of all concurrent reads.
 const READ_AT_ONCE_BYTES: usize = 4 * FETCH_BYTES_MAX;
 
-/// A number of bytes, up to [`FETCH_BYTES_MAX`], that all clones share. It is looked at when something is read, so it can
-/// change while readers wait.
+/// A byte limit per read, up to [`FETCH_BYTES_MAX`], shared by all clones. It is evaluated on every scan, so it can
+/// change while a reader waits.
 #[derive(Debug, Clone)]
 pub struct Share(Arc<Sizes>);
 
 #[derive(Debug)]
 struct Sizes {
     bytes: usize,
-    /// Where the answers are kept. Each gets less while many clients have yet to take theirs.
+    /// The memory pool for responses. The limit shrinks while many responses wait for slow clients.
     answers: Option<Pool>,
-    /// How many read now.
+    /// The number of reads in progress.
     readers: AtomicUsize,
 }
 
-/// A read in progress, until this is dropped.
+/// A guard that counts as one read in progress.
 #[derive(Debug)]
-pub(crate) struct Reading(Arc<Sizes>);
+pub(crate) struct ReadGuard(Arc<Sizes>);
 
-impl Drop for Reading {
+impl Drop for ReadGuard {
     fn drop(&mut self) {
         self.0.readers.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Share {
-    /// A share of this size.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self(Arc::new(Sizes {
@@ -44,7 +43,7 @@ impl Share {
         }))
     }
 
-    /// A fair part of this memory.
+    /// Creates a limit that is a fair share of the pool.
     #[must_use]
     pub fn of(answers: Pool) -> Self {
         Self(Arc::new(Sizes {
@@ -54,7 +53,7 @@ impl Share {
         }))
     }
 
-    /// Its size now: less while many read at the same moment.
+    /// Returns the current limit, which shrinks with the number of concurrent reads.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let readers = self.0.readers.load(Ordering::Relaxed).max(1);
@@ -65,10 +64,10 @@ impl Share {
         self.0.bytes.min(fair.max(HTTP_ANSWER_SHARE_MIN))
     }
 
-    /// Counts as a read in progress.
-    pub(crate) fn reading(&self) -> Reading {
+    /// Registers a read in progress until the guard is dropped.
+    pub(crate) fn reading(&self) -> ReadGuard {
         self.0.readers.fetch_add(1, Ordering::Relaxed);
-        Reading(Arc::clone(&self.0))
+        ReadGuard(Arc::clone(&self.0))
     }
 }
 
@@ -85,9 +84,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_who_read_together_share() {
+    fn concurrent_reads_share_the_limit() {
         let share = Share::default();
-        let readers: Vec<Reading> = (0..8).map(|_| share.reading()).collect();
+        let readers: Vec<ReadGuard> = (0..8).map(|_| share.reading()).collect();
         assert_eq!(share.bytes(), FETCH_BYTES_MAX / 2);
         drop(readers);
         assert_eq!(share.bytes(), FETCH_BYTES_MAX);
@@ -95,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn many_answers_have_a_small_share_each() {
+    fn pending_responses_shrink_the_limit() {
         let answers = Pool::new(4 * FETCH_BYTES_MAX);
         let share = Share::of(answers.clone());
         assert_eq!(share.bytes(), FETCH_BYTES_MAX);

@@ -9,27 +9,23 @@ use super::{PartitionDescription, TopicDescription};
 /// The part of a topic from before a change of its mode or partitions. Its records can still be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Predecessor {
-    /// The id that the topic had.
     pub id: TopicId,
-    /// The mode that the topic had.
     pub mode: Mode,
     /// The time of the change.
     pub until: Timestamp,
-    /// Its partitions, by index.
+    /// Sorted by index.
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// The contents of those partitions whose leaders have answered.
+/// Sums over the partitions whose leaders responded.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// The number of records.
     pub records: u64,
-    /// Their size on disk, on one replica.
+    /// The size on disk of one replica.
     pub bytes: u64,
 }
 
 impl Predecessor {
-    /// Returns the sum over its partitions.
     #[must_use]
     pub fn totals(&self) -> Totals {
         sum(self.partitions.iter())
@@ -37,13 +33,13 @@ impl Predecessor {
 }
 
 impl TopicDescription {
-    /// Returns the sum over its partitions and those of its predecessors.
+    /// Returns the sum over the topic's partitions and those of its predecessors.
     #[must_use]
     pub fn totals(&self) -> Totals {
         sum(self.all_partitions())
     }
 
-    /// Returns its partitions, followed by those of its predecessors.
+    /// Returns the topic's partitions, followed by those of its predecessors.
     pub fn all_partitions(&self) -> impl Iterator<Item = &PartitionDescription> {
         let earlier = self.predecessors.iter().flat_map(|it| &it.partitions);
         self.partitions.iter().chain(earlier)

@@ -4,7 +4,7 @@ use catalog::Refusal;
 use thiserror::Error;
 
 use super::{Fault, Limit, LoginError, NotRegistered, Outage, PermissionError};
-use crate::seams::ProposeError;
+use crate::environment::ProposeError;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AccessError {

@@ -148,7 +148,7 @@ impl StoreFailure {
 pub enum NotRegistered {
     #[error("this node, whose place another process has taken")]
     Replaced,
-    /// The pending step, as text from [`Cluster::waits_for`](crate::seams::Cluster::waits_for) or from another node.
+    /// The pending step, as text from [`Cluster::waits_for`](crate::environment::Cluster::waits_for) or from another node.
     #[error("{0}")]
     Reported(Box<str>),
 }

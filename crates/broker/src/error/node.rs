@@ -5,7 +5,7 @@ use model::{NodeId, PartitionIndex, TopicName};
 use thiserror::Error;
 
 use super::{Fault, LoginError, NotRegistered, Outage, PermissionError, TopicError};
-use crate::seams::ProposeError;
+use crate::environment::ProposeError;
 
 /// A failure to drain, replace or remove a node.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

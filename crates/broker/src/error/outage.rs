@@ -7,7 +7,7 @@ use thiserror::Error;
 use wire::codec::DecodeError;
 
 use super::{FetchError, PublishError, TopicError};
-use crate::seams::{CallError, ClusterError, ProposeError};
+use crate::environment::{CallError, ClusterError, ProposeError};
 
 const NO_MAJORITY: &str = "no majority of the cluster answers this node now";
 
@@ -23,7 +23,7 @@ pub enum Outage {
     ChangeNotApplied,
     #[error("this node has not opened the topic yet")]
     TopicNotOpen,
-    #[error("the topic goes on in another mode, and this node has not learned of it")]
+    #[error("the topic has changed its mode, and this node has not applied the change yet")]
     SuccessorUnknown,
     #[error("this node has just started and does not know its subscriptions yet")]
     SubscriptionsNotLoaded,
@@ -39,7 +39,7 @@ pub enum Outage {
     TooManyProvisionalTopics,
     #[error("the cluster did not answer in time")]
     ClusterTimeout,
-    /// The opaque reason given by the [`Cluster`](crate::seams::Cluster) implementation.
+    /// The opaque reason given by the [`Cluster`](crate::environment::Cluster) implementation.
     #[error("the cluster does not answer: {0}")]
     Cluster(Box<str>),
     /// A failed linearizable read of the catalog, with the opaque reason.
@@ -51,7 +51,7 @@ pub enum Outage {
     /// A refusal by the catalog that the operation has no error for.
     #[error("{0}")]
     Refused(Box<Refusal>),
-    #[error("an answer to another question")]
+    #[error("the cluster returned an unexpected result")]
     UnexpectedOutcome,
     #[error("no producer id was given out: {0}")]
     NoProducerId(Box<Self>),
@@ -65,7 +65,7 @@ pub enum Outage {
     #[error("it no longer leads the partition")]
     Deposed,
     /// The leader could not confirm its epoch, so it cannot reject a request based on its own log.
-    #[error("it may have been replaced by another one")]
+    #[error("it cannot confirm that it is still the leader")]
     EpochUnconfirmed,
     #[error("no node leads it at the moment")]
     NoLeader,
@@ -77,7 +77,7 @@ pub enum Outage {
     },
     #[error("another node leads the partition since it was written here")]
     LeaderChanged,
-    #[error("another node leads it since, and this one is silent")]
+    #[error("the leader was replaced before it answered")]
     OldLeaderSilent,
     #[error("its leader has not answered in time")]
     LeaderTimeout,
@@ -114,11 +114,9 @@ pub enum Outage {
     CoordinatorStopped,
     #[error("another node coordinates the group by now")]
     CoordinatorMoved,
-    #[error(
-        "this node has not read yet what it knows of its groups: copies on other nodes may be needed for that"
-    )]
+    #[error("this node has not loaded its groups yet, which may need copies on other nodes")]
     CoordinatorLoading,
-    #[error("the cluster has not told this node who it is")]
+    #[error("this node has not learned yet which node is the coordinator")]
     CoordinatorUnknown,
     /// A fallback coordinator is no longer needed.
     #[error("the group's own coordinator can be reached again")]
@@ -129,7 +127,7 @@ pub enum Outage {
     CoordinatorDown(NodeId),
     #[error("{NO_MAJORITY}, and node {0}, which is down, is needed for the group")]
     GroupReplicaDown(NodeId),
-    #[error("it answered another question")]
+    #[error("it sent an unexpected response")]
     UnexpectedGroupResponse,
     #[error("{}", ::groups::Error::NotPersisted)]
     CommitNotStored,
@@ -146,7 +144,7 @@ pub enum Outage {
         node: NodeId,
         leader: Option<NodeId>,
     },
-    #[error("node {node} has not learned enough yet, only revision {revision}")]
+    #[error("node {node} is behind, at catalog revision {revision}")]
     Behind { node: NodeId, revision: u64 },
     #[error("node {0} does not answer, and another node has taken over")]
     FailedOver(NodeId),
@@ -154,13 +152,13 @@ pub enum Outage {
     Silent(NodeId),
     #[error("node {0} has not answered yet")]
     Pending(NodeId),
-    #[error("there is no time left to ask")]
+    #[error("the deadline passed before the request was sent")]
     DeadlinePassed,
     #[error("node {node} does not know version {version}")]
     UnknownVersion { node: NodeId, version: u8 },
     #[error("node {0} sent an invalid answer: {1}")]
     InvalidResponse(NodeId, Box<DecodeError>),
-    #[error("node {0} answered another question")]
+    #[error("node {0} sent an unexpected response")]
     UnexpectedResponse(NodeId),
     /// A reason that another node sent as text. The codec sets `advises_retry` if the text already says to retry.
     #[error("{text}")]

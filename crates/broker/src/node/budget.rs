@@ -1,8 +1,7 @@
-//! Memory for batches that were accepted and have no outcome yet, and for answers to other nodes.
+//! Memory budgets for batches in flight and for responses to other nodes.
 //!
-//! What goes to this node's own disk and what goes to other nodes have memory of their own: two nodes that
-//! are full of batches for each other still take them, so neither waits for the other. And a node that
-//! does not answer, or does not take its answers, keeps only a part of the memory from the others.
+//! Local appends and forwarded appends have separate budgets. Otherwise two nodes whose memory is full of batches for
+//! each other would deadlock. Each peer may use only part of a budget, so an unresponsive one cannot starve the rest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,40 +14,38 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::PublishError;
 
-/// The memory of a node.
 #[derive(Debug)]
 pub(crate) struct Budget {
     local: Arc<Semaphore>,
     local_bytes: usize,
-    /// For batches on their way to other nodes.
+    /// For batches being forwarded to other nodes.
     remote: PeerBudget,
-    /// For answers to other nodes.
+    /// For responses to other nodes.
     answers: PeerBudget,
-    /// One permit for each read that may wait for the disk.
+    /// One permit per concurrent blocking read.
     pub(super) disk_reads: Arc<Semaphore>,
 }
 
-/// Memory that other nodes share, none of which may have all.
+/// A byte budget shared by all peers, with a lower limit per peer.
 #[derive(Debug)]
 struct PeerBudget {
     all: Arc<Semaphore>,
     all_bytes: usize,
-    /// For each node that ever took some.
+    /// Created on a peer's first reservation.
     by_node: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     node_bytes: usize,
 }
 
-/// Memory for bytes to another node; given back when dropped.
+/// A reservation in a [`PeerBudget`], released on drop.
 #[derive(Debug)]
 pub(crate) struct PeerPermit {
     of_node: OwnedSemaphorePermit,
     of_all: OwnedSemaphorePermit,
 }
 
-/// Where one answer goes, and the memory that was taken for it. One that stays on this node, the default,
-/// needs none.
+/// The memory reserved for one response. The default value is for a local response, which needs no reservation.
 #[derive(Debug, Default)]
-pub(crate) struct AnswerMemory {
+pub(crate) struct ResponseMemory {
     to: Option<NodeId>,
     taken: Option<PeerPermit>,
 }
@@ -64,7 +61,7 @@ impl Budget {
         }
     }
 
-    /// Waits for memory on the way to this node's disk; given back when dropped.
+    /// Reserves memory for a local append, waiting if necessary.
     pub(crate) async fn reserve_local(
         &self,
         bytes: usize,
@@ -73,7 +70,7 @@ impl Budget {
         taken.ok_or_else(PublishError::stopping)
     }
 
-    /// Waits for memory on the way to another node.
+    /// Reserves memory for a batch to forward, waiting if necessary.
     pub(crate) async fn reserve_remote(
         &self,
         to: NodeId,
@@ -85,13 +82,13 @@ impl Budget {
             .ok_or_else(PublishError::stopping)
     }
 
-    /// Waits for memory for an answer to another node. To be asked before the answer is read, and by
-    /// nobody who has memory already: so a holder waits only for the other node to take it.
-    pub(crate) async fn reserve_answer(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
+    /// Reserves memory for a response to another node. Call it before reading the data, and while holding no other
+    /// reservation: a holder then waits only for the peer, which rules out deadlock.
+    pub(crate) async fn reserve_response(&self, to: NodeId, bytes: usize) -> Option<PeerPermit> {
         self.answers.take(to, bytes).await
     }
 
-    /// Bytes that were accepted and have no outcome yet.
+    /// Returns the bytes of accepted batches that have no outcome yet.
     pub(crate) fn in_flight(&self) -> usize {
         let local = self.local_bytes - self.local.available_permits();
         local + self.remote.taken()
@@ -110,7 +107,7 @@ impl PeerBudget {
 
     async fn take(&self, node: NodeId, bytes: usize) -> Option<PeerPermit> {
         let (of_node, bytes) = (self.of_node(node), bytes.min(self.node_bytes));
-        // First, so that a caller that waits for a slow node takes nothing from the others meanwhile.
+        // The per-peer permit comes first, so that waiting for a slow peer holds none of the shared budget.
         let of_node = take(&of_node, bytes, self.node_bytes).await?;
         let of_all = take(&self.all, bytes, self.all_bytes).await?;
         Some(PeerPermit { of_node, of_all })
@@ -130,7 +127,7 @@ impl PeerBudget {
 }
 
 impl PeerPermit {
-    /// Gives back what is more than this many bytes.
+    /// Releases everything beyond `bytes`.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         for permit in [&mut self.of_node, &mut self.of_all] {
             let surplus = permit.num_permits().saturating_sub(bytes);
@@ -139,7 +136,7 @@ impl PeerPermit {
     }
 }
 
-impl AnswerMemory {
+impl ResponseMemory {
     pub(crate) const fn to(node: NodeId) -> Self {
         Self {
             to: Some(node),
@@ -147,27 +144,27 @@ impl AnswerMemory {
         }
     }
 
-    /// Whether memory is still to be taken.
+    /// Returns true if the response needs a reservation and has none yet.
     pub(crate) const fn is_missing(&self) -> bool {
         self.to.is_some() && self.taken.is_none()
     }
 
-    /// Waits for memory for this many bytes, unless there is some.
+    /// Reserves `bytes`, unless the response is local or already has a reservation.
     pub(crate) async fn take(&mut self, of: &Budget, bytes: usize) {
         if let Some(to) = self.to.filter(|_| self.taken.is_none()) {
-            self.taken = of.reserve_answer(to, bytes).await;
+            self.taken = of.reserve_response(to, bytes).await;
         }
     }
 
-    /// Gives back what is more than this many bytes.
+    /// Releases everything beyond `bytes`.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         if let Some(memory) = &mut self.taken {
             memory.shrink_to(bytes);
         }
     }
 
-    /// Gives all of it back: there is nothing to answer yet.
-    pub(crate) fn give_back(&mut self) {
+    /// Releases the reservation, because there is nothing to send yet.
+    pub(crate) fn release(&mut self) {
         self.taken = None;
     }
 
@@ -176,9 +173,9 @@ impl AnswerMemory {
     }
 }
 
-/// `None` when the memory is closed, which it never is.
+/// Acquires up to `max` permits. Returns `None` only for a closed semaphore, which does not occur.
 async fn take(memory: &Arc<Semaphore>, bytes: usize, max: usize) -> Option<OwnedSemaphorePermit> {
-    // More than there is would wait indefinitely.
+    // Asking for more than the capacity would wait forever.
     let permits = u32::try_from(bytes.min(max)).unwrap_or(u32::MAX);
     Arc::clone(memory).acquire_many_owned(permits).await.ok()
 }
@@ -190,30 +187,37 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn no_node_takes_the_room_of_the_others() {
+    async fn one_peer_cannot_exhaust_the_budget() {
         let budget = Budget::new(&Plan::default());
-        let first = budget.reserve_answer(NodeId(1), usize::MAX).await.unwrap();
-        let mut waiting = Box::pin(budget.reserve_answer(NodeId(1), 1));
+        let first = budget
+            .reserve_response(NodeId(1), usize::MAX)
+            .await
+            .unwrap();
+        let mut waiting = Box::pin(budget.reserve_response(NodeId(1), 1));
         assert!(waiting.as_mut().now_or_never().is_none());
         let all_nodes = Plan::default().peer_answers / PEER_ANSWER_BYTES_PER_NODE_MAX;
         let mut others = Vec::new();
         for node in 2..=all_nodes {
             let node = NodeId(u16::try_from(node).unwrap());
-            others.push(budget.reserve_answer(node, usize::MAX).await.unwrap());
+            others.push(budget.reserve_response(node, usize::MAX).await.unwrap());
         }
         assert!(
             budget
-                .reserve_answer(NodeId(99), 1)
+                .reserve_response(NodeId(99), 1)
                 .now_or_never()
                 .is_none()
         );
-        assert_eq!(budget.in_flight(), 0, "answers are no batches");
+        assert_eq!(
+            budget.in_flight(),
+            0,
+            "responses do not count as batches in flight"
+        );
         drop(first);
         assert!(waiting.now_or_never().is_some());
     }
 
     #[tokio::test]
-    async fn what_was_taken_too_much_is_given_back() {
+    async fn shrinking_releases_the_surplus() {
         let budget = Budget::new(&Plan::default());
         let mut memory = budget.reserve_remote(NodeId(1), 1000).await.unwrap();
         memory.shrink_to(2000);

@@ -1,10 +1,9 @@
-//! Counters since the start.
+//! The atomic counters behind [`Counters`].
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::api::{Calls, Counters, Traffic};
 
-/// One number that many threads change.
 #[derive(Debug, Default)]
 pub(crate) struct Count(AtomicU64);
 
@@ -50,7 +49,7 @@ pub(crate) struct CallCounts {
 }
 
 impl Counts {
-    /// All of them, each read on its own, beside the one that the budget knows.
+    /// Reads all counters, though not atomically as a set. `bytes_in_flight` comes from the memory budget.
     pub(crate) fn snapshot(&self, bytes_in_flight: u64) -> Counters {
         Counters {
             published: self.published.get(),

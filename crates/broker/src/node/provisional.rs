@@ -12,12 +12,12 @@ use model::{TopicId, TopicName};
 use parking_lot::Mutex;
 
 use crate::metadata::provisional::{Entry, Stage};
-use crate::revision::{News, Revision};
+use crate::revision::{Revision, RevisionWatcher};
 
 /// The provisional topics for which this node still has work to do.
 #[derive(Debug, Default)]
 pub(crate) struct Provisional {
-    /// Spares readers of the catalog the lock in the usual case.
+    /// Lets catalog readers skip the lock while there are no entries.
     has_entries: AtomicBool,
     state: Mutex<State>,
     changes: Revision,
@@ -36,7 +36,7 @@ struct CachedView {
 }
 
 impl Provisional {
-    /// Returns the agreed catalog as it will be once the provisional topics are adopted or discarded.
+    /// Returns the committed catalog as it will be once the provisional topics are adopted or discarded.
     pub(crate) fn view(&self, agreed: Arc<Catalog>) -> Arc<Catalog> {
         if !self.has_entries.load(Ordering::Acquire) {
             return agreed;
@@ -71,7 +71,7 @@ impl Provisional {
         self.changes.advance();
     }
 
-    /// Removes an entry. The agreed catalog must have its id, so the view stays the same.
+    /// Removes an entry. The committed catalog must already know its id, so that the view stays the same.
     pub(crate) fn remove(&self, id: TopicId) {
         let mut state = self.state.lock();
         state.entries.remove(&id);
@@ -106,9 +106,9 @@ impl Provisional {
         self.state.lock().entries.values().any(is_unmerged)
     }
 
-    /// Signals each change of the entries.
-    pub(crate) fn changes(&self) -> News {
-        self.changes.news()
+    /// Returns a watcher for changes of the entries.
+    pub(crate) fn changes(&self) -> RevisionWatcher {
+        self.changes.watcher()
     }
 }
 

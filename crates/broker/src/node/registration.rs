@@ -1,29 +1,27 @@
-//! Whether this node may acknowledge anything: once the cluster has registered its start, and not before.
+//! Keeps a node from acknowledging writes until the cluster has registered its boot.
 //!
-//! A node that starts while no majority answers cannot know whether its data directory is still *the* one:
-//! it may be a copy, or was given up meanwhile. What it holds was acknowledged once, so it is read. What it
-//! would take now could be refused with it later, so it takes nothing.
+//! A node that starts without a majority cannot know whether its data directory is still valid: it may be a copy, or
+//! the node may have been replaced. Its stored records were acknowledged, so it serves reads. New records could be
+//! discarded with the directory later, so it rejects writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use model::{BootId, StorageId};
 
+use crate::environment::Cluster;
 use crate::error::NotRegistered;
-use crate::seams::Cluster;
 
-/// Whether the cluster has registered this start.
 #[derive(Debug)]
 pub(crate) struct Registration {
     cluster: Arc<dyn Cluster>,
-    /// As `hark.db` has it.
+    /// The identity of this boot, as recorded in `hark.db`.
     pub(crate) start: (StorageId, BootId),
-    /// It stays so: the process ends if another one takes its place.
+    /// Never reset: the process exits if another process replaces it.
     is_registered: AtomicBool,
 }
 
 impl Registration {
-    /// For the start that `hark.db` was bound to.
     pub(crate) fn new(cluster: Arc<dyn Cluster>, storage: StorageId, boot: BootId) -> Self {
         Self {
             cluster,
@@ -32,21 +30,21 @@ impl Registration {
         }
     }
 
-    /// What is waited for, as in "waiting for …"; none once this start is registered.
+    /// Returns the step that registration waits for, or `None` once this boot is registered.
     pub(crate) fn waits_for(&self) -> Option<String> {
         self.check().err().map(|why| why.to_string())
     }
 
-    /// The same for what a node may take on its own: it waits for nobody, but ends when another process has taken
-    /// its place.
-    pub(crate) fn check_alone(&self) -> Result<(), NotRegistered> {
+    /// Checks registration for writes that need no majority. Passes while registration is pending, and fails only if
+    /// another process has replaced this one.
+    pub(crate) fn check_not_replaced(&self) -> Result<(), NotRegistered> {
         match self.cluster.waits_for() {
             Some(_) => Ok(()),
             None => self.check(),
         }
     }
 
-    /// To be asked before anything is taken that will be acknowledged.
+    /// Checks that this boot is registered. Call it before accepting any write that will be acknowledged.
     pub(crate) fn check(&self) -> Result<(), NotRegistered> {
         if self.is_registered.load(Ordering::Relaxed) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The partitions of a topic.
+//! An append-only list of partitions that can grow while readers hold references into it.
 
 use std::iter::successors;
 use std::sync::OnceLock;
@@ -7,10 +7,10 @@ use model::PartitionIndex;
 
 use super::Partition;
 
-/// The least that a gossiped topic has, so that another node is rarely news to those who read.
+/// The minimum length after growing, so that readers of a gossip topic rarely miss the log of a new node.
 const GROWN_MIN: usize = 8;
 
-/// Partitions by their numbers. There may come more, and none goes.
+/// A linked list of chunks, indexed by partition number.
 #[derive(Debug)]
 pub(crate) struct Partitions {
     first: Box<[Partition]>,
@@ -43,7 +43,7 @@ impl Partitions {
         self.iter().count()
     }
 
-    /// Makes sure that there are at least this many.
+    /// Grows the list to at least `count` partitions.
     pub(crate) fn grow(&self, count: usize, make: &dyn Fn(PartitionIndex) -> Partition) {
         let (mut part, mut len) = (self, self.first.len());
         while len < count {

@@ -1,8 +1,7 @@
-//! Producer identities of this node, for batches that it passes on to another one.
+//! Producer ids that this node attaches to the batches it forwards.
 //!
-//! A publisher without an identity could not be told what became of its batch when the leader dies before it answers.
-//! So the node sends such a batch under an identity of its own. Then it can ask again, and the next leader knows the
-//! batch if it has it.
+//! If the leader dies before it responds, a batch without a producer id has an unknown outcome and cannot be retried
+//! safely. So the forwarding node attaches an id of its own, and the next leader deduplicates the retry.
 
 use std::collections::BTreeMap;
 
@@ -12,54 +11,54 @@ use parking_lot::Mutex;
 use wire::Batch;
 use wire::batch::Producer;
 
-/// Most identities for one partition at a time. What is sent beyond has none.
-const SENDERS_MAX: usize = 32;
+/// The maximum number of ids per partition. Further batches are forwarded without one.
+const IDS_MAX: usize = 32;
 
-/// The identities for one partition.
+/// The forwarding producer ids of one partition.
 #[derive(Debug, Default)]
-pub(crate) struct Senders(Mutex<BTreeMap<ProducerId, Sender>>);
+pub(crate) struct ForwardingIds(Mutex<BTreeMap<ProducerId, IdState>>);
 
 #[derive(Debug)]
-struct Sender {
-    /// The sequence number of its next record.
+struct IdState {
+    /// The sequence number of the next record.
     next: Sequence,
-    /// Batches whose outcome is not known yet. A leader knows only the last few again.
-    in_doubt: usize,
+    /// The number of batches without an outcome. Limited, because a leader deduplicates only the last few.
+    in_flight: usize,
 }
 
-/// The identity under which a batch was sent, until its outcome is known.
+/// A guard for the producer id of a batch in flight. Dropping it without [`IdLease::placed`] retires the id.
 #[derive(Debug)]
-pub(crate) struct Sent<'a> {
-    senders: &'a Senders,
+pub(crate) struct IdLease<'a> {
+    senders: &'a ForwardingIds,
     id: ProducerId,
     is_placed: bool,
 }
 
-impl Senders {
-    /// The batch under an identity of this node, unless it has one already or none is available.
-    pub(crate) fn give(
+impl ForwardingIds {
+    /// Attaches one of this node's producer ids, unless the batch already has one or none is available.
+    pub(crate) fn attach(
         &self,
         batch: Batch,
         new_id: impl FnOnce() -> Option<ProducerId>,
-    ) -> (Batch, Option<Sent<'_>>) {
+    ) -> (Batch, Option<IdLease<'_>>) {
         let header = batch.header();
         if header.producer.is_some() {
             return (batch, None);
         }
         let mut senders = self.0.lock();
-        let has_room = |sender: &Sender| sender.in_doubt < PRODUCER_BATCHES_REMEMBERED;
+        let has_room = |sender: &IdState| sender.in_flight < PRODUCER_BATCHES_REMEMBERED;
         let known = senders.iter().find(|(_, sender)| has_room(sender));
         let id = match known {
             Some((id, _)) => Some(*id),
-            None if senders.len() < SENDERS_MAX => new_id(),
+            None if senders.len() < IDS_MAX => new_id(),
             None => None,
         };
         let Some(id) = id else {
             return (batch, None);
         };
-        let sender = senders.entry(id).or_insert(Sender {
+        let sender = senders.entry(id).or_insert(IdState {
             next: Sequence::ZERO,
-            in_doubt: 0,
+            in_flight: 0,
         });
         let producer = Producer {
             id,
@@ -67,9 +66,9 @@ impl Senders {
             base_sequence: sender.next,
         };
         sender.next = sender.next.wrapping_add(header.record_count);
-        sender.in_doubt += 1;
+        sender.in_flight += 1;
         drop(senders);
-        let sent = Sent {
+        let sent = IdLease {
             senders: self,
             id,
             is_placed: false,
@@ -78,21 +77,21 @@ impl Senders {
     }
 }
 
-impl Sent<'_> {
-    /// The batch is in the log.
+impl IdLease<'_> {
+    /// Records that the leader has appended the batch.
     pub(crate) fn placed(mut self) {
         self.is_placed = true;
     }
 }
 
-impl Drop for Sent<'_> {
+impl Drop for IdLease<'_> {
     fn drop(&mut self) {
         let mut senders = self.senders.0.lock();
-        // A batch that is missing leaves a gap, which no later one may follow.
+        // A lost batch leaves a sequence gap, so the leader would reject all later batches of this id.
         if !self.is_placed {
             senders.remove(&self.id);
         } else if let Some(sender) = senders.get_mut(&self.id) {
-            sender.in_doubt -= 1;
+            sender.in_flight -= 1;
         }
     }
 }
@@ -124,40 +123,40 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_counts_on_until_a_batch_of_it_is_lost() {
-        let senders = Senders::default();
+    fn an_id_is_reused_until_one_of_its_batches_is_lost() {
+        let senders = ForwardingIds::default();
         let mut ids = 10..;
-        let mut give = |records| senders.give(batch(records), || ids.next().map(ProducerId));
-        let (first, sent) = give(3);
+        let mut attach = |records| senders.attach(batch(records), || ids.next().map(ProducerId));
+        let (first, sent) = attach(3);
         assert_eq!(sequence(&first), Some((10, 0)));
         sent.unwrap().placed();
-        let (second, lost) = give(1);
+        let (second, lost) = attach(1);
         assert_eq!(sequence(&second), Some((10, 3)));
         drop(lost);
-        let (third, sent) = give(1);
+        let (third, sent) = attach(1);
         assert_eq!(sequence(&third), Some((11, 0)));
-        // What has an identity keeps it.
+        // A batch that already has a producer id keeps it.
         let (same, none) = give_again(&senders, &third);
         assert_eq!((same, none), (third, false));
         drop(sent);
     }
 
-    fn give_again(senders: &Senders, batch: &Batch) -> (Batch, bool) {
-        let (same, sent) = senders.give(batch.clone(), || None);
+    fn give_again(senders: &ForwardingIds, batch: &Batch) -> (Batch, bool) {
+        let (same, sent) = senders.attach(batch.clone(), || None);
         (same, sent.is_some())
     }
 
     #[test]
-    fn no_identity_has_more_in_doubt_than_a_leader_remembers() {
-        let senders = Senders::default();
+    fn no_id_has_more_batches_in_flight_than_a_leader_remembers() {
+        let senders = ForwardingIds::default();
         let mut ids = 0..;
         let mut sent = Vec::new();
-        for _ in 0..SENDERS_MAX * PRODUCER_BATCHES_REMEMBERED + 1 {
-            sent.push(senders.give(batch(1), || ids.next().map(ProducerId)));
+        for _ in 0..IDS_MAX * PRODUCER_BATCHES_REMEMBERED + 1 {
+            sent.push(senders.attach(batch(1), || ids.next().map(ProducerId)));
         }
         let plain = sent.pop().unwrap();
         assert!(plain.1.is_none() && sequence(&plain.0).is_none());
         let last = sequence(&sent.last().unwrap().0);
-        assert_eq!(last, Some((SENDERS_MAX as u64 - 1, 4)));
+        assert_eq!(last, Some((IDS_MAX as u64 - 1, 4)));
     }
 }

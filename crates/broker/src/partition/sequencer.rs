@@ -1,7 +1,7 @@
-//! Order for the batches of a publisher that has several under way, each on a connection of its own.
+//! Reorders the batches of a producer that has several in flight on different connections.
 //!
-//! The leader refuses a batch that leaves a gap. So a batch that overtook the one before it waits for it here,
-//! where both come in, for a moment. This is a courtesy: what is taken is decided by the leader alone.
+//! The leader rejects a batch that leaves a sequence gap. So a batch that overtook its predecessor waits here briefly.
+//! This is only an optimisation: the leader alone decides what to accept.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,26 +13,25 @@ use tokio::time::{Instant, timeout_at};
 use wire::BatchHeader;
 use wire::batch::Producer;
 
-/// How long a batch waits for the one before it, which may never come.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// Most publishers that are remembered for one partition.
+/// The maximum wait for the preceding batch, which may never arrive.
+const REORDER_TIMEOUT: Duration = Duration::from_millis(500);
+/// The maximum number of producers tracked per partition.
 const PUBLISHERS_MAX: usize = 64;
 
-/// What has come in for one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Sequencer {
-    /// The next number of each publisher.
+    /// The next expected sequence number of each producer.
     next: Mutex<BTreeMap<ProducerId, (ProducerEpoch, Sequence)>>,
     passed: Notify,
 }
 
 impl Sequencer {
-    /// Returns when the batches before this one have passed, or have not come in time.
+    /// Waits until the producer's earlier batches have passed, or until the timeout.
     pub(crate) async fn wait(&self, header: &BatchHeader) {
         let Some(producer) = header.producer.filter(|it| self.is_early(*it)) else {
             return;
         };
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + REORDER_TIMEOUT;
         loop {
             let passed = self.passed.notified();
             if !self.is_early(producer) || timeout_at(until, passed).await.is_err() {
@@ -41,7 +40,7 @@ impl Sequencer {
         }
     }
 
-    /// This batch has its place in the line.
+    /// Records that a batch was accepted, and wakes the batches that wait for it.
     pub(crate) fn pass(&self, header: &BatchHeader) {
         let Some(producer) = header.producer else {
             return;
@@ -49,7 +48,7 @@ impl Sequencer {
         let next = producer.base_sequence.wrapping_add(header.record_count);
         let mut known = self.next.lock();
         match known.get(&producer.id) {
-            // One that was sent again.
+            // A retry.
             Some((epoch, at)) if *epoch == producer.epoch && !next.is_after(*at) => return,
             None if known.len() >= PUBLISHERS_MAX => drop(known.pop_first()),
             _ => {}
@@ -59,7 +58,7 @@ impl Sequencer {
         self.passed.notify_waiters();
     }
 
-    /// Whether one before it is missing. Of a publisher that is not known, nobody can tell.
+    /// Returns true if an earlier batch is missing. Always false for an unknown producer.
     fn is_early(&self, producer: Producer) -> bool {
         let known = self.next.lock();
         let next = known.get(&producer.id);
@@ -77,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// The batch of one record that this publisher numbers so.
+    /// Returns a one-record batch with this producer id and sequence number.
     fn batch(id: u64, number: u32) -> Batch {
         let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
             id: ProducerId(id),
@@ -107,12 +106,12 @@ mod tests {
         sequencer.pass(&second);
         assert!(waiting.as_mut().now_or_never().is_some());
 
-        // One that was sent again changes nothing, and one that never comes is not waited for any longer.
+        // A retry changes nothing, and the wait for a batch that never arrives times out.
         sequencer.pass(&first);
         assert!(sequencer.wait(&third).now_or_never().is_some());
         let before = Instant::now();
         sequencer.wait(&batch(7, 9).header()).await;
-        assert_eq!(before.elapsed(), PATIENCE);
+        assert_eq!(before.elapsed(), REORDER_TIMEOUT);
     }
 
     #[test]

@@ -6,15 +6,14 @@ use model::limits::BATCH_RECORDS_MAX;
 use model::{PartitionIndex, Record, Timestamp};
 use wire::{Batch, BatchBuilder, BatchError};
 
-use super::check::Checked;
+use super::check::CheckedPublish;
 use crate::api::{Publish, Receipt};
 use crate::error::PublishError;
-use crate::replica::Appended;
+use crate::replica::AppendOutcome;
 
-/// A batch and its partition.
-pub(super) type Addressed = (PartitionIndex, Batch);
+pub(super) type PartitionBatch = (PartitionIndex, Batch);
 
-/// In which batch of a publish a record is, and as which of its records.
+/// The position of a record within the batches of a publish.
 pub(super) struct Entry {
     batch: usize,
     index: u32,
@@ -22,7 +21,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn receipt(&self, outcomes: &[Appended]) -> Option<Receipt> {
+    pub(super) fn receipt(&self, outcomes: &[AppendOutcome]) -> Option<Receipt> {
         let of_batch = *outcomes.get(self.batch)?.as_ref().ok()?;
         Some(Receipt {
             offset: of_batch.offset.saturating_add(self.index.into()),
@@ -32,13 +31,12 @@ impl Entry {
     }
 }
 
-/// Builds the batches of a publish, so that nothing is written unless all records fit. `now` is the time of records
-/// that have none.
+/// Builds all batches up front, so that nothing is written unless every record fits. `now` is the default timestamp.
 pub(super) fn build(
-    checked: &Checked<'_>,
+    checked: &CheckedPublish<'_>,
     publish: &Publish,
     now: Timestamp,
-) -> Result<(Vec<Addressed>, Vec<Entry>), PublishError> {
+) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
     let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
     let mut entries = Vec::with_capacity(publish.records.len());
     let (mut open, mut full) = (BTreeMap::new(), Vec::new());
@@ -66,7 +64,7 @@ pub(super) fn build(
     Ok((built.collect(), entries))
 }
 
-/// A record that no batch of any topic can hold is too large, like one that this topic does not take.
+/// Reports a record above the format's size limit like one above the topic's limit.
 fn unfit(error: BatchError, max: usize) -> PublishError {
     match error {
         BatchError::TooLarge { bytes } => PublishError::TooLarge { size: bytes, max },
@@ -74,7 +72,7 @@ fn unfit(error: BatchError, max: usize) -> PublishError {
     }
 }
 
-/// No record takes more bytes in a batch: each length is at most five bytes long, each delta ten.
+/// Returns an upper bound on a record's encoded size: a length takes at most five bytes, and a delta ten.
 fn size_at_most(record: &Record) -> usize {
     let headers = record.headers.len() * 10;
     record.size() + headers + 40

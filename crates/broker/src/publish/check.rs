@@ -1,4 +1,4 @@
-//! The one check of a publish, for records and for batches. The topic's mode is looked at here, and gives the route.
+//! Validates a publish of records or batches, and chooses its route from the topic's mode.
 
 use std::iter::once;
 use std::sync::Arc;
@@ -8,67 +8,67 @@ use model::{PartitionIndex, Record, Timestamp};
 use tokio::time::Instant;
 use wire::{Batch, BatchError, Spread};
 
-use super::Publishing;
+use super::PublishService;
 use crate::api::Acks;
 use crate::error::{InvalidSetting, PublishError, TopicError};
 use crate::gossip::Disks;
 use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
 
-/// How long other nodes have to say what became of a publish, or to confirm that they have it too.
-/// Less than most clients wait: "outcome unknown" tells them more than a timeout.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
+/// The time that other nodes have to report the outcome of a publish or to confirm replication. Shorter than most
+/// client timeouts, because "outcome unknown" is more informative than a timeout.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attribute bits that only a broker may write.
 const TRANSACTIONAL_BIT: u16 = 1 << 4;
 const CONTROL_BIT: u16 = 1 << 5;
 const SIGNED_BIT: u16 = 1 << 15;
 
-/// A publish that has passed the check.
+/// A validated publish.
 #[derive(Debug)]
-pub(super) struct Checked<'a> {
+pub(super) struct CheckedPublish<'a> {
     pub(super) topic: &'a Topic,
     pub(super) route: Route,
-    /// What the publisher has asked for.
+    /// The acknowledgement level that the publisher requested.
     pub(super) acks: Acks,
-    pub(super) asked: Asked,
+    pub(super) options: AppendOptions,
 }
 
-/// Where the batches of a publish go.
+/// The destination of the batches of a publish.
 #[derive(Debug)]
 pub(super) enum Route {
-    /// To the leaders of their partitions.
+    /// The leader of each partition.
     Leaders,
-    /// To this node's log of a gossiped topic, and from there to these disks.
+    /// This node's origin log, from which gossip replicates to `disks`.
     OwnLog {
         topic: GossipedTopic,
         own: PartitionIndex,
         disks: Disks,
     },
-    /// To the log of another node, because this one is drained.
+    /// Another node's origin log, because this node is drained.
     OtherNode(GossipedTopic),
 }
 
-/// What the log waits for, and until when.
+/// The acknowledgement level and deadline of an append to a log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct AppendOptions {
     pub(super) acks: Acks,
     pub(super) until: Instant,
 }
 
-impl Asked {
+impl AppendOptions {
     pub(super) fn new(acks: Acks) -> Self {
-        let until = Instant::now() + ANSWER_PATIENCE;
+        let until = Instant::now() + PUBLISH_TIMEOUT;
         Self { acks, until }
     }
 }
 
-impl Publishing {
-    /// Checks what the publisher waits for, and waits until the topic takes records.
+impl PublishService {
+    /// Validates `acks`, chooses the route, and waits until the topic accepts records.
     pub(super) async fn check<'a>(
         &self,
         topic: &'a Arc<Topic>,
         acks: Acks,
-    ) -> Result<Checked<'a>, PublishError> {
+    ) -> Result<CheckedPublish<'a>, PublishError> {
         let (of_log, route) = match topic.gossiped() {
             None => {
                 let of_log = acks_of_leader(acks)?;
@@ -77,15 +77,15 @@ impl Publishing {
             }
             Some(topic) => self.check_gossiped(topic, acks).await?,
         };
-        Ok(Checked {
+        Ok(CheckedPublish {
             topic,
             route,
             acks,
-            asked: Asked::new(of_log),
+            options: AppendOptions::new(of_log),
         })
     }
 
-    /// What this node's own log waits for, and the route.
+    /// Returns the acknowledgement level for this node's origin log, and the route.
     async fn check_gossiped(
         &self,
         topic: GossipedTopic,
@@ -115,7 +115,7 @@ impl Publishing {
     }
 }
 
-/// What the leader of a partition waits for.
+/// Resolves the requested acknowledgement level for a leader-mode topic.
 const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
     match acks {
         Acks::Usual => Ok(Acks::All),
@@ -124,8 +124,8 @@ const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
     }
 }
 
-impl<'a> Checked<'a> {
-    /// The time of records that have none.
+impl<'a> CheckedPublish<'a> {
+    /// Returns the timestamp for records that have none.
     pub(super) fn time(&self, now: Timestamp) -> Timestamp {
         match &self.route {
             Route::Leaders => now,
@@ -133,7 +133,8 @@ impl<'a> Checked<'a> {
         }
     }
 
-    /// The partition that a client means. To clients, a gossiped topic has partition 0, and the log of their node.
+    /// Resolves a client's partition index. In a gossip topic, both 0 and this node's index mean this node's origin
+    /// log.
     pub(super) fn partition(&self, index: PartitionIndex) -> Result<&'a Partition, PublishError> {
         let found = match self.route {
             Route::Leaders => self.topic.partition(index),
@@ -146,15 +147,15 @@ impl<'a> Checked<'a> {
         })
     }
 
-    /// The partition for a record: the one asked for, else that of its key, else the next one that has a leader.
+    /// Chooses a record's partition: the requested one, else by key, else the next one that has a leader.
     pub(super) fn choose(
         &self,
-        asked: Option<PartitionIndex>,
+        requested: Option<PartitionIndex>,
         record: &Record,
         spread: &mut Spread,
     ) -> Result<PartitionIndex, PublishError> {
         let topic = self.topic;
-        Ok(match (&self.route, asked, &record.key) {
+        Ok(match (&self.route, requested, &record.key) {
             (Route::OtherNode(_), ..) => PartitionIndex(0),
             (_, Some(index), _) => self.partition(index)?.index,
             (Route::OwnLog { own, .. }, None, _) => *own,
@@ -167,7 +168,7 @@ impl<'a> Checked<'a> {
                 let has_leader = |index: &PartitionIndex| {
                     topic.partition(*index).is_some_and(Partition::has_leader)
                 };
-                // Without any leader the publish is refused for the partition that was next.
+                // If no partition has a leader, the publish fails on the first choice.
                 once(next).chain(others).find(has_leader).unwrap_or(next)
             }
         })
@@ -182,9 +183,8 @@ pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishErro
     }
 }
 
-/// Checks what a batch's own checks leave out: that its records can be read, one by one, within the
-/// limits. A door that takes batches from outside asks this before it appends them, once. Takes as
-/// long as decompressing the batch does.
+/// Checks that every record of a batch decodes within the limits, which the batch's own validation does not cover. A
+/// door calls this once before appending a client's batch. Costs as much as decompressing the batch.
 pub fn check_records(batch: &Batch) -> Result<(), PublishError> {
     let records = compress::records(batch);
     let mut records = records.map_err(|error| PublishError::Undecodable {
@@ -198,8 +198,8 @@ pub fn check_records(batch: &Batch) -> Result<(), PublishError> {
     })
 }
 
-/// Clients may not write to transactions, which this node does not have. The marks between them hold no messages, and
-/// come with batches that are copied from Kafka.
+/// Rejects attribute bits that clients may not set. Transactions are not supported, but Kafka's transaction markers are
+/// allowed: they hold no messages, and occur in batches mirrored from Kafka.
 pub(super) fn check_flags(batch: &Batch) -> Result<(), PublishError> {
     let header = batch.header();
     let is_mark = batch.is_kafka_control();

@@ -1,40 +1,40 @@
-//! Batches for a partition that another node leads: sending them, and taking those that other nodes send.
+//! Forwards batches to a remote leader, and appends the batches that other nodes forward.
 
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use wire::Batch;
 
-use super::check::{Asked, check_size};
-use super::{Accepted, Publishing};
+use super::check::{AppendOptions, check_size};
+use super::{AcceptedBatch, PublishService};
 use crate::api::{Acks, Receipt};
 use crate::error::PublishError;
 use crate::partition::Partition;
-use crate::partition::senders::Sent;
-use crate::replica::{Appended, deposed};
+use crate::partition::senders::IdLease;
+use crate::replica::{AppendOutcome, deposed};
 use crate::topic::Topic;
 
-/// A batch on its way to another node.
-pub(super) struct Forwarded<'a> {
-    outcome: oneshot::Receiver<Appended>,
-    /// As it came.
+/// A forwarded batch whose outcome is pending.
+pub(super) struct ForwardedBatch<'a> {
+    outcome: oneshot::Receiver<AppendOutcome>,
+    /// The batch as the client sent it.
     original: Box<Batch>,
-    /// As it was sent.
+    /// The batch as forwarded, possibly with one of this node's producer ids.
     batch: Batch,
-    sent: Option<Sent<'a>>,
+    sent: Option<IdLease<'a>>,
 }
 
-impl Publishing {
-    /// Sends a batch to the leader of its partition, after the earlier ones.
+impl PublishService {
+    /// Forwards a batch to the leader of its partition, in order.
     pub(super) async fn forward<'a>(
         &self,
         topic: &Topic,
         partition: &'a Partition,
         batch: Batch,
-        asked: Asked,
-    ) -> Result<Forwarded<'a>, PublishError> {
-        let _line = partition.lock_appends().await;
+        options: AppendOptions,
+    ) -> Result<ForwardedBatch<'a>, PublishError> {
+        let _append_lock = partition.lock_appends().await;
         let (me, leader) = (self.node.id(), partition.agreed().leader);
-        // It should be here, and could not be made.
+        // This node is the leader, but failed to create its replica.
         if leader == Some(me)
             && let Some(why) = self.topics.applied.failure(topic.id)
         {
@@ -48,14 +48,14 @@ impl Publishing {
             .await?;
         let id = topic.partition_id(partition.index);
         let original = Box::new(batch.clone());
-        let (batch, sent) = match asked.acks {
+        let (batch, sent) = match options.acks {
             Acks::None => (batch, None),
-            _ => partition.senders.give(batch, || self.producer_ids.next()),
+            _ => partition.senders.attach(batch, || self.producer_ids.next()),
         };
         let outcome = self
             .remote
-            .append(id, batch.clone(), asked.acks, memory, asked.until);
-        Ok(Forwarded {
+            .append(id, batch.clone(), options.acks, memory, options.until);
+        Ok(ForwardedBatch {
             outcome,
             original,
             batch,
@@ -63,42 +63,42 @@ impl Publishing {
         })
     }
 
-    /// The leader's answer. If this node leads by now, it takes the batch itself: its copy recognises one that the last
-    /// leader had taken.
+    /// Waits for the leader's response. If this node has become the leader meanwhile, appends the batch locally, where
+    /// it is deduplicated if the old leader had replicated it.
     pub(super) async fn forwarded_outcome(
         &self,
         topic: &Topic,
         partition: &Partition,
-        forwarded: Forwarded<'_>,
-        asked: Asked,
-    ) -> Appended {
+        forwarded: ForwardedBatch<'_>,
+        options: AppendOptions,
+    ) -> AppendOutcome {
         let (batch, as_sent) = (Batch::clone(&forwarded.original), forwarded.batch.clone());
-        let is_signed = forwarded.sent.is_some();
+        let has_forwarding_id = forwarded.sent.is_some();
         let error = match forwarded.outcome().await {
             Ok(receipt) => return Ok(receipt),
             Err(error) => error,
         };
-        let is_known_again = as_sent.header().producer.is_some();
+        let is_idempotent = as_sent.header().producer.is_some();
         match error {
-            // One before it under the same identity was not taken, and so neither was this one.
-            PublishError::OutOfOrder { .. } if is_signed => {
-                let accepted = self.accept(topic, partition, batch, asked).await?;
+            // An earlier batch under the same forwarding id was lost, so this one was rejected and can be resent.
+            PublishError::OutOfOrder { .. } if has_forwarding_id => {
+                let accepted = self.accept(topic, partition, batch, options).await?;
                 accepted.outcome().await
             }
             PublishError::LeaderUnavailable(_) if self.is_next(topic, partition) => {
-                self.take_over(topic, partition, batch, asked).await
+                self.take_over(topic, partition, batch, options).await
             }
-            PublishError::OutcomeUnknown(_) if is_known_again && self.is_next(topic, partition) => {
-                match self.take_over(topic, partition, as_sent, asked).await {
+            PublishError::OutcomeUnknown(_) if is_idempotent && self.is_next(topic, partition) => {
+                match self.take_over(topic, partition, as_sent, options).await {
                     Ok(receipt) => Ok(Receipt {
-                        // The publisher has sent it once.
-                        duplicate: receipt.duplicate && !is_signed,
+                        // The retry was this node's, not the publisher's.
+                        duplicate: receipt.duplicate && !has_forwarding_id,
                         ..receipt
                     }),
-                    Err(PublishError::OutOfOrder { .. }) if is_signed => {
-                        self.take_over(topic, partition, batch, asked).await
+                    Err(PublishError::OutOfOrder { .. }) if has_forwarding_id => {
+                        self.take_over(topic, partition, batch, options).await
                     }
-                    // Whatever goes wrong now, the first try may have gone well.
+                    // The first attempt may have succeeded, so the outcome stays unknown.
                     Err(_) => Err(error),
                 }
             }
@@ -106,37 +106,37 @@ impl Publishing {
         }
     }
 
-    /// Takes a batch whose leader is gone, now that this node leads.
+    /// Appends a batch locally after this node has replaced the leader.
     async fn take_over(
         &self,
         topic: &Topic,
         partition: &Partition,
         batch: Batch,
-        asked: Asked,
-    ) -> Appended {
-        // It is agreed on, and this node may not have followed yet.
+        options: AppendOptions,
+    ) -> AppendOutcome {
+        // This node may not have applied the leader change yet.
         let revision = self.node.catalog().revision();
-        let _ = timeout_at(asked.until, self.topics.applied.reached(revision)).await;
-        let accepted = self.accept(topic, partition, batch, asked).await?;
+        let _ = timeout_at(options.until, self.topics.applied.reached(revision)).await;
+        let accepted = self.accept(topic, partition, batch, options).await?;
         accepted.outcome().await
     }
 
-    /// Whether the cluster has agreed that this node leads a partition.
+    /// Returns true if the catalog names this node as the partition's leader.
     fn is_next(&self, topic: &Topic, partition: &Partition) -> bool {
         let catalog = self.node.catalog();
         let state = catalog.partition(topic.partition_id(partition.index));
         state.is_some_and(|state| state.is_led_by(self.node.id()))
     }
 
-    /// Appends batches that brokers of other nodes pass on. Each is taken or refused by itself, for they
-    /// are of different publishers; those that are taken keep their order.
+    /// Appends batches forwarded by another node, in order. Each succeeds or fails on its own, because they come from
+    /// different publishers.
     pub(crate) async fn append_forwarded(
         &self,
         topic: &Topic,
         partition: &Partition,
         batches: Vec<Batch>,
         acks: Acks,
-    ) -> Vec<Appended> {
+    ) -> Vec<AppendOutcome> {
         let mut accepted = Vec::with_capacity(batches.len());
         for batch in batches {
             accepted.push(match check_size(topic, &batch) {
@@ -155,31 +155,31 @@ impl Publishing {
         outcomes
     }
 
-    /// A forwarded batch is not forwarded again.
+    /// Accepts a forwarded batch, which is never forwarded again.
     async fn accept_forwarded(
         &self,
         partition: &Partition,
         batch: Batch,
         acks: Acks,
-    ) -> Result<Accepted<'static>, PublishError> {
-        let _line = partition.lock_appends().await;
+    ) -> Result<AcceptedBatch<'static>, PublishError> {
+        let _append_lock = partition.lock_appends().await;
         let Some(partition) = partition.led() else {
             return Err(deposed());
         };
         match self.append_local(&partition, batch, acks).await {
-            // It came while the node was closing: the next leader takes it.
+            // This node is shutting down, so the sender should retry with the next leader.
             Err(PublishError::Stopped(_)) if self.node.is_closed() => Err(deposed()),
-            taken => taken.map(Accepted::Local),
+            taken => taken.map(AcceptedBatch::Local),
         }
     }
 }
 
-impl Forwarded<'_> {
-    pub(super) async fn outcome(self) -> Appended {
+impl ForwardedBatch<'_> {
+    pub(super) async fn outcome(self) -> AppendOutcome {
         let outcome = self.outcome.await;
         let mut receipt = outcome.unwrap_or_else(|_| Err(PublishError::stopping()))?;
         if let Some(sent) = self.sent {
-            // The publisher has sent it once.
+            // Any retry was this node's, not the publisher's.
             receipt.duplicate = false;
             sent.placed();
         }

@@ -1,4 +1,4 @@
-//! Appends to a gossiped topic: to this node's own log, or through another node if this one is drained.
+//! Appends to a gossip topic: to this node's origin log, or through another node if this one is drained.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,24 +7,24 @@ use model::{LeaderEpoch, Mode, PartitionIndex, TopicId};
 use tokio::time::Instant;
 use wire::{Batch, BatchHeader};
 
-use super::Publishing;
-use super::check::{Checked, Route};
+use super::PublishService;
+use super::check::{CheckedPublish, Route};
 use crate::api::{Acks, Receipt};
 use crate::error::{Fault, Outage, PublishError, TopicRef};
-use crate::remote::copying::ANSWER_PATIENCE;
+use crate::remote::replication::CALL_TIMEOUT;
 use crate::remote::version::VERSION_OF_DRAINING;
-use crate::replica::{Appended, Replica};
+use crate::replica::{AppendOutcome, Replica};
 use crate::topic::GossipedTopic;
 use crate::topic::duplicates::find;
 
-/// How long a node takes messages itself after it found that all others run an older release.
-const ALONE_FOR: Duration = Duration::from_secs(5);
+/// The time that a drained node appends locally after finding that all other nodes run an older release.
+const LOCAL_FALLBACK_PERIOD: Duration = Duration::from_secs(5);
 
-impl Publishing {
-    /// Appends a batch to this node's log, unless its producer gave it to another node before.
+impl PublishService {
+    /// Appends a batch to this node's origin log, unless it is a retry of a batch in another origin log.
     pub(super) async fn append_own(
         &self,
-        checked: &Checked<'_>,
+        checked: &CheckedPublish<'_>,
         topic: &GossipedTopic,
         index: PartitionIndex,
         batch: Batch,
@@ -53,7 +53,7 @@ impl Publishing {
             }
         };
         if header.producer.is_some() && !receipt.duplicate {
-            // Another node may have got it at the same moment.
+            // Another node may have accepted the same batch concurrently.
             header.base_offset = receipt.offset;
             self.gossip
                 .note_duplicates(topic.partition_id(own), &[header])
@@ -64,10 +64,11 @@ impl Publishing {
         Ok(Some(receipt))
     }
 
-    /// Waits until gossip has brought `count` records to the disks that the publisher wants, and returns their number.
+    /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns the
+    /// number of disks.
     pub(super) async fn until_spread(
         &self,
-        checked: &Checked<'_>,
+        checked: &CheckedPublish<'_>,
         first: Receipt,
         count: u32,
     ) -> Result<u16, PublishError> {
@@ -76,13 +77,14 @@ impl Publishing {
         };
         let (log, until) = (
             checked.topic.partition_id(first.partition),
-            checked.asked.until,
+            checked.options.until,
         );
         let end = first.offset.saturating_add(count.into());
         self.gossip.until_on_disks(log, end, disks, until).await
     }
 
-    /// Searches the other logs for a batch that they took long ago. If none has it, this node's log is about to.
+    /// Searches the other origin logs on disk for a batch that is too old for their producer tables. Also records that
+    /// this node's log is about to get the batch.
     async fn find_elsewhere(
         &self,
         topic: &GossipedTopic,
@@ -104,23 +106,23 @@ impl Publishing {
         })
     }
 
-    /// Lets another node take a batch for a gossiped topic.
+    /// Forwards a batch of a gossip topic to another node's origin log.
     pub(crate) async fn append_elsewhere(
         &self,
         topic: &GossipedTopic,
         batch: Batch,
         acks: Acks,
-    ) -> Appended {
+    ) -> AppendOutcome {
         if let Some(known) = topic.replicas().find_map(|log| log.receipt_of(&batch)) {
             return Ok(known);
         }
-        // Only with an answer it is known that another node has it.
+        // Only an acknowledgement proves that another node has the batch.
         let acks = match acks {
             Acks::None => Acks::Usual,
             acks => acks,
         };
         let revision = topic.agreed().changed;
-        let until = Instant::now() + ANSWER_PATIENCE;
+        let until = Instant::now() + CALL_TIMEOUT;
         let mut why = Outage::Isolated;
         let mut is_older = Vec::new();
         for node in self.gossip.staying(topic) {
@@ -129,13 +131,17 @@ impl Publishing {
                 .budget
                 .reserve_remote(node, batch.bytes().len())
                 .await?;
-            let patience = until.saturating_duration_since(Instant::now());
-            let taken =
-                self.remote
-                    .take_for(node, revision, topic.id, (batch.clone(), acks), patience);
+            let request_timeout = until.saturating_duration_since(Instant::now());
+            let taken = self.remote.append_via(
+                node,
+                revision,
+                topic.id,
+                (batch.clone(), acks),
+                request_timeout,
+            );
             match taken.await {
                 Ok(receipt) => return Ok(receipt),
-                // One that is known again is read once, even if two nodes have taken it.
+                // Without a producer id, a retry on another node could deliver the batch twice.
                 Err(error @ PublishError::OutcomeUnknown(_))
                     if batch.header().producer.is_none() =>
                 {
@@ -159,7 +165,7 @@ impl Publishing {
         }
         if is_older.contains(&Some(true)) && !is_older.contains(&Some(false)) {
             self.gossip
-                .be_alone_among_old(self.node.now().after(ALONE_FOR));
+                .be_alone_among_old(self.node.now().after(LOCAL_FALLBACK_PERIOD));
             return Err(drained());
         }
         Err(PublishError::LeaderUnavailable(Outage::NoOtherOrigin(
@@ -167,13 +173,13 @@ impl Publishing {
         )))
     }
 
-    /// Takes a batch that a client has published through a node that is drained.
-    pub(crate) async fn take_for_drained(
+    /// Appends a batch that a drained node has forwarded.
+    pub(crate) async fn append_for_drained(
         &self,
         topic: TopicId,
         batch: Batch,
         acks: Acks,
-    ) -> Appended {
+    ) -> AppendOutcome {
         let unknown = || crate::error::TopicError::Unknown(TopicRef::Id(topic));
         let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
         if self.gossip.passes_on(topic.id) {
@@ -190,7 +196,7 @@ pub(crate) const fn drained() -> PublishError {
     PublishError::LeaderUnavailable(Outage::Drained)
 }
 
-/// Whether a batch was not taken because the node is drained.
+/// Returns true if a batch was rejected because the node is drained.
 pub(crate) const fn is_drained(error: &PublishError) -> bool {
     matches!(error, PublishError::LeaderUnavailable(Outage::Drained))
 }

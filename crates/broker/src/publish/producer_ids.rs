@@ -1,4 +1,4 @@
-//! Gives out producer ids, each only once in the whole cluster.
+//! Allocates producer ids that are unique in the cluster.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,30 +10,30 @@ use model::{ProducerEpoch, ProducerId};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::Publishing;
+use super::PublishService;
 use crate::api::ProducerGrant;
+use crate::environment::Cluster;
 use crate::error::{Outage, PublishError, TopicError};
 use crate::metadata::Metadata;
-use crate::revision::News;
-use crate::seams::Cluster;
+use crate::revision::RevisionWatcher;
 
-/// How often to check whether there are ids enough.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// The same while there are none.
-const FIRST_LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// With fewer ids than this the next block is taken.
+/// The interval for checking the supply of ids.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while the supply is empty.
+const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The low-water mark at which the next block is reserved.
 const IDS_MIN: u64 = PRODUCER_IDS_PER_BLOCK as u64 / 2;
 
-/// Takes ids from the catalog in blocks, before they are needed: most grants ask nobody, and those of a
-/// node that no majority answers go on. What is left of a block at a restart is never used.
+/// A supply of ids, reserved from the catalog in blocks ahead of time. Most grants need no round trip, and grants
+/// continue while there is no majority. A restart discards the unused ids.
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     cluster: Arc<dyn Cluster>,
     metadata: Metadata,
-    /// Blocks that were taken, none of them empty.
+    /// The reserved blocks; none is empty.
     blocks: Mutex<Vec<Range<u64>>>,
-    /// Held by who takes the next block.
-    turn: tokio::sync::Mutex<()>,
+    /// Held while a block is being reserved.
+    refill_lock: tokio::sync::Mutex<()>,
 }
 
 impl ProducerIds {
@@ -42,11 +42,11 @@ impl ProducerIds {
             cluster,
             metadata,
             blocks: Mutex::default(),
-            turn: tokio::sync::Mutex::default(),
+            refill_lock: tokio::sync::Mutex::default(),
         }
     }
 
-    /// A producer id that nobody ever had.
+    /// Returns an unused producer id, reserving a block if necessary.
     pub(crate) async fn grant(&self) -> Result<ProducerGrant, PublishError> {
         loop {
             if let Some(id) = self.next() {
@@ -59,7 +59,7 @@ impl ProducerIds {
         }
     }
 
-    /// A producer id that nobody ever had, if one was taken already.
+    /// Returns an unused producer id, if the supply has one.
     pub(crate) fn next(&self) -> Option<ProducerId> {
         let mut blocks = self.blocks.lock();
         let block = blocks.last_mut()?;
@@ -75,9 +75,9 @@ impl ProducerIds {
         blocks.iter().map(|block| block.end - block.start).sum()
     }
 
-    /// Takes a block, unless somebody else has done so meanwhile.
+    /// Reserves a block if fewer than `least` ids are left.
     async fn fill_up_to(&self, least: u64) -> Result<(), PublishError> {
-        let _turn = self.turn.lock().await;
+        let _refill_lock = self.refill_lock.lock().await;
         if self.left() < least {
             let block = self.take_block().await?;
             self.blocks.lock().push(block);
@@ -85,8 +85,8 @@ impl ProducerIds {
         Ok(())
     }
 
-    /// Noted in `hark.db` too: a node that stands alone may bring its topics, and what producers wrote
-    /// to them, into a cluster that has given out none of these ids.
+    /// Reserves a block from the catalog, and records it in `hark.db`. A standalone node may later import its topics,
+    /// with their producer state, into a cluster that has not allocated these ids.
     async fn take_block(&self) -> Result<Range<u64>, PublishError> {
         let count = PRODUCER_IDS_PER_BLOCK;
         let taken = self.cluster.propose(Command::TakeProducerIds { count });
@@ -102,13 +102,13 @@ impl ProducerIds {
     }
 }
 
-impl Publishing {
-    /// Sees to it that there are ids enough, until it is stopped.
-    pub(crate) async fn stock_producer_ids(self: Arc<Self>, mut stopped: News) {
+impl PublishService {
+    /// Keeps the supply of ids filled until shutdown.
+    pub(crate) async fn refill_producer_ids(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             let pause = match self.producer_ids.left() {
-                0 => FIRST_LOOK_INTERVAL,
-                _ => LOOK_INTERVAL,
+                0 => EMPTY_CHECK_INTERVAL,
+                _ => CHECK_INTERVAL,
             };
             tokio::select! {
                 biased;
@@ -122,16 +122,16 @@ impl Publishing {
                 biased;
                 () = stopped.changed() => return,
                 taken = self.producer_ids.fill_up_to(IDS_MIN) => if let Err(error) = taken {
-                    tracing::debug!(%error, "no producer ids were taken; tried again soon");
+                    tracing::debug!(%error, "could not reserve producer ids; retrying");
                 }
             }
         }
     }
 
-    /// A fresh idempotent producer for gossiped topics. A node that is not registered or has no majority draws a
-    /// random id from a range so large that two nodes never draw the same one.
+    /// Returns a new idempotent producer for gossip topics. A node that is unregistered or has no majority draws a
+    /// random id, from a range large enough to rule out collisions.
     pub(crate) async fn new_gossip_producer(&self) -> Result<ProducerGrant, PublishError> {
-        self.node.registration.check_alone()?;
+        self.node.registration.check_not_replaced()?;
         if self.node.can_propose() {
             return self.producer_ids.grant().await;
         }
@@ -143,8 +143,8 @@ impl Publishing {
         })
     }
 
-    /// Whether ids may be taken before anybody asks for one. A node that is its whole cluster always has a
-    /// majority. One that stood alone first tells the cluster which ids it has given out.
+    /// Returns true if ids should be reserved ahead of time. A single node need not, because it always has a majority.
+    /// A formerly standalone node must first import the ids that it has allocated.
     fn may_take_ids(&self) -> bool {
         let has_others = self.node.catalog().nodes().nth(1).is_some();
         let inventory = self.topics.applied.inventory.try_lock();
@@ -153,7 +153,7 @@ impl Publishing {
             && inventory.is_ok_and(|inventory| !inventory.is_import_due)
     }
 
-    /// A fresh idempotent producer.
+    /// Returns a new idempotent producer.
     pub(crate) async fn new_producer(&self) -> Result<ProducerGrant, PublishError> {
         self.node.registration.check()?;
         self.producer_ids.grant().await

@@ -13,16 +13,15 @@ use model::{
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
-use super::Publishing;
+use super::PublishService;
 use crate::error::PublishError;
 use crate::topic::Topic;
 
-/// The bytes that are read at once.
 const READ_BYTES: usize = 1 << 20;
 /// The approximate size of a republished batch, unless a record is larger or the target accepts less.
 const BATCH_BYTES: usize = 256 << 10;
 
-impl Publishing {
+impl PublishService {
     /// Republishes a range of a log on this node's disk, and returns the number of records. `seed` must differ between
     /// different ranges of one log.
     pub(crate) async fn republish(
@@ -37,7 +36,7 @@ impl Publishing {
             None => None,
         };
         let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
-        // Another size cuts the batches elsewhere, so it needs sequence numbers of its own.
+        // A different batch size moves the batch boundaries, so it needs its own producer id.
         let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes) as u64);
         let mut batcher = Batcher {
             own,
@@ -75,7 +74,7 @@ impl Publishing {
 
 /// Collects records into numbered batches for the partitions of the target.
 struct Batcher {
-    /// This node's log, if the target is gossiped.
+    /// This node's origin log, if the target is a gossip topic.
     own: Option<PartitionIndex>,
     partition_count: u32,
     batch_bytes: usize,
@@ -95,7 +94,7 @@ impl Batcher {
         let index = match (self.own, &record.key) {
             (Some(own), _) => own,
             (None, Some(key)) => wire::partition_for_key(key, count),
-            // Below the count, which is a u32.
+            // The remainder is below `count`, so it fits in a u32.
             (None, None) => PartitionIndex((offset.get() % u64::from(count)) as u32),
         };
         let (id, new) = (self.id, || BatchBuilder::new(Timestamp::default()));

@@ -1,4 +1,4 @@
-//! Who has published to a topic lately: for people who look for the source of messages. Kept in memory only.
+//! Tracks the recent publishers of each topic in memory, so that operators can find the source of messages.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,41 +11,39 @@ use model::{Instant, ProducerId, TopicId, TopicName};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::Publishing;
+use super::PublishService;
 use crate::api::Publisher;
 
-/// How long other nodes have to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How long a publisher is remembered that says nothing.
-const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
-/// Of the name of a program this much is kept.
+/// The timeout for querying another node.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which an idle publisher is forgotten.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// The length at which a user agent is truncated.
 const AGENT_CHARS_MAX: usize = 64;
-/// When there are too many, this share of them is forgotten, those that have been silent for longest.
+/// At the node-wide limit, the least recently active 1/N of the publishers is evicted.
 const FORGOTTEN_SHARE: usize = 10;
 
-/// Where messages come from.
+/// The client behind a publish.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Source<'a> {
-    /// The address of the client.
     pub(crate) client: IpAddr,
-    /// What its program calls itself.
+    /// The client's user agent.
     pub(crate) agent: Option<&'a str>,
-    /// The number that an idempotent producer has from the cluster.
     pub(crate) producer: Option<ProducerId>,
 }
 
-/// The publishers that this node has heard.
+/// The recent publishers of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Publishers(Mutex<Known>);
+pub(crate) struct Publishers(Mutex<PublisherTable>);
 
 #[derive(Debug, Default)]
-struct Known {
-    topics: BTreeMap<TopicId, Vec<Heard>>,
+struct PublisherTable {
+    topics: BTreeMap<TopicId, Vec<PublisherEntry>>,
     count: usize,
 }
 
 #[derive(Debug)]
-struct Heard {
+struct PublisherEntry {
     client: IpAddr,
     agent: Box<str>,
     producer: Option<ProducerId>,
@@ -53,7 +51,7 @@ struct Heard {
     records: u64,
 }
 
-impl Heard {
+impl PublisherEntry {
     fn is(&self, source: &Source<'_>) -> bool {
         let agent = shortened(source.agent.unwrap_or_default());
         self.client == source.client && *self.agent == *agent
@@ -61,10 +59,10 @@ impl Heard {
 }
 
 impl Publishers {
-    /// Notes how many messages a client has published.
+    /// Records that a client has published `records` messages.
     pub(crate) fn note(&self, topic: TopicId, source: &Source<'_>, records: u64, now: Instant) {
         let mut known = self.0.lock();
-        let Known { topics, count } = &mut *known;
+        let PublisherTable { topics, count } = &mut *known;
         let heard = topics.entry(topic).or_default();
         if let Some(known) = heard.iter_mut().find(|heard| heard.is(source)) {
             known.last = now;
@@ -79,7 +77,7 @@ impl Publishers {
                 *count -= 1;
             }
         }
-        heard.push(Heard {
+        heard.push(PublisherEntry {
             client: source.client,
             agent: shortened(source.agent.unwrap_or_default()).into(),
             producer: source.producer,
@@ -96,13 +94,13 @@ impl Publishers {
         }
     }
 
-    /// Forgets those that have been silent for long.
+    /// Evicts publishers that have been idle for [`IDLE_TIMEOUT`].
     pub(crate) fn forget_silent(&self, now: Instant) {
         let mut known = self.0.lock();
-        known.keep(|heard| now.since(heard.last) < REMEMBERED);
+        known.keep(|heard| now.since(heard.last) < IDLE_TIMEOUT);
     }
 
-    /// Those of one topic.
+    /// Returns the publishers of one topic.
     pub(crate) fn of(&self, topic: TopicId, now: Instant) -> Vec<Publisher> {
         let known = self.0.lock();
         let heard = known.topics.get(&topic).into_iter().flatten();
@@ -117,8 +115,8 @@ impl Publishers {
     }
 }
 
-impl Known {
-    fn keep(&mut self, is_kept: impl Fn(&Heard) -> bool) {
+impl PublisherTable {
+    fn keep(&mut self, is_kept: impl Fn(&PublisherEntry) -> bool) {
         self.topics.retain(|_, heard| {
             heard.retain(&is_kept);
             !heard.is_empty()
@@ -127,8 +125,8 @@ impl Known {
     }
 }
 
-impl Publishing {
-    /// A client of this node has published.
+impl PublishService {
+    /// Records a publish by a client of this node.
     pub(crate) fn note_publisher(&self, topic: &TopicName, source: &Source<'_>, records: u64) {
         if let Some(topic) = self.topics.by_name(topic) {
             let now = self.node.now();
@@ -136,13 +134,13 @@ impl Publishing {
         }
     }
 
-    /// Who has published to a topic through any node that answers, the last one first.
+    /// Returns a topic's publishers on all nodes that respond, most recent first.
     pub(crate) async fn publishers_of(&self, topic: TopicId) -> Vec<Publisher> {
         let others = self.node.others();
-        // A node that takes longer is passed over: somebody waits.
+        // Slow nodes are skipped, because a client is waiting.
         let asked = others
             .iter()
-            .map(|id| timeout(PATIENCE, self.remote.publishers(*id, topic)));
+            .map(|id| timeout(QUERY_TIMEOUT, self.remote.publishers(*id, topic)));
         let elsewhere = join_all(asked).await.into_iter().flatten().flatten();
         merged(self.local_publishers(topic).into_iter().chain(elsewhere))
     }
@@ -171,7 +169,7 @@ fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
 }
 
 impl Publisher {
-    /// The same client, as another node has heard it.
+    /// Merges another entry for the same client.
     fn add(&mut self, other: Self) {
         self.records = self.records.saturating_add(other.records);
         if other.silent < self.silent {
@@ -203,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn those_heard_last_are_remembered() {
+    fn the_most_recent_publishers_are_kept() {
         let publishers = Publishers::default();
         let topic = |number: u16| {
             let mut id = [0; 16];

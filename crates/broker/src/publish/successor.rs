@@ -1,4 +1,4 @@
-//! Publishers to a topic that has changed its mode are passed on to the topic that has its name now.
+//! Redirects publishes from a superseded topic to its successor.
 
 use std::sync::Arc;
 
@@ -6,17 +6,17 @@ use model::{PartitionId, PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
 use wire::batch::Producer;
 
-use super::Publishing;
-use super::check::Asked;
+use super::PublishService;
+use super::check::AppendOptions;
 use super::gossiped::is_drained;
 use crate::access::Permit;
 use crate::api::{Acks, Publish, Receipt};
 use crate::error::{PublishError, TopicError};
 use crate::topic::Topic;
 
-impl Publishing {
-    /// The topic of this name, which must have this identity. This node may know an older one.
-    pub(super) async fn topic_meant(
+impl PublishService {
+    /// Returns the topic with this name and id. Refreshes the catalog if this node knows the name under another id.
+    pub(super) async fn topic_with_id(
         &self,
         name: &TopicName,
         id: TopicId,
@@ -35,16 +35,17 @@ impl Publishing {
         }
     }
 
-    /// Publishes the records that have no receipt yet: the successor of a `former` topic or another node takes them now.
+    /// Retries the records that have no receipt yet: on the successor of `former` if that is given, otherwise through
+    /// another node.
     pub(super) async fn publish_rest(
         &self,
-        former: Option<&Arc<Topic>>,
+        predecessor: Option<&Arc<Topic>>,
         mut publish: Publish,
         receipts: &mut [Option<Receipt>],
         acks: Acks,
         permit: Permit<'_>,
     ) -> Result<(), PublishError> {
-        if let Some(topic) = former {
+        if let Some(topic) = predecessor {
             self.topics.successor_of(topic).await?;
         }
         let mut of_record = receipts.iter();
@@ -55,8 +56,8 @@ impl Publishing {
         rest.refusal.map_or(Ok(()), Err)
     }
 
-    /// Appends a batch that was meant for a topic from before a change of its mode. Each topic that came after is asked in turn, for
-    /// it may have taken the batch already.
+    /// Appends a batch that was addressed to a superseded topic. Tries each successor in turn, because any of them may
+    /// already have the batch.
     pub(crate) async fn append_to_successors(
         &self,
         mut topic: Arc<Topic>,
@@ -65,14 +66,14 @@ impl Publishing {
         acks: Acks,
     ) -> Result<Option<Receipt>, PublishError> {
         let (first, header) = (Arc::clone(&topic), batch.header());
-        let batch = as_another_producer(first.partition_id(from), batch);
+        let batch = with_derived_producer(first.partition_id(from), batch);
         loop {
             topic = self.topics.successor_of(&topic).await?;
             let index = index_in(&topic, first.places_keys().then_some(from), &batch);
             match Box::pin(self.append_in(&topic, index, batch.clone(), acks)).await {
                 Err(PublishError::Superseded) => {}
                 appended => {
-                    // The next one of this publisher has waited, so that it does not overtake.
+                    // Releases the producer's next batch, which has waited so as not to overtake this one.
                     first
                         .partition(from)
                         .iter()
@@ -93,14 +94,14 @@ impl Publishing {
         permit: Permit<'_>,
     ) -> Result<Option<Receipt>, PublishError> {
         let topic = self.topics.topic_to_publish(name, permit).await?;
-        let batch = as_another_producer(meant, batch);
+        let batch = with_derived_producer(meant, batch);
         let index = index_in(&topic, None, &batch);
         self.append(name, Some(topic.id), index, batch, acks, permit)
             .await
     }
 
-    /// Appends a batch that is published again to the topic that came after the one it was in. Does not wait until that one is
-    /// complete, which may depend on this batch.
+    /// Appends a republished batch to a successor topic. Does not wait for the successor to open, which may depend on
+    /// this batch.
     pub(super) async fn append_again(
         &self,
         topic: &Arc<Topic>,
@@ -110,17 +111,17 @@ impl Publishing {
         let Some(partition) = topic.partition(index) else {
             return Err(PublishError::stopping());
         };
-        // An origin log has no other copies to wait for.
-        let asked = Asked::new(Acks::All);
-        let appended = match self.accept(topic, partition, batch.clone(), asked).await {
+        // An origin log has no followers to wait for.
+        let options = AppendOptions::new(Acks::All);
+        let appended = match self.accept(topic, partition, batch.clone(), options).await {
             Ok(accepted) => self
-                .outcome(topic, partition, accepted, asked)
+                .outcome(topic, partition, accepted, options)
                 .await
                 .map(drop),
             Err(error) => Err(error),
         };
         match (appended, topic.gossiped()) {
-            // It was taken before a crash, and later ones too.
+            // This batch and later ones were appended before a crash.
             (Err(PublishError::OutOfOrder { .. }), _) => Ok(()),
             (Err(error), Some(topic)) if is_drained(&error) => {
                 let taken = self.append_elsewhere(&topic, batch, Acks::Usual);
@@ -131,8 +132,9 @@ impl Publishing {
     }
 }
 
-/// A producer counts its batches for each partition. Where several partitions go on in one log, each needs an identity of its own.
-fn as_another_producer(from: PartitionId, batch: Batch) -> Batch {
+/// Derives a producer id per source partition. Sequence numbers count per partition, so they would collide where
+/// several partitions continue in one log.
+fn with_derived_producer(from: PartitionId, batch: Batch) -> Batch {
     let Some(producer) = batch.header().producer else {
         return batch;
     };
@@ -143,8 +145,8 @@ fn as_another_producer(from: PartitionId, batch: Batch) -> Batch {
     })
 }
 
-/// Where the batches of one publisher go on. With the same number of partitions, each key keeps its own; to publishers a gossiped topic
-/// has one.
+/// Chooses the successor's partition for a batch. With an unchanged partition count, each key keeps its partition.
+/// Publishers see a gossip topic as one partition.
 fn index_in(next: &Topic, keyed: Option<PartitionIndex>, batch: &Batch) -> PartitionIndex {
     if !next.places_keys() {
         return PartitionIndex(0);
@@ -152,6 +154,6 @@ fn index_in(next: &Topic, keyed: Option<PartitionIndex>, batch: &Batch) -> Parti
     let producer = batch.header().producer.map_or(0, |producer| producer.id.0);
     let number = keyed.map_or(producer, |index| index.0.into());
     let count = u64::from(next.partition_count().max(1));
-    // Below the count, which is a u32.
+    // The remainder is below `count`, so it fits in a u32.
     PartitionIndex((number % count) as u32)
 }

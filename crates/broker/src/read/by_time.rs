@@ -1,7 +1,7 @@
-//! Records of several partitions in the order of their times. Within a partition they keep their order.
+//! Merges the records of several partitions by timestamp, preserving the order within each partition.
 //!
-//! The record with the earliest time goes first. A partition that has been read to its end may still bring an earlier
-//! one, so the newest records are held back for a moment. What arrives even later, as after a cut, is delivered then.
+//! A partition that has been read to its end may still receive an earlier record, so the newest records are held back
+//! briefly. Records that arrive even later, as after a network partition, are delivered out of order.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -9,30 +9,30 @@ use std::time::Duration;
 
 use model::{Offset, PartitionIndex, Timestamp};
 
-use super::decode::Found;
+use super::decode::DecodedRecords;
 use crate::api::Delivered;
 
-/// How long a record may take from its publisher's node to the others and still be in order.
+/// The replication delay up to which records are still delivered in order.
 const HOLD: Duration = Duration::from_millis(250);
-/// A time further ahead than this is a mistake, and nothing waits until it has come.
+/// A timestamp further in the future than this is treated as wrong, and does not delay delivery.
 const AHEAD_MAX: Duration = Duration::from_secs(1);
 
-/// Where a reader stands in one partition after it has read.
+/// A reader's position in one partition after a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Position {
     pub(super) partition: PartitionIndex,
     pub(super) next: Offset,
-    /// Whether there are records behind it already.
+    /// True if the partition already has records at `next`.
     pub(super) has_more: bool,
 }
 
 /// Records that were read and not yet delivered, by partition.
 type Queues = BTreeMap<PartitionIndex, VecDeque<Delivered>>;
 
-/// Puts what was found in order, at most `records_max` records. The rest is taken back: the positions, which are in
-/// order, then stand before it. Gives how long the next record is held back, if no other one comes.
+/// Merges the records in `found`, keeping at most `records_max`, and rewinds `positions` (sorted by partition) to
+/// before the rest. Returns the time until the next held-back record is due.
 pub(super) fn sort(
-    found: &mut Found,
+    found: &mut DecodedRecords,
     positions: &mut [Position],
     records_max: usize,
     now: Timestamp,
@@ -74,8 +74,8 @@ fn release(
     let mut heads: BinaryHeap<_> = heads.collect();
     let is_unread = |position: &&Position| !queues.contains_key(&position.partition);
     let mut has_ended = positions.iter().any(|position| is_unread(&position));
-    // Where the next record of a partition is unknown, none can go before it. Only when the next ones of all
-    // partitions are too large to be read at once, the first goes all the same.
+    // Stop when a partition has unread records, because they may be earlier. One record is always released, so that the
+    // read advances even if the next records of all partitions do not fit in one scan.
     let mut is_next_unknown = positions.iter().filter(is_unread).any(|it| it.has_more);
     while (!is_next_unknown || released.is_empty())
         && released.len() < records_max
@@ -130,12 +130,13 @@ mod tests {
         }
     }
 
-    /// Reads logs to their ends, as many records of each at a time, and gives what is delivered until then.
+    /// Reads the logs to their ends, `share` records of each at a time, and returns the delivered partitions and
+    /// offsets.
     fn read_all(logs: &[Vec<i64>], share: usize, records_max: usize) -> Vec<(u32, u64)> {
         let mut next = vec![0; logs.len()];
         let mut delivered = Vec::new();
         loop {
-            let (mut found, mut positions) = (Found::default(), Vec::new());
+            let (mut found, mut positions) = (DecodedRecords::default(), Vec::new());
             for ((partition, log), from) in (0..).zip(logs).zip(&next) {
                 let read = log.iter().enumerate().skip(*from).take(share);
                 let records = read.map(|(at, time)| record(partition, at as u64, *time));
@@ -198,11 +199,11 @@ mod tests {
     fn new_records_wait_for_a_log_that_may_bring_earlier_ones() {
         let logs = [vec![NOW - 300, NOW - 100], vec![NOW - 400]];
         assert_eq!(read_all(&logs, 9, 9), [(1, 0), (0, 0)]);
-        // And for none that has later ones already.
+        // Records do not wait for a log that already has later ones.
         let logs = [vec![NOW - 100, NOW - 90], vec![NOW - 95]];
-        let mut found = Found {
+        let mut found = DecodedRecords {
             records: vec![record(0, 0, NOW - 100), record(1, 0, NOW - 95)],
-            ..Found::default()
+            ..DecodedRecords::default()
         };
         let mut positions = [0, 1].map(|log| Position {
             partition: PartitionIndex(log),
@@ -216,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_far_ahead_holds_up_nothing() {
+    fn a_timestamp_far_in_the_future_delays_nothing() {
         let logs = [vec![100 * NOW, NOW - 900], vec![NOW - 1000, NOW - 800]];
         assert_eq!(read_all(&logs, 9, 9), [(1, 0), (1, 1), (0, 0), (0, 1)]);
     }

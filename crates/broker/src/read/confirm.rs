@@ -1,20 +1,19 @@
-//! Refusals for what a log lacks, which only its present leader may give.
+//! Confirms leadership before reporting that an offset is beyond the end of the log.
 //!
-//! A leader that was replaced and has not heard of it lacks what the next one took. To a client that has
-//! moved on, its log looks too short: the next offset is out of range.
-//! So before somebody is told so, the cluster is asked who leads.
+//! A deposed leader that has not yet learned of its successor lacks the newer records, so a valid offset looks out of
+//! range. The node therefore checks the leader epoch with the cluster first.
 
 use std::sync::Arc;
 
 use catalog::Catalog;
 use model::{PartitionId, TopicName};
 
-use super::Reading;
+use super::ReadService;
 use crate::error::{FetchError, Outage};
 
-impl Reading {
-    /// What a reader is told whose position is behind the end. `before` is what this node knew when it was
-    /// asked.
+impl ReadService {
+    /// Turns an out-of-range error into a retriable one if the leader epoch cannot be confirmed. `before` is the
+    /// catalog at the start of the request.
     pub(crate) async fn confirm_range(
         &self,
         before: &Arc<Catalog>,

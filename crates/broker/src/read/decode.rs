@@ -1,4 +1,4 @@
-//! Decodes batches into records. Each partition gets a fair share of the answer.
+//! Decodes batches into records. Each partition gets a fair share of the response.
 
 use std::borrow::Borrow;
 use std::time::Duration;
@@ -16,44 +16,44 @@ use crate::api::{Delivered, Gap, GapReason, Order, Polled};
 use crate::error::FetchError;
 use crate::remote::FetchSize;
 use crate::replica::Replica;
-use crate::replica::fresh::Decoded;
-use crate::replica::unfinished::{Begun, Rest};
+use crate::replica::partial::{CacheEntry, PartialBatch};
+use crate::replica::tail::DecodedBatch;
 
-/// The least that is read from the store or from a leader at once.
+/// The minimum size of a read from the store or a leader.
 const READ_BYTES_MIN: usize = 64 * 1024;
-/// The assumed size of a record, to choose how much to read for a few.
+/// The assumed record size, for converting a record limit into a read size.
 const RECORD_BYTES_GUESS: usize = 1024;
-/// A batch that expands to more than this is the last of a read. Otherwise a reader that holds the memory of one could
-/// wait for that of the next.
+/// A batch that decompresses to more than this ends the read. Otherwise a reader could hold the memory of one batch
+/// while it waits for memory for the next.
 const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How much more than its records a read may keep in memory until they are sent.
+/// The memory that a response may pin beyond its records before they are copied out.
 const HELD_BYTES_FREE: usize = 4 * 1024;
 
-/// Turns the batches of a scan into the records of an answer.
+/// The [`Output`] that decodes the batches of a scan into records.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
-    pub(crate) found: Found,
+    pub(crate) found: DecodedRecords,
     pub(super) max_records: usize,
     order: Order,
-    /// What the current partition may still add.
+    /// The remaining share of the current partition.
     records_left: usize,
     bytes_left: usize,
-    /// Whether the answer holds as much memory as one read may.
+    /// True once the response pins as much decompression memory as one read may.
     is_full: bool,
     held: Option<Duration>,
 }
 
-/// What was decoded so far.
+/// The records and gaps decoded so far.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct DecodedRecords {
     pub(crate) records: Vec<Delivered>,
     pub(super) gaps: Vec<Gap>,
-    /// Bytes of the records.
+    /// The total size of `records`.
     pub(super) bytes: usize,
 }
 
 impl Read<Decoder> {
-    /// The answer to a client that came with the cursor `before`.
+    /// Builds the response. `before` is the cursor of the request.
     pub(crate) fn into_polled(mut self, before: Option<&Cursor>) -> Polled {
         let failed = self.stop().into_iter();
         let unavailable = failed.map(|(index, why)| self.scan.topic.unavailable(index, &why));
@@ -84,14 +84,19 @@ impl Output for Decoder {
             .then(|| self.bytes_left.min(guess).max(READ_BYTES_MIN))
     }
 
-    fn take(&mut self, span: &mut Span<'_>, batches: &[impl Borrow<Decoded>], source: Source<'_>) {
+    fn take(
+        &mut self,
+        span: &mut Span<'_>,
+        batches: &[impl Borrow<DecodedBatch>],
+        source: Source<'_>,
+    ) {
         let (before, mut held) = (self.size(), 0);
         for decoded in batches.iter().map(Borrow::borrow) {
             let header = decoded.batch().header();
             let is_next = self.has_share() && header.base_offset < span.end;
             if is_next && !span.skips(decoded.batch()) {
                 held += self.decode_batch(span, decoded, source);
-            } else if !is_next && matches!(source, Source::Fresh) {
+            } else if !is_next && matches!(source, Source::TailCache) {
                 break;
             }
             held += header.size;
@@ -100,12 +105,16 @@ impl Output for Decoder {
     }
 
     fn resume(&mut self, span: &mut Span<'_>, replica: &Replica) -> bool {
-        let Some(Rest { begun, version, .. }) = replica.cache.unfinished.at(replica.id, span.next)
+        let Some(CacheEntry {
+            batch: partial_batch,
+            version,
+            ..
+        }) = replica.cache.partial.at(replica.id, span.next)
         else {
             return false;
         };
-        let (before, held) = (self.size(), begun.records.payload_len());
-        self.decode_records(span, begun, Source::Store(replica, version));
+        let (before, held) = (self.size(), partial_batch.records.payload_len());
+        self.decode_records(span, partial_batch, Source::Store(replica, version));
         self.detach_few(before, held);
         true
     }
@@ -116,12 +125,12 @@ impl Output for Decoder {
         }
     }
 
-    /// Records that were found go first. The next read meets the error again.
+    /// Defers the error if there are records to deliver. The next read hits the error again.
     fn fail(&mut self, _slot: usize, error: FetchError) -> Result<(), FetchError> {
         if self.is_empty() { Err(error) } else { Ok(()) }
     }
 
-    /// Drops the records: a read that waits for the disk must not hold memory that reads on the disk wait for.
+    /// Drops the records: a read that waits for a disk permit must not hold memory that running disk reads wait for.
     fn abort(scan: &mut Scan<Self>, positions: Vec<(PartitionIndex, Offset)>) {
         scan.output = Self::new(scan.output.max_records, scan.output.order);
         scan.positions = positions;
@@ -135,7 +144,7 @@ impl Output for Decoder {
         let position = |&(partition, next): &_| by_time::Position {
             partition,
             next,
-            has_more: scan.has_news_at((partition, next)),
+            has_more: scan.has_updates_at((partition, next)),
         };
         let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
         let output = &mut scan.output;
@@ -173,7 +182,7 @@ impl Decoder {
         }
     }
 
-    /// Records and bytes.
+    /// Returns the number of records and their bytes.
     pub(crate) const fn size(&self) -> (usize, usize) {
         (self.found.records.len(), self.found.bytes)
     }
@@ -182,11 +191,11 @@ impl Decoder {
         self.records_left > 0 && self.bytes_left > 0 && !self.is_full
     }
 
-    /// Returns the bytes that the records keep in memory beside the batch.
+    /// Decodes a batch, and returns the decompressed bytes that its records pin.
     fn decode_batch(
         &mut self,
         span: &mut Span<'_>,
-        decoded: &Decoded,
+        decoded: &DecodedBatch,
         source: Source<'_>,
     ) -> usize {
         let header = decoded.batch().header();
@@ -199,28 +208,33 @@ impl Decoder {
         };
         let expanded = decoded.bytes_beside(&records);
         records.skip_to(span.next);
-        let begun = Begun {
+        let partial_batch = PartialBatch {
             base: header.base_offset,
             from: span.next.max(header.base_offset),
             last: header.last_offset,
-            is_apart: header.compression != Compression::None,
+            is_detached: header.compression != Compression::None,
             records,
         };
-        self.decode_records(span, begun, source);
+        self.decode_records(span, partial_batch, source);
         self.is_full |= expanded > EXPANDED_BYTES_MAX;
         expanded
     }
 
-    /// Decodes while the share lasts. The rest of a batch from the store is kept for the next read.
-    fn decode_records(&mut self, span: &mut Span<'_>, begun: Begun, source: Source<'_>) {
-        let mut records = begun.records.clone();
+    /// Decodes until the partition's share is used up. Caches the rest of a batch from the store for the next read.
+    fn decode_records(
+        &mut self,
+        span: &mut Span<'_>,
+        partial_batch: PartialBatch,
+        source: Source<'_>,
+    ) {
+        let mut records = partial_batch.records.clone();
         while self.has_share() {
             let (offset, record) = match records.next() {
                 Some(Ok(next)) => next,
                 Some(Err(error)) => {
-                    return self.skip_undecodable(span, begun.last, &error.to_string());
+                    return self.skip_undecodable(span, partial_batch.last, &error.to_string());
                 }
-                None => return span.pass(begun.last),
+                None => return span.pass(partial_batch.last),
             };
             let size = record.size();
             self.records_left -= 1;
@@ -234,12 +248,12 @@ impl Decoder {
             span.pass(offset);
         }
         if let Source::Store(replica, version) = source
-            && span.next <= begun.last
+            && span.next <= partial_batch.last
         {
             replica
                 .cache
-                .unfinished
-                .keep(replica.id, begun, span.next, version);
+                .partial
+                .keep(replica.id, partial_batch, span.next, version);
         }
     }
 
@@ -249,8 +263,8 @@ impl Decoder {
         self.gap(span, to, GapReason::Damaged);
     }
 
-    /// Records share the `held` bytes that they were read from. If those added since the answer had this size are a
-    /// small part of them, they are copied out.
+    /// Copies the newly added records if they are a small part of the `held` bytes that they pin. `(records, bytes)` is
+    /// the response size before they were added.
     fn detach_few(&mut self, (records, bytes): (usize, usize), held: usize) {
         if held > 2 * (self.found.bytes - bytes) + HELD_BYTES_FREE {
             let added = self.found.records.iter_mut().skip(records);
@@ -259,7 +273,7 @@ impl Decoder {
     }
 }
 
-/// The same record in memory of its own.
+/// Returns a deep copy, which does not pin the batch's buffer.
 fn detached(record: &Record) -> Record {
     let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let header = |header: &Header| Header {

@@ -1,4 +1,4 @@
-//! The newest record of a topic, or of one of its keys.
+//! Finds the newest record of a topic, or of one key.
 
 use std::sync::Arc;
 
@@ -8,26 +8,27 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, PartitionIndex, TopicName};
 use wire::partition_for_key;
 
-use super::Reading;
+use super::ReadService;
 use crate::api::Delivered;
 use crate::error::FetchError;
 use crate::topic::Topic;
-use crate::topic::lookup::{Sought, last_of, look_back};
+use crate::topic::lookup::{SearchResult, last_of, look_back};
 
-/// How many partitions are searched at a time.
+/// The number of partitions searched concurrently.
 const SEARCHED_AT_ONCE: usize = 4;
 
-impl Reading {
-    /// The newest of the partitions' last records, or of those with this key. Needs all leaders: any of them may have it.
+impl ReadService {
+    /// Returns the newest record of the topic, or the newest with `key`. Needs all leaders, because any partition may
+    /// have it.
     pub(crate) async fn last(
         &self,
         name: &TopicName,
         key: Option<&Bytes>,
     ) -> Result<Option<Delivered>, FetchError> {
         let current = self.topic_to_read(name).await?;
-        // The topic may have had no such record since it changed its mode.
-        let former = self.topics.topics_before(&current);
-        for topic in [current].into_iter().chain(former) {
+        // The record may predate a change of mode.
+        let predecessors = self.topics.predecessors_of(&current);
+        for topic in [current].into_iter().chain(predecessors) {
             let found = match key {
                 Some(key) => self.seek_in(&topic, key).await?,
                 None => self.last_in(&topic).await?,
@@ -47,7 +48,7 @@ impl Reading {
         Ok(found.inspect(|it| self.count_delivery((1, it.record.size()))))
     }
 
-    /// The same of partitions that this node leads.
+    /// Returns the newest record among partitions that this node leads.
     pub(crate) async fn last_local(
         &self,
         topic: &Arc<Topic>,
@@ -58,7 +59,7 @@ impl Reading {
         }
         self.read_repaired(topic, move |store, topic| {
             let mut found = None;
-            // Compares two at a time, because each record keeps its batch in memory.
+            // Keep only the newest record so far, because each record pins its batch in memory.
             for partition in partitions.iter().filter_map(|index| topic.led(*index)) {
                 found = newest(found.into_iter().chain(last_of(store, topic, &partition)?));
             }
@@ -74,13 +75,13 @@ impl Reading {
     ) -> Result<Option<Delivered>, FetchError> {
         let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
         if topic.places_keys() {
-            let home = partition_for_key(key, topic.partition_count());
-            let newest = self.seek(topic, home, key).await?;
+            let keyed = partition_for_key(key, topic.partition_count());
+            let newest = self.seek(topic, keyed, key).await?;
             if newest.is_some() {
                 return Ok(newest);
             }
-            // A client may place its keys as it likes.
-            partitions.retain(|index| *index != home);
+            // A client may have used its own partitioner.
+            partitions.retain(|index| *index != keyed);
         }
         let searches = partitions.into_iter();
         let searches = stream::iter(searches.map(|index| self.seek(topic, index, key)));
@@ -89,7 +90,7 @@ impl Reading {
         Ok(newest(found.into_iter().flatten()))
     }
 
-    /// Looks back through one partition, turn by turn.
+    /// Searches one partition backwards for a key, in bounded rounds.
     async fn seek(
         &self,
         topic: &Arc<Topic>,
@@ -112,23 +113,23 @@ impl Reading {
         }
     }
 
-    /// One turn in a partition that this node leads.
+    /// Runs one round of the search in a partition that this node leads.
     pub(crate) async fn seek_local(
         &self,
         topic: &Arc<Topic>,
         index: PartitionIndex,
         key: &Bytes,
         before: Offset,
-    ) -> Result<Sought, FetchError> {
+    ) -> Result<SearchResult, FetchError> {
         let key = key.clone();
         self.read_repaired(topic, move |store, topic| match topic.led(index) {
             Some(partition) => look_back(store, topic, &partition, Some(&key), before),
-            None => Ok(Sought::default()),
+            None => Ok(SearchResult::default()),
         })
         .await
     }
 
-    /// Reads from the disk, and once more each time that damage on the way was repaired.
+    /// Runs a disk read, and retries it after each successful repair of damaged records.
     async fn read_repaired<T: Send + 'static>(
         &self,
         topic: &Arc<Topic>,

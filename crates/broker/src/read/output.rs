@@ -1,7 +1,7 @@
-//! What a scan does with the batches that it finds.
+//! The consumer of the batches that a scan finds.
 //!
-//! It hands them over partition by partition. A poll for a few records of thousands of partitions therefore never holds
-//! a batch of each.
+//! The scan passes batches one partition at a time, so a poll for a few records across thousands of partitions never
+//! holds a batch of each.
 
 use std::borrow::Borrow;
 use std::time::Duration;
@@ -13,36 +13,41 @@ use crate::api::{FetchedPartition, GapReason};
 use crate::error::FetchError;
 use crate::remote::FetchSize;
 use crate::replica::Replica;
-use crate::replica::fresh::Decoded;
+use crate::replica::tail::DecodedBatch;
 
-/// The step after the scan: keeps batches as they are stored, or decodes them.
+/// The step after the scan, which either collects stored batches or decodes them.
 pub(crate) trait Output: Sized + Send + 'static {
     const DECODES: bool;
 
-    /// The scan turns to the next of `left` partitions. The whole answer may have about `max_bytes`.
+    /// Starts the next of `left` remaining partitions. `max_bytes` is the soft limit of the whole response.
     fn begin(&mut self, left: usize, max_bytes: usize);
-    /// How many bytes of the partition to read next; `None` if it has had its share.
+    /// Returns the number of bytes to read next, or `None` if the partition has had its share.
     fn wanted(&self, span: &Span<'_>) -> Option<usize>;
-    /// Takes as much of these batches as fits, and advances the span.
-    fn take(&mut self, span: &mut Span<'_>, batches: &[impl Borrow<Decoded>], source: Source<'_>);
-    /// Continues in a batch that an earlier read has left unfinished. False if there is none.
+    /// Consumes as much of `batches` as fits, and advances the span.
+    fn take(
+        &mut self,
+        span: &mut Span<'_>,
+        batches: &[impl Borrow<DecodedBatch>],
+        source: Source<'_>,
+    );
+    /// Continues in a batch that an earlier read decoded only partly. Returns false if none is cached.
     fn resume(&mut self, _span: &mut Span<'_>, _partition: &Replica) -> bool {
         false
     }
-    /// The records before `to` are missing.
+    /// Reports that the records before `to` are missing.
     fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason);
-    /// The partition cannot be read. Returns the error if that fails the whole read.
+    /// Reports that a partition cannot be read. Returns the error if it fails the whole read.
     fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError>;
-    /// A leader has answered.
+    /// Records the log bounds from a leader's response.
     fn note_bounds(&mut self, _part: &FetchedPartition) {}
-    /// A pass that began at `positions` was cut short.
+    /// Handles an aborted pass that began at `positions`.
     fn abort(_scan: &mut Scan<Self>, _positions: Vec<(PartitionIndex, Offset)>) {}
-    /// A pass is complete.
+    /// Handles a completed pass.
     fn complete(_scan: &mut Scan<Self>, _now: &dyn Fn() -> Timestamp) {}
 
-    /// How much to ask of leaders.
+    /// Returns the size to request from remote leaders.
     fn fetch_size(&self, max_bytes: usize) -> FetchSize;
-    /// How long the next record is held back.
+    /// Returns the time until the next held-back record is due.
     fn held(&self) -> Option<Duration> {
         None
     }
@@ -50,11 +55,11 @@ pub(crate) trait Output: Sized + Send + 'static {
     fn is_enough(&self) -> bool;
 }
 
-/// Where batches come from. Those of one store read, or of one answer, share a buffer.
+/// The origin of batches. All batches of one store read or one response share a buffer.
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'a> {
-    Fresh,
-    /// With the version of the partition's unfinished batches before the read.
+    TailCache,
+    /// Carries the version of the partial batch cache from before the read.
     Store(&'a Replica, u64),
     Leader,
 }

@@ -1,7 +1,7 @@
-//! Reads for other nodes, which fetch the partitions that this node leads.
+//! Serves fetches from other nodes for the partitions that this node leads.
 //!
-//! Large batches are cut for a poll that needs few of their records. Otherwise each small poll would move a whole batch
-//! from node to node.
+//! Large batches are trimmed for a poll that needs only a few records. Otherwise every small poll would transfer a
+//! whole batch between nodes.
 
 use std::future::pending;
 use std::pin::pin;
@@ -14,18 +14,18 @@ use model::{Offset, PartitionIndex, Timestamp};
 use wire::{Batch, BatchBuilder};
 
 use super::scan::resolved;
-use super::stored::Stored;
-use super::{Purpose, Read, Reading, Scan};
+use super::stored::BatchCollector;
+use super::{Purpose, Read, ReadService, Scan};
 use crate::api::{FetchedPartition, Part, Share, deadline};
 use crate::error::FetchError;
-use crate::node::budget::AnswerMemory;
+use crate::node::budget::ResponseMemory;
 use crate::remote::FetchSize;
 use crate::topic::Topic;
 
-/// A part up to this size is never cut.
+/// Parts up to this size are never trimmed.
 const WHOLE_BYTES_MAX: usize = 64 * 1024;
 
-impl Reading {
+impl ReadService {
     /// Waits for the first batch. Ends early if this node no longer leads one of the partitions.
     pub(crate) async fn read_for_peer(
         &self,
@@ -33,7 +33,7 @@ impl Reading {
         mut positions: Vec<(PartitionIndex, Offset)>,
         size: FetchSize,
         mut wait: Duration,
-        memory: &mut AnswerMemory,
+        memory: &mut ResponseMemory,
     ) -> Result<Vec<FetchedPartition>, FetchError> {
         for (index, next) in &mut positions {
             let bounds = topic.led(*index).map(|it| (it.start(), it.end()));
@@ -44,21 +44,24 @@ impl Reading {
             }
             *next = resolved(*next, start, end).max(start);
         }
-        let (max_bytes, output) = (Share::new(size.max_bytes), Stored::new(1, Arc::default()));
+        let (max_bytes, output) = (
+            Share::new(size.max_bytes),
+            BatchCollector::new(1, Arc::default()),
+        );
         let scan = Scan::new(topic, positions, Purpose::Peer, max_bytes, output);
         let read = Read::new(scan, deadline(wait.min(PEER_FETCH_WAIT_MAX)));
         let never = pin!(pending().fuse());
         let parts = self.wait(read, memory, never).await?.take_parts();
 
         let records = size.max_records.and_then(|it| u32::try_from(it).ok());
-        let cut_to = move |part: &Part| records.filter(|it| is_worth_cutting(part, *it));
-        let must_decode = parts.iter().any(|part| cut_to(part).is_some());
+        let trim_to = move |part: &Part| records.filter(|it| is_worth_trimming(part, *it));
+        let must_decode = parts.iter().any(|part| trim_to(part).is_some());
         let parts = parts.into_iter().map(move |part| FetchedPartition {
             index: part.index,
             start: part.start,
             end: part.end,
-            batches: match cut_to(&part) {
-                Some(records) => part.batches.map(|run| cut(&run, part.from, records)),
+            batches: match trim_to(&part) {
+                Some(records) => part.batches.map(|run| trim(&run, part.from, records)),
                 None => part.batches,
             },
         });
@@ -69,8 +72,8 @@ impl Reading {
     }
 }
 
-/// Whether this many records are much less than the part.
-fn is_worth_cutting(part: &Part, records: u32) -> bool {
+/// Returns true if the part is large and the reader needs at most half of its records.
+fn is_worth_trimming(part: &Part, records: u32) -> bool {
     let headers = || part.batches.iter().flatten().map(Batch::header);
     let bytes: usize = headers().map(|it| it.size).sum();
     let all: u64 = headers().map(|it| u64::from(it.record_count)).sum();
@@ -81,8 +84,8 @@ fn is_worth_cutting(part: &Part, records: u32) -> bool {
     bytes > WHOLE_BYTES_MAX && 2 * needed <= all
 }
 
-/// The first `records` records from an offset on.
-fn cut(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
+/// Returns batches with the first `records` records from offset `from`.
+fn trim(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
     let (mut all, mut left) = (Vec::new(), records);
     for batch in batches {
         let header = batch.header();
@@ -103,8 +106,8 @@ fn cut(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
     all
 }
 
-/// A batch of some records of this one, at their offsets. `None` when that is no smaller, and when they
-/// cannot be decoded, which their reader reports.
+/// Rebuilds a batch with a subset of its records, at their original offsets. Returns `None` if the result is no
+/// smaller, or if the records cannot be decoded, which the reader then reports.
 fn part_of(batch: &Batch, from: Offset, records: u32) -> Option<Batch> {
     let header = batch.header();
     let mut builder = BatchBuilder::new(Timestamp::default());
@@ -138,7 +141,7 @@ mod tests {
     fn batch(base: u64, records: usize, compression: Compression) -> Batch {
         let mut builder = BatchBuilder::new(Timestamp::default());
         for number in 0..records {
-            // Not to be made much smaller.
+            // Incompressible values.
             let mut state = base + number as u64;
             let noise = std::iter::repeat_with(|| {
                 state = state
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_records_asked_for_are_left_as_they_were() {
+    fn trimming_preserves_the_requested_records() {
         let batches = [
             batch(100, 200, Compression::Zstd),
             batch(300, 200, Compression::None),
@@ -179,7 +182,7 @@ mod tests {
             (499, 9),
             (120, 300),
         ] {
-            let left = cut(&batches, offset(from), records);
+            let left = trim(&batches, offset(from), records);
             let wanted = all.iter().filter(|(at, _)| *at >= offset(from));
             let wanted: Vec<_> = wanted.take(records as usize).cloned().collect();
             assert_eq!(read(&left), wanted, "{records} from {from}");
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_becomes_larger() {
+    fn trimming_never_enlarges_a_batch() {
         let mut builder = BatchBuilder::new(Timestamp::default());
         for _ in 0..100 {
             let record = Record {
@@ -201,7 +204,7 @@ mod tests {
             builder.push(&record).unwrap();
         }
         let small = compress::build(builder, Compression::Zstd).unwrap();
-        let left = cut(std::slice::from_ref(&small), offset(50), 10);
+        let left = trim(std::slice::from_ref(&small), offset(50), 10);
         assert_eq!(left, [small]);
     }
 }

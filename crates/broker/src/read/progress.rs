@@ -1,6 +1,6 @@
-//! A read in progress: its scan, its requests to other leaders, and what wakes it.
+//! A read in progress: its scan, its fetches from remote leaders, and its waiter.
 //!
-//! A partition whose leader does not answer delays no other partition. Its records come when the leader is back.
+//! An unresponsive leader delays no other partition. Its records are delivered once it is back.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -16,19 +16,18 @@ use crate::error::Outage;
 use crate::remote::{Fetches, Remote};
 use crate::waiters::Waiter;
 
-/// How long a poll that has records waits for the first answers of other leaders.
+/// The time that a poll which already has records waits for the first responses of remote leaders.
 const GRACE: Duration = Duration::from_millis(50);
-/// How long a read waits for the first answers of all leaders, if it has time to receive them later.
-const FIRST_ANSWER_WAIT: Duration = Duration::from_millis(200);
-/// The same if it has not.
-const FIRST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
+const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
+/// The wait for those responses if the deadline is too close for that.
+const FIRST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A read in progress.
 pub(crate) struct Read<O> {
     pub(crate) scan: Scan<O>,
-    pub(crate) first_answer_wait: Duration,
+    pub(crate) first_response_wait: Duration,
     pub(super) deadline: Instant,
-    /// Whether another node has read the records, and counted them as delivered.
+    /// True if another node has read the records and counted them as delivered.
     pub(crate) is_forwarded: bool,
     /// Set while other nodes lead some of the partitions.
     pub(super) fetches: Option<Box<Fetches>>,
@@ -40,9 +39,9 @@ impl<O: Output> Read<O> {
     pub(crate) fn new(scan: Scan<O>, deadline: Instant) -> Box<Self> {
         Box::new(Self {
             scan,
-            first_answer_wait: match deadline > Instant::now() + FIRST_ANSWER_WAIT {
-                true => FIRST_ANSWER_WAIT,
-                false => FIRST_ANSWER_WAIT_MAX,
+            first_response_wait: match deadline > Instant::now() + FIRST_RESPONSE_WAIT {
+                true => FIRST_RESPONSE_WAIT,
+                false => FIRST_RESPONSE_WAIT_MAX,
             },
             deadline,
             is_forwarded: false,
@@ -51,13 +50,13 @@ impl<O: Output> Read<O> {
         })
     }
 
-    /// Cancels the fetches and stops waiting. Returns the partitions whose leaders failed to answer, and why.
+    /// Cancels the fetches and the waiter. Returns the partitions whose fetches failed, with the causes.
     pub(crate) fn stop(&mut self) -> BTreeMap<PartitionIndex, Outage> {
         self.waiter = None;
         self.fetches.take().map(|it| it.failed).unwrap_or_default()
     }
 
-    /// Fetches these partitions from now on. True if they are the first remote ones.
+    /// Sets the partitions to fetch remotely. Returns true if the read had no remote partitions before.
     pub(super) fn follow_leaders(
         &mut self,
         remote: &Remote,
@@ -75,16 +74,17 @@ impl<O: Output> Read<O> {
         false
     }
 
-    /// Asks all leaders for what they have now, so that the fastest one does not fill every answer.
-    pub(super) async fn receive_first_answers(&mut self) {
+    /// Fetches once from all leaders without waiting for new records, so that the fastest leader does not fill every
+    /// response.
+    pub(super) async fn receive_first_responses(&mut self) {
         let Some(fetches) = &mut self.fetches else {
             return;
         };
         fetches.send(&self.scan.positions, Duration::ZERO);
-        let limit = Instant::now() + self.first_answer_wait;
+        let limit = Instant::now() + self.first_response_wait;
         let mut until = limit;
         while fetches.is_in_flight() {
-            if O::DECODES && until == limit && self.scan.has_news() {
+            if O::DECODES && until == limit && self.scan.has_updates() {
                 until = limit.min(Instant::now() + GRACE);
             }
             match timeout_at(until, fetches.next()).await {
@@ -98,7 +98,7 @@ impl<O: Output> Read<O> {
     }
 }
 
-pub(super) async fn next_answer(fetches: &mut Option<Box<Fetches>>) -> Vec<FetchedPartition> {
+pub(super) async fn next_response(fetches: &mut Option<Box<Fetches>>) -> Vec<FetchedPartition> {
     match fetches {
         Some(fetches) => fetches.next().await,
         None => pending().await,

@@ -1,4 +1,4 @@
-//! Reads that continue elsewhere: in the topic that has the name now, or on the node that the client prefers.
+//! Redirects reads to a topic's successor, or to the node that the client prefers.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -6,32 +6,32 @@ use std::sync::Arc;
 use model::{NodeId, TopicId};
 use tokio::time::Instant;
 
-use super::{Decoder, Read, Reading};
+use super::{Decoder, Read, ReadService};
 use crate::api::{Poll, Polled, Positions, ReadRequest, Start};
 use crate::error::{FetchError, TopicRef};
 use crate::topic::Topic;
 
-impl Reading {
-    /// Points a request at the start of the topic that follows a finished one.
-    pub(super) async fn move_on(
+impl ReadService {
+    /// Points a request at the start of a finished topic's successor.
+    pub(super) async fn enter_successor(
         &self,
         request: &mut ReadRequest,
         finished: &Topic,
         next: TopicId,
     ) -> Result<Arc<Topic>, FetchError> {
-        self.topics.look_for(next).await?;
+        self.topics.refresh_if_unknown(next).await?;
         let gone = || FetchError::UnknownTopic(TopicRef::from(&finished.name));
         let next = self.topics.by_id(next).ok_or_else(gone)?;
         match finished.places_keys() && next.places_keys() {
             true => request.positions.rewind(),
-            // Partition numbers mean something else there.
+            // Partition numbers do not carry over to or from a gossip topic.
             false => request.positions = Start::Earliest.into(),
         }
         Ok(self.with_subscription(next).await)
     }
 
-    /// Whether a read failed because its topic was deleted, and a publish would create it again.
-    pub(super) fn may_return(&self, topic: &Topic, error: &FetchError) -> bool {
+    /// Returns true if a read failed because its topic was deleted, and a publish would recreate it.
+    pub(super) fn may_be_recreated(&self, topic: &Topic, error: &FetchError) -> bool {
         matches!(error, FetchError::UnknownTopic(_))
             && topic.is_deleted()
             && self.topics.would_create(&topic.name)
@@ -45,10 +45,10 @@ impl Reading {
     ) -> Result<bool, FetchError> {
         let Read { scan, .. } = read;
         if node == self.node.id() {
-            scan.reads_copies = true;
+            scan.reads_followers = true;
             return Ok(false);
         }
-        // A reader without a group picks another one of two duplicate batches than a group does.
+        // A forwarded poll has no group, so it could pick the other one of two duplicate batches.
         let has_duplicates = scan.topic.duplicates().is_some_and(|it| it.has_pairs());
         if has_duplicates || scan.positions.is_empty() {
             return Ok(false);
@@ -75,7 +75,7 @@ impl Reading {
         Ok(true)
     }
 
-    /// Lets another node read from its copies. `None` if this node must read instead.
+    /// Forwards a poll to a node that reads its own replicas. Returns `None` if this node must run the read instead.
     pub(super) async fn forward(
         &self,
         node: NodeId,
@@ -98,8 +98,12 @@ impl Reading {
         };
         match self.remote.poll(node, poll).await {
             None => Ok(None),
-            Some(Ok(polled)) => Ok(Some(self.with_away_from(node, partitions.take(), polled))),
-            Some(Err(error)) if self.may_return(&topic, &error) => {
+            Some(Ok(polled)) => Ok(Some(self.with_unavailable_on(
+                node,
+                partitions.take(),
+                polled,
+            ))),
+            Some(Err(error)) if self.may_be_recreated(&topic, &error) => {
                 *start = Start::Earliest;
                 Ok(None)
             }

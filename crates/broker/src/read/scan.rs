@@ -1,7 +1,7 @@
-//! One pass over the partitions of a read: finds their next batches and hands them to an [`Output`].
+//! One pass over the partitions of a read, which passes their next batches to an [`Output`].
 //!
-//! Batches of a local partition come from memory or from the store. Those of a remote one come from the last answer of
-//! its leader.
+//! Batches of a local partition come from the tail cache or the store. Batches of a remote partition come from its
+//! leader's last response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,28 +12,30 @@ use wire::Batch;
 use wire::cursor::Cursor;
 
 use super::output::{Output, Source};
-use crate::api::{BEGIN_TO_COME, END_TO_COME, FetchedPartition, Gap, GapReason, Share, is_to_come};
+use crate::api::{
+    FetchedPartition, Gap, GapReason, Share, UNRESOLVED_END, UNRESOLVED_START, is_unresolved,
+};
 use crate::error::{FetchError, StoreFailure};
 use crate::replica::Replica;
-use crate::replica::fresh::Decoded;
+use crate::replica::tail::DecodedBatch;
 use crate::topic::Topic;
 use crate::topic::lookup::read_failed;
 use crate::waiters::Waiter;
 
-/// Who reads.
+/// The kind of reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A client that continues by cursor. It skips control batches and duplicates; missing records are gaps.
+    /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
     Cursor,
-    /// The same for a member of a group, whose other members read the other partitions.
+    /// Like `Cursor`, for a group member that reads only some of the partitions.
     Group,
-    /// A client that keeps its own offsets. It gets every batch; missing records are errors.
+    /// A client that tracks its own offsets. It gets every batch, and sees missing records as errors.
     Exact,
-    /// The same for another node, as long as this node leads all the partitions.
+    /// Like `Exact`, for another node. The read ends if this node stops leading one of the partitions.
     Peer,
 }
 
-/// Positions in a topic, and what was read up to them.
+/// A reader's positions in a topic, and the output collected up to them.
 pub(crate) struct Scan<O> {
     pub(crate) topic: Arc<Topic>,
     /// Sorted by partition, except for exact reads of stored batches.
@@ -41,17 +43,17 @@ pub(crate) struct Scan<O> {
     pub(crate) output: O,
     pub(super) purpose: Purpose,
     pub(super) max_bytes: Share,
-    /// Whether local copies are read as far as they are known to be committed, instead of their leaders.
-    pub(super) reads_copies: bool,
-    /// Partitions with damage that no other copy could repair.
+    /// Reads local follower replicas up to their high watermark, instead of fetching from the leaders.
+    pub(super) reads_followers: bool,
+    /// Partitions with damage that no other replica could repair.
     pub(super) beyond_repair: Vec<PartitionIndex>,
-    /// What leaders have sent since the last pass.
+    /// The leaders' responses since the last pass.
     fetched: BTreeMap<PartitionIndex, FetchedPartition>,
 }
 
-/// How far a pass got. Unless it is `All`, another pass must follow.
+/// The result of a pass. Anything but `All` requires another pass.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Scanned {
+pub(super) enum ScanOutcome {
     All,
     NeedsStore,
     Damaged(Vec<(PartitionIndex, Offset)>),
@@ -63,14 +65,14 @@ pub(crate) struct Span<'a> {
     pub(super) slot: usize,
     pub(super) partition: PartitionIndex,
     pub(super) next: Offset,
-    /// The committed end when the pass reached the partition.
+    /// The high watermark when the pass reached the partition.
     pub(super) end: Offset,
     purpose: Purpose,
     topic: &'a Topic,
     positions: &'a [(PartitionIndex, Offset)],
 }
 
-/// Why a partition was not read to the end of its share.
+/// The reason why reading a partition stopped early.
 enum Stop {
     NeedsStore,
     Damaged(Offset),
@@ -92,7 +94,7 @@ impl<O: Output> Scan<O> {
         output: O,
     ) -> Self {
         Self {
-            reads_copies: !topic.needs_leaders(),
+            reads_followers: !topic.needs_leaders(),
             topic,
             positions,
             output,
@@ -103,12 +105,12 @@ impl<O: Output> Scan<O> {
         }
     }
 
-    /// Reads the partitions that have news. Blocks only if it is given the store.
+    /// Reads the partitions that have new records. Blocks only if `store` is given.
     pub(super) fn run(
         &mut self,
         store: Option<&dyn Reader>,
         now: &dyn Fn() -> Timestamp,
-    ) -> Result<Scanned, FetchError> {
+    ) -> Result<ScanOutcome, FetchError> {
         let _reading = self.max_bytes.reading();
         let (before, ready) = (self.positions.clone(), self.ready());
         let mut damaged = Vec::new();
@@ -121,28 +123,32 @@ impl<O: Output> Scan<O> {
                 Err(Stop::Damaged(at)) => damaged.push((position.0, at)),
                 Err(Stop::NeedsStore) => {
                     O::abort(self, before);
-                    return Ok(Scanned::NeedsStore);
+                    return Ok(ScanOutcome::NeedsStore);
                 }
             }
         }
         if !damaged.is_empty() {
             O::abort(self, before);
-            return Ok(Scanned::Damaged(damaged));
+            return Ok(ScanOutcome::Damaged(damaged));
         }
         O::complete(self, now);
         self.fetched.clear();
-        Ok(Scanned::All)
+        Ok(ScanOutcome::All)
     }
 
-    /// Keeps a leader's answer for the next pass.
+    /// Stores a leader's response for the next pass.
     pub(super) fn receive(&mut self, parts: Vec<FetchedPartition>) {
         for part in parts {
             self.output.note_bounds(&part);
             self.fetched.insert(part.index, part);
         }
-        for (index, next) in self.positions.iter_mut().filter(|(_, at)| is_to_come(*at)) {
+        for (index, next) in self
+            .positions
+            .iter_mut()
+            .filter(|(_, at)| is_unresolved(*at))
+        {
             if let Some(part) = self.fetched.get(index) {
-                // The leader has waited at its end, so its first batch begins there.
+                // The leader waited at its end, so its first batch starts at the requested position.
                 let first = part.batches.iter().flatten().next();
                 let end = first.map_or(part.end, |batch| batch.header().base_offset);
                 *next = resolved(*next, part.start, end);
@@ -150,28 +156,28 @@ impl<O: Output> Scan<O> {
         }
     }
 
-    /// Whether a pass would find anything. Costs a few loads for each partition.
-    pub(super) fn has_news(&self) -> bool {
-        self.positions.iter().any(|at| self.has_news_at(*at))
+    /// Returns true if a pass would find anything. Costs a few atomic loads per partition.
+    pub(super) fn has_updates(&self) -> bool {
+        self.positions.iter().any(|at| self.has_updates_at(*at))
     }
 
-    pub(super) fn has_news_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
+    pub(super) fn has_updates_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
         match (self.local(index), self.fetched.get(&index)) {
-            // A copy may lack records that the reader has had from another node.
-            (Some(copy), _) if self.reads_copies => is_to_come(next) || next < copy.end(),
+            // A follower may lag behind a position that the reader reached on another node.
+            (Some(copy), _) if self.reads_followers => is_unresolved(next) || next < copy.end(),
             (Some(replica), _) => next != replica.end(),
             (None, part) => part.is_some_and(|part| next != part.end || part.batches.is_err()),
         }
     }
 
     pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
-        match self.reads_copies {
-            true => self.topic.copy(index),
+        match self.reads_followers {
+            true => self.topic.in_sync_replica(index),
             false => self.topic.led(index),
         }
     }
 
-    /// The partitions that must be fetched from their leaders, sorted.
+    /// Returns the partitions that must be fetched from their leaders, sorted.
     pub(super) fn remote_partitions(&self) -> Vec<PartitionIndex> {
         let indexes = self.positions.iter().map(|(index, _)| *index);
         let remote =
@@ -192,32 +198,32 @@ impl<O: Output> Scan<O> {
         }
     }
 
-    /// The first batch comes whole, however large it is.
-    pub(super) fn answer_bytes_max(&self) -> usize {
+    /// Returns the maximum response size, given that the first batch is always returned whole.
+    pub(super) fn response_bytes_max(&self) -> usize {
         self.max_bytes.bytes().max(self.topic.max_message_bytes())
     }
 
-    /// Where the next read continues. Partitions that were not read keep their positions from `before`.
+    /// Returns the cursor for the next read. Partitions that were not read keep their positions from `before`.
     pub(super) fn cursor(&self, before: Option<&Cursor>) -> Cursor {
         let before = before.map(Cursor::positions).unwrap_or_default();
         let positions = before.iter().chain(&self.positions).copied();
-        // A partition that a cursor does not name is read from its start.
+        // A partition that is absent from a cursor is read from its start.
         Cursor::new(
             self.topic.id,
-            positions.filter(|(_, at)| *at != BEGIN_TO_COME),
+            positions.filter(|(_, at)| *at != UNRESOLVED_START),
         )
     }
 
-    /// The positions with news and their slots, in the order in which they are served.
+    /// Returns the slots and positions that have new records, in serving order.
     fn ready(&self) -> Vec<(usize, (PartitionIndex, Offset))> {
         let slots = self.positions.iter().copied().enumerate();
-        let mut ready: Vec<_> = slots.filter(|(_, at)| self.has_news_at(*at)).collect();
+        let mut ready: Vec<_> = slots.filter(|(_, at)| self.has_updates_at(*at)).collect();
         if !self.purpose.is_exact() {
             let first = self.topic.first_to_read(ready.len());
             ready.rotate_left(first);
         }
         if !O::DECODES {
-            // One partition can fill the answer, and what has crossed the network would be dropped.
+            // Serve fetched partitions first: a local one could fill the response and waste the fetched data.
             ready.sort_by_key(|(_, (index, _))| !self.fetched.contains_key(index));
         }
         ready
@@ -244,7 +250,8 @@ impl<O: Output> Scan<O> {
             positions: &self.positions,
         };
         let (output, wanted) = (&mut self.output, span.next);
-        if output.wanted(&span).is_none() || self.reads_copies && local.is_some() && wanted > end {
+        if output.wanted(&span).is_none() || self.reads_followers && local.is_some() && wanted > end
+        {
             return Ok(());
         }
         if !(start..=end).contains(&wanted) {
@@ -273,8 +280,7 @@ impl<O: Output> Scan<O> {
 }
 
 impl Span<'_> {
-    /// Skips a batch that the reader does not get: a control batch, or one that it reads in another log of a gossiped
-    /// topic.
+    /// Skips a control batch, or a duplicate that the reader gets from another origin log. Returns true if it did.
     pub(super) fn skips(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         let at = (self.partition, header.base_offset);
@@ -282,7 +288,7 @@ impl Span<'_> {
         let skips = match self.purpose {
             Purpose::Exact | Purpose::Peer => false,
             _ if header.is_control => true,
-            // A batch that was begun is read to its end.
+            // A partly read batch is always finished.
             _ if self.next > header.base_offset => false,
             Purpose::Group => duplicates.is_some_and(|it| it.is_second(at)),
             Purpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
@@ -319,20 +325,20 @@ impl Span<'_> {
         while self.next < self.end
             && let Some(bytes) = output.wanted(self)
         {
-            let (before, fresh) = (self.next, replica.cache.fresh.from(self.next));
-            if O::DECODES && store.is_none() && !fresh.iter().all(|it| it.is_soon_ready()) {
+            let (before, tail) = (self.next, replica.cache.tail.from(self.next));
+            if O::DECODES && store.is_none() && !tail.iter().all(|it| it.is_ready()) {
                 return Err(Stop::NeedsStore);
             }
-            if !fresh.is_empty() {
-                output.take(self, &fresh, Source::Fresh);
+            if !tail.is_empty() {
+                output.take(self, &tail, Source::TailCache);
             } else if !output.resume(self, replica) {
-                let source = Source::Store(replica, replica.cache.unfinished.version());
+                let source = Source::Store(replica, replica.cache.partial.version());
                 match store
                     .ok_or(Stop::NeedsStore)?
                     .read(replica.id, self.next, bytes)
                 {
                     Ok(batches) => {
-                        let batches: Vec<_> = batches.into_iter().map(Decoded::once).collect();
+                        let batches: Vec<_> = batches.into_iter().map(DecodedBatch::once).collect();
                         output.take(self, &batches, source);
                     }
                     Err(ReadError::Damaged { at, .. }) if may_repair => {
@@ -358,7 +364,7 @@ impl Span<'_> {
             Err(error) => return self.skip_missing(output, error.clone()),
         };
         let ahead = batches.filter(|batch| batch.header().last_offset >= self.next);
-        let ahead: Vec<_> = ahead.cloned().map(Decoded::once).collect();
+        let ahead: Vec<_> = ahead.cloned().map(DecodedBatch::once).collect();
         output.take(self, &ahead, Source::Leader);
         Ok(())
     }
@@ -367,14 +373,14 @@ impl Span<'_> {
         if let ReadError::OutOfRange { bounds, .. } = &error {
             replica.moved_start(bounds.start);
             if self.next >= bounds.start {
-                // The reader is within the committed records, so the fault is not its own.
+                // The position is within the log's bounds, so this is not the reader's fault.
                 return FetchError::Io(StoreFailure::MissingBatch(self.next));
             }
         }
         read_failed(error, self.topic, replica)
     }
 
-    /// Continues after deleted or damaged records, unless the read is exact. Other errors end the partition's turn.
+    /// Skips deleted or damaged records as a gap, unless the read is exact. Other errors stop reading the partition.
     fn skip_missing(&mut self, output: &mut impl Output, error: FetchError) -> Result<(), Stop> {
         match error {
             _ if self.purpose.is_exact() => return Err(Stop::Failed(error)),
@@ -392,11 +398,11 @@ impl Span<'_> {
     }
 }
 
-/// The offset that a position stands for in a partition with these bounds.
+/// Replaces a placeholder offset by the matching log bound.
 pub(super) const fn resolved(position: Offset, start: Offset, end: Offset) -> Offset {
     match position {
-        BEGIN_TO_COME => start,
-        END_TO_COME => end,
+        UNRESOLVED_START => start,
+        UNRESOLVED_END => end,
         known => known,
     }
 }

@@ -1,4 +1,4 @@
-//! Where reading begins.
+//! Resolves the topic and the start offsets of a read.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -10,18 +10,17 @@ use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
 use super::scan::resolved;
-use super::{Output, Purpose, Read, Reading, Scan};
-use crate::api::{BEGIN_TO_COME, END_TO_COME, Positions, ReadRequest, Start, is_to_come};
+use super::{Output, Purpose, Read, ReadService, Scan};
+use crate::api::{Positions, ReadRequest, Start, UNRESOLVED_END, UNRESOLVED_START, is_unresolved};
 use crate::error::FetchError;
 use crate::replica::Replica;
 use crate::topic::lookup::find_time;
 use crate::topic::{Topic, led_locally, partition_in};
 
-/// Where a partition is to be read from, or why that is not known.
 type Position = Result<Offset, FetchError>;
 
-impl Reading {
-    /// Finds the positions of a request, and its topic unless that is given.
+impl ReadService {
+    /// Resolves the positions of a request, and its topic unless `topic` is given.
     pub(super) async fn open_read<O: Output>(
         &self,
         request: &ReadRequest,
@@ -41,7 +40,7 @@ impl Reading {
                     false => self.located(&topic, &partitions, start).await?,
                 };
                 if positions.len() < partitions.len() {
-                    positions.extend(partitions.iter().map(|index| (*index, BEGIN_TO_COME)));
+                    positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
                     positions = each_once(positions);
                 }
                 (topic, positions, Purpose::Cursor)
@@ -60,11 +59,11 @@ impl Reading {
             }
         };
         let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
-        scan.reads_copies |= request.copy == Some(self.node.id());
+        scan.reads_followers |= request.copy == Some(self.node.id());
         Ok(Read::new(scan, until))
     }
 
-    /// The cursor that a start stands for now.
+    /// Resolves a start position to a cursor.
     pub(crate) async fn resolve(
         &self,
         name: &TopicName,
@@ -84,8 +83,8 @@ impl Reading {
         Ok(Cursor::new(topic.id, positions))
     }
 
-    /// The topic of this name. Waits for it if a publish would create it. A reader that came before its topic starts at
-    /// the first record.
+    /// Returns the topic with this name, and waits for it if a publish would create it. A reader that arrives before
+    /// its topic starts at the first record.
     pub(super) async fn expect(
         &self,
         name: &TopicName,
@@ -95,7 +94,7 @@ impl Reading {
     ) -> Result<Option<Arc<Topic>>, FetchError> {
         if let Start::Cursor(cursor) = start
             && (cursor.awaits_topic()
-                || self.topics.would_create(name) && self.topics.is_of_none(cursor))
+                || self.topics.would_create(name) && self.topics.has_no_topic(cursor))
         {
             *start = Start::Earliest;
         }
@@ -104,7 +103,7 @@ impl Reading {
         }
         if let Start::Cursor(cursor) = start {
             // Without a majority the cursor's topic may exist elsewhere, and the reader must keep its position.
-            Box::pin(self.topics.look_for(cursor.topic())).await?;
+            Box::pin(self.topics.refresh_if_unknown(cursor.topic())).await?;
         }
         if let Some(topic) = Box::pin(self.topics.find_expected(name)).await? {
             return Ok(Some(topic));
@@ -119,7 +118,7 @@ impl Reading {
         Ok(self.topics.by_name(name))
     }
 
-    /// A topic to read from. Internal topics are not found.
+    /// Returns a user topic for reading.
     pub(crate) async fn topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
         let topic = match self.topics.by_name(name) {
             Some(topic) => topic,
@@ -128,24 +127,24 @@ impl Reading {
         Ok(self.with_subscription(topic).await)
     }
 
-    /// The same for this start. A cursor may be of a topic that was made again under this name a moment
-    /// ago, which this node does not know yet.
+    /// Returns the topic in which `start` lies, which may be a predecessor. A cursor may belong to a just recreated
+    /// topic that this node does not know yet.
     pub(crate) async fn topic_to_read_from(
         &self,
         name: &TopicName,
         start: &Start,
     ) -> Result<Arc<Topic>, FetchError> {
         if let Start::Cursor(cursor) = start {
-            self.topics.look_for(cursor.topic()).await?;
+            self.topics.refresh_if_unknown(cursor.topic()).await?;
         }
         let topic = self.topic_to_read(name).await?;
-        Ok(match self.topics.topic_before(&topic, start) {
+        Ok(match self.topics.predecessor_at(&topic, start) {
             Some(before) => self.with_subscription(before).await,
             None => topic,
         })
     }
 
-    /// Subscribes this node to a gossiped topic that is about to be read.
+    /// Subscribes this node to a gossip topic that is about to be read.
     pub(super) async fn with_subscription(&self, topic: Arc<Topic>) -> Arc<Topic> {
         if let Some(topic) = topic.gossiped() {
             self.gossip.attend(&topic).await;
@@ -153,11 +152,10 @@ impl Reading {
         topic
     }
 
-    /// The offset at which each of these partitions is to be read for this start. An explicit offset
-    /// must be in range; what a cursor does not name begins at the earliest.
+    /// Returns the start offset of each partition. An explicit offset must be in range, and a partition that is absent
+    /// from a cursor starts at the earliest record.
     ///
-    /// Begin and end of a partition that another node leads are found by reading: until then they are
-    /// [`BEGIN_TO_COME`] and [`END_TO_COME`].
+    /// The bounds of a remote partition stay [`UNRESOLVED_START`] or [`UNRESOLVED_END`] until the first fetch resolves them.
     pub(crate) async fn positions(
         &self,
         topic: &Arc<Topic>,
@@ -178,8 +176,8 @@ impl Reading {
                 gossiped_end(topic, *index, start),
                 partition_in(topic, *index)?.led(),
             ) {
-                // All records of this log are still to come.
-                (Some(Offset::ZERO), _) => BEGIN_TO_COME,
+                // This origin log has no records yet.
+                (Some(Offset::ZERO), _) => UNRESOLVED_START,
                 (Some(end), _) => end,
                 (None, Some(partition)) => position_in(&partition, start)?,
                 (None, None) => unresolved(*index, start),
@@ -189,11 +187,10 @@ impl Reading {
         partitions.iter().map(position).collect()
     }
 
-    /// The same as numbers, asked of the leaders.
+    /// Returns concrete start offsets, querying the leaders.
     ///
-    /// Of a partition whose leader does not answer, the place to begin at may not be known. The
-    /// earliest is left out, for a cursor that does not name a partition means just that; the end is
-    /// [`END_TO_COME`]; an offset is taken as it is. To find a time all leaders are needed.
+    /// If a leader does not respond, an earliest position is omitted (which means the same in a cursor), a latest one
+    /// becomes [`UNRESOLVED_END`], and an explicit offset is used unchecked. A timestamp needs all leaders.
     pub(crate) async fn located(
         &self,
         topic: &Arc<Topic>,
@@ -204,7 +201,7 @@ impl Reading {
         known_positions(found, start)
     }
 
-    /// The same, but fails unless all leaders answer.
+    /// Returns concrete start offsets, and fails unless all leaders respond.
     pub(crate) async fn all_positions(
         &self,
         topic: &Arc<Topic>,
@@ -215,11 +212,11 @@ impl Reading {
         let sure = |(index, at): (_, Position)| Ok((index, at?));
         let positions = found.into_iter().map(sure);
         let mut positions = positions.collect::<Result<Vec<_>, FetchError>>()?;
-        positions.retain(|(_, at)| !is_to_come(*at));
+        positions.retain(|(_, at)| !is_unresolved(*at));
         Ok(positions)
     }
 
-    /// Asks the leader of each partition, all at once.
+    /// Queries the leaders of all partitions concurrently.
     async fn positions_anywhere(
         &self,
         topic: &Arc<Topic>,
@@ -237,7 +234,7 @@ impl Reading {
                 (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
                     found.insert(*index, Ok(at));
                 }
-                // A gossiped log of which this node has nothing yet.
+                // An origin log that has not reached this node yet.
                 (None, _) if topic.is_local(*index) => {
                     let end = gossiped_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
                     found.extend(end.map(|end| (*index, Ok(end))));
@@ -259,7 +256,7 @@ impl Reading {
         Ok(found)
     }
 
-    /// The same for partitions that this node leads.
+    /// Resolves a start position in partitions that this node leads.
     pub(crate) async fn local_positions(
         &self,
         topic: &Arc<Topic>,
@@ -284,7 +281,7 @@ impl Reading {
     }
 }
 
-/// What a reader begins with, of what was found.
+/// Applies the fallbacks of [`ReadService::located`] to partitions whose leader did not respond.
 fn known_positions(
     found: BTreeMap<PartitionIndex, Position>,
     start: &Start,
@@ -295,7 +292,7 @@ fn known_positions(
         match (at, start) {
             (Ok(at), _) => positions.push((index, at)),
             (Err(FetchError::LeaderUnavailable(_)), Start::Latest) => {
-                positions.push((index, END_TO_COME));
+                positions.push((index, UNRESOLVED_END));
             }
             (Err(FetchError::LeaderUnavailable(_)), Start::Offset(at)) => {
                 positions.push((index, *at));
@@ -312,8 +309,8 @@ fn known_positions(
     }
 }
 
-/// Every partition, or those asked for: each once, in order, and all of them there. A topic that another one has followed
-/// may have had fewer.
+/// Returns the requested partitions, or all, sorted and deduplicated. An unknown partition is an error, except in a
+/// superseded topic, which may have had fewer.
 fn partitions_asked(
     topic: &Topic,
     asked: Option<&[PartitionIndex]>,
@@ -340,12 +337,11 @@ fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionInde
     positions
 }
 
-/// A cursor of another topic, or of one deleted since, is refused; so is one that names partitions
-/// which this topic never had.
+/// Rejects a cursor that belongs to another topic, or that names partitions which this topic never had.
 pub(crate) fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchError> {
     let last = cursor.positions().last();
     if let (Some((PartitionIndex(last), _)), Some(topic)) = (last, topic.gossiped()) {
-        // Another node may know of more logs.
+        // The node that issued the cursor may know more origin logs.
         topic.grow(last + 1);
     }
     let has_partitions = last.is_none_or(|(index, _)| topic.partition(*index).is_some());
@@ -363,16 +359,16 @@ fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Positi
     }
 }
 
-/// Where a read from the latest record begins in a gossiped log, which may be longer on other nodes.
+/// Resolves `Latest` in an origin log, which may be longer on other nodes.
 fn gossiped_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
     topic.known_end(index).filter(|_| *start == Start::Latest)
 }
 
-/// Times are looked up elsewhere, because that needs the disk.
+/// Resolves a start position in a local replica. The caller handles timestamps, which need the disk.
 fn position_in(local: &Replica, from: &Start) -> Position {
     let (partition, start, end) = (local.id.index, local.start(), local.end());
     match *from {
-        // The logs of a gossiped topic begin and end at different offsets.
+        // The origin logs of one topic have unrelated offset ranges.
         Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
         Start::Offset(wanted) if !(start..=end).contains(&wanted) => Err(FetchError::OutOfRange {
             partition,
@@ -384,12 +380,12 @@ fn position_in(local: &Replica, from: &Start) -> Position {
     }
 }
 
-/// A position in a partition whose bounds are not known.
+/// Returns the offset or placeholder for a start position, without knowing the log bounds.
 fn unresolved(index: PartitionIndex, start: &Start) -> Offset {
     match start {
-        Start::Latest => END_TO_COME,
-        Start::Cursor(cursor) => cursor.position(index).unwrap_or(BEGIN_TO_COME),
+        Start::Latest => UNRESOLVED_END,
+        Start::Cursor(cursor) => cursor.position(index).unwrap_or(UNRESOLVED_START),
         Start::Offset(at) => *at,
-        Start::Earliest | Start::Time(_) => BEGIN_TO_COME,
+        Start::Earliest | Start::Time(_) => UNRESOLVED_START,
     }
 }

@@ -1,4 +1,4 @@
-//! Collects batches as they are stored. Each partition gives one run of batches, one gap, or an error.
+//! Collects stored batches without decoding them. Each partition yields one run of batches, one gap, or an error.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,29 +16,29 @@ use super::scan::Span;
 use crate::api::{Batches, FetchedPartition, Gap, GapReason, Part};
 use crate::error::{FetchError, Outage};
 use crate::remote::FetchSize;
-use crate::replica::fresh::Decoded;
+use crate::replica::tail::DecodedBatch;
 use crate::topic::Topic;
 
-/// The batches of one topic in an answer.
+/// The [`Output`] that collects the batches of one topic for a response.
 #[derive(Debug, Default)]
-pub(super) struct Stored {
-    /// By slot: where reading began, and the batches from there on.
+pub(super) struct BatchCollector {
+    /// The start offset and the batches of each slot.
     runs: BTreeMap<usize, (Offset, Vec<Batch>)>,
     errors: BTreeMap<usize, FetchError>,
     gaps: Vec<Gap>,
-    /// Slots that add nothing more to this answer.
+    /// Slots that add nothing more to this response.
     closed: BTreeSet<usize>,
-    /// Start and end of remote partitions.
+    /// The log bounds of remote partitions.
     bounds: BTreeMap<PartitionIndex, (Offset, Offset)>,
-    /// Bytes of all topics in the answer.
+    /// The size of the response, across all its topics.
     bytes: Arc<AtomicUsize>,
     min_bytes: usize,
     max_bytes: usize,
-    /// A batch did not fit.
+    /// True once a batch did not fit.
     is_full: bool,
 }
 
-impl Stored {
+impl BatchCollector {
     pub(super) fn new(min_bytes: usize, bytes: Arc<AtomicUsize>) -> Self {
         Self {
             bytes,
@@ -47,7 +47,7 @@ impl Stored {
         }
     }
 
-    /// Records and bytes.
+    /// Returns the number of records and their bytes.
     pub(super) fn size(&self) -> (usize, usize) {
         let headers = self
             .runs
@@ -63,19 +63,20 @@ impl Stored {
         self.max_bytes.saturating_sub(self.bytes.load(Relaxed))
     }
 
-    /// Counts a batch if it fits. The first one of an answer always does.
+    /// Counts a batch if it fits. The first batch of a response always fits.
     fn admit(&self, size: usize) -> bool {
         let add = |bytes| (bytes == 0 || bytes + size <= self.max_bytes).then_some(bytes + size);
         self.bytes.fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
-    /// Ends a partition's part. False if it has batches: they go first, and the next read meets the trouble again.
+    /// Closes a slot for a gap or an error. Returns false if the slot has batches: those are delivered first, and the
+    /// next read hits the problem again.
     fn close_empty(&mut self, slot: usize) -> bool {
         self.closed.insert(slot) && !self.runs.contains_key(&slot)
     }
 }
 
-impl Output for Stored {
+impl Output for BatchCollector {
     const DECODES: bool = false;
 
     fn begin(&mut self, _left: usize, max_bytes: usize) {
@@ -86,7 +87,12 @@ impl Output for Stored {
         (!self.is_full && !self.closed.contains(&span.slot)).then(|| self.bytes_left())
     }
 
-    fn take(&mut self, span: &mut Span<'_>, batches: &[impl Borrow<Decoded>], source: Source<'_>) {
+    fn take(
+        &mut self,
+        span: &mut Span<'_>,
+        batches: &[impl Borrow<DecodedBatch>],
+        source: Source<'_>,
+    ) {
         let (from, end, left) = (span.next, span.end, self.bytes_left());
         let batches = batches.iter().map(|it| it.borrow().batch());
         let mut read = 0;
@@ -104,8 +110,7 @@ impl Output for Stored {
             run.push(batch.clone());
             span.pass(header.last_offset);
         }
-        // Asking the store for the small rest would read a batch only to drop it, and the next read would not continue
-        // where the disk is.
+        // Reading the small remainder would fetch a batch only to drop it, and would break sequential disk access.
         let has_more = span.next < end && !matches!(source, Source::Leader);
         if has_more && read >= left / 2 && self.runs.contains_key(&span.slot) {
             self.closed.insert(span.slot);
@@ -145,7 +150,7 @@ impl Output for Stored {
     }
 }
 
-impl Read<Stored> {
+impl Read<BatchCollector> {
     /// Ends the read. Returns a part for each position, in their order.
     pub(super) fn take_parts(&mut self) -> Vec<Part> {
         let failed = self.stop();
@@ -176,7 +181,7 @@ impl Read<Stored> {
         parts
     }
 
-    /// The answer to a client. A read by cursor fails if none of its partitions can be read.
+    /// Builds the response to a client. A read by cursor fails if none of its partitions can be read.
     pub(super) fn into_batches(
         self,
         mut parts: Vec<Part>,

@@ -1,14 +1,13 @@
-//! Partitions that cannot be read now: an answer that lacks their records names them.
+//! Lists the partitions that a response lacks because they cannot be read now.
 
 use model::{NodeId, PartitionIndex};
 
-use super::Reading;
+use super::ReadService;
 use crate::api::{GroupPolled, Polled, Unavailable};
 use crate::error::Outage;
 use crate::topic::Topic;
 
 impl Topic {
-    /// A partition of this topic that cannot be read, for this reason.
     pub(crate) fn unavailable(&self, partition: PartitionIndex, reason: &Outage) -> Unavailable {
         let known = self.partition(partition);
         Unavailable {
@@ -19,8 +18,8 @@ impl Topic {
     }
 }
 
-impl Reading {
-    /// Those of some partitions whose leader is known to be down. Nobody is asked.
+impl ReadService {
+    /// Returns the partitions that have no leader, or whose leader is known to be down. Sends no request.
     pub(crate) fn away(
         &self,
         topic: &Topic,
@@ -41,8 +40,8 @@ impl Reading {
         away.collect()
     }
 
-    /// Adds what the answer to a member of a group lacks of the member's partitions.
-    pub(crate) fn with_away(&self, mut answer: GroupPolled) -> GroupPolled {
+    /// Adds the member's unavailable partitions to the response to a group poll.
+    pub(crate) fn with_unavailable(&self, mut answer: GroupPolled) -> GroupPolled {
         let polled = &mut answer.polled;
         if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {
             let held = answer.assignment.partitions.iter();
@@ -53,8 +52,9 @@ impl Reading {
         answer
     }
 
-    /// Adds what an answer that `node` read from its copies lacks. It has no copies of all partitions.
-    pub(super) fn with_away_from(
+    /// Adds the unavailable partitions to a response from `node`. Partitions with an in-sync replica there need no
+    /// leader.
+    pub(super) fn with_unavailable_on(
         &self,
         node: NodeId,
         asked: Option<Vec<PartitionIndex>>,

@@ -1,7 +1,7 @@
-//! Answers to other nodes, and the memory that they take until they are sent.
+//! Responses to other nodes, and the memory reserved for them until they are sent.
 //!
-//! What is large is not even read before there is memory for it. An answer that has its memory waits for nothing any
-//! more but the other node to take the answer, so nobody waits in a circle.
+//! Large responses reserve memory before their data is read. A response that holds a reservation waits only for the
+//! peer to receive it, so reservations cannot deadlock.
 
 use bytes::Bytes;
 use model::NodeId;
@@ -9,77 +9,80 @@ use model::limits::{PEER_ANSWER_BYTES_FREE, PEER_ANSWER_BYTES_MAX};
 
 use super::message::Response;
 use crate::node::Node;
-use crate::node::budget::{AnswerMemory, Budget, PeerPermit};
+use crate::node::budget::{Budget, PeerPermit, ResponseMemory};
 
-/// An answer, and the memory that was taken before it was read.
+/// A response, with the memory reserved for it.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct ReservedResponse {
     pub(crate) response: Response,
-    pub(crate) memory: AnswerMemory,
+    pub(crate) memory: ResponseMemory,
 }
 
-impl From<Response> for Answered {
+impl From<Response> for ReservedResponse {
     fn from(response: Response) -> Self {
         Self {
             response,
-            memory: AnswerMemory::default(),
+            memory: ResponseMemory::default(),
         }
     }
 }
 
-impl Answered {
-    /// An answer to this node that is still to be found, and needs memory before.
+impl ReservedResponse {
+    /// Returns a placeholder response to `node`, whose memory is yet to be reserved.
     pub(crate) fn to(node: NodeId) -> Self {
         Self {
             response: Response::Noted,
-            memory: AnswerMemory::to(node),
+            memory: ResponseMemory::to(node),
         }
     }
 
-    /// The bytes of an answer to this node, once there is memory for them.
+    /// Encodes the response, and waits for memory if it is large and has no reservation yet.
     pub(crate) async fn encode(self, to: NodeId, budget: &Budget) -> Bytes {
         let Self { response, memory } = self;
         let bytes = response.encode();
         let size = bytes.len();
         if size > PEER_ANSWER_BYTES_MAX {
-            tracing::warn!(%to, size, "an answer that is too large to be sent");
+            tracing::warn!(%to, size, "a response to another node is too large to send");
             return Response::Refused(format!("an answer of {size} bytes is too large")).encode();
         }
-        // The outcomes of batches take less than the batches, which their request has memory for.
+        // Append outcomes are smaller than their batches, for which the request already holds memory.
         if size <= PEER_ANSWER_BYTES_FREE
-            || matches!(response, Response::Appended(_) | Response::Published { .. })
+            || matches!(
+                response,
+                Response::AppendOutcome(_) | Response::Published { .. }
+            )
         {
             return bytes;
         }
         drop(response);
         let memory = match memory.into_taken() {
             Some(memory) => Some(memory),
-            None => budget.reserve_answer(to, size).await,
+            None => budget.reserve_response(to, size).await,
         };
         let Some(mut memory) = memory else {
             return bytes;
         };
         memory.shrink_to(size);
-        Bytes::from_owner(Held {
+        Bytes::from_owner(ReservedBytes {
             bytes,
             _permit: memory,
         })
     }
 }
 
-/// The bytes of an answer, which keep their memory for as long as anybody has them.
-struct Held {
+/// An encoded response that holds its reservation until the last reference is dropped.
+struct ReservedBytes {
     bytes: Bytes,
     _permit: PeerPermit,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for ReservedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-/// The answer of a node that does not lead what it is asked about.
+/// Returns the response to a request for a partition that this node does not lead.
 pub(crate) fn not_leader(node: &Node, leader: Option<NodeId>) -> Response {
     let revision = node.catalog().revision();
     Response::NotLeader { leader, revision }

@@ -1,10 +1,10 @@
-//! Appends to partitions that other nodes lead.
+//! Forwards appends to remote leaders.
 //!
-//! A partition has one call under way at a time, with all batches that came while the one before it
-//! was: so they reach the log in the order in which they were given, and few calls carry many.
+//! Each partition has at most one call in flight, which carries the batches queued during the previous call. This
+//! preserves their order, and batches the calls.
 //!
-//! Every batch hears of its outcome by its own deadline. One that waited until there was no time left to
-//! send it was never sent, and is told so; of one that was sent, and is not answered for, nobody knows.
+//! Every batch gets an outcome by its own deadline. A batch that expires in the queue was never sent, and is reported
+//! as not written. A batch that was sent and got no response has an unknown outcome.
 
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,66 +20,66 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use wire::Batch;
 
-use super::message::{Ask, Led, Response};
-use super::{Remote, Trouble, unfitting};
+use super::message::{PartitionEpoch, RequestKind, Response};
+use super::{Remote, RpcError, unexpected_response};
 use crate::api::{Acks, Receipt};
 use crate::error::{Outage, PublishError};
 use crate::node::round_trip;
-use crate::replica::{Appended, is_deposed};
+use crate::replica::{AppendOutcome, is_deposed};
 
-/// A batch that has less time left is not sent any more: the answer would come too late.
-const CALL_PATIENCE_MIN: Duration = Duration::from_secs(1);
+/// A batch with less time left is not sent, because the response would come too late.
+const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// How long a leader that was replaced has to answer, if it is near.
-const LAST_WORDS: Duration = Duration::from_millis(200);
-/// The same where the next leader can be asked what became of the batches.
-const LAST_WORDS_MIN: Duration = Duration::from_millis(10);
+/// The time that a deposed leader still has to respond, in addition to one round trip.
+const DEPOSED_GRACE: Duration = Duration::from_millis(200);
+/// The shorter grace period for batches that can be retried safely with the next leader.
+const DEPOSED_GRACE_MIN: Duration = Duration::from_millis(10);
 
-/// How long after a try without a leader the next one comes, if nothing is heard.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+/// The delay before retrying a leaderless partition, unless the catalog changes first.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Where batches go, and what their publishers wait for.
+/// The partition and acknowledgement level of a call.
 #[derive(Debug, Clone, Copy)]
-struct To {
+struct AppendTarget {
     partition: PartitionId,
     acks: Acks,
 }
 
-/// The batches that wait, by partition. A partition is in it for as long as a task works on it.
+/// The queued batches of each partition. An entry exists exactly while a task drains it.
 #[derive(Debug, Default)]
-pub(super) struct Lanes(Mutex<BTreeMap<PartitionId, VecDeque<Queued>>>);
+pub(super) struct AppendQueues(Mutex<BTreeMap<PartitionId, VecDeque<QueuedBatch>>>);
 
 /// Batches for one call.
 #[derive(Debug, Default)]
-struct Run {
-    queued: Vec<Queued>,
-    /// What all of them wait for.
+struct AppendCall {
+    queued: Vec<QueuedBatch>,
+    /// The acknowledgement level, which is the same for all batches of a call.
     acks: Acks,
-    /// When the first of them is to be answered for.
+    /// The earliest deadline of the batches.
     until: Option<Instant>,
-    /// Those that there is no time for any more.
-    late: Vec<Queued>,
+    /// Batches that expired in the queue.
+    late: Vec<QueuedBatch>,
 }
 
 /// A batch that waits for its call.
-struct Queued {
+struct QueuedBatch {
     batch: Batch,
     acks: Acks,
     until: Instant,
-    answer: oneshot::Sender<Appended>,
-    /// Given back when the outcome is known.
+    answer: oneshot::Sender<AppendOutcome>,
+    /// Released once the outcome is known.
     _budget: Box<dyn Any + Send>,
 }
 
-impl fmt::Debug for Queued {
+impl fmt::Debug for QueuedBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Queued({} bytes)", self.batch.bytes().len())
     }
 }
 
 impl Remote {
-    /// Takes a place in the partition's line at once: the order of calls is the order in the log.
-    /// The receiver hears of the outcome; dropping it changes nothing. `budget` is dropped then.
+    /// Queues a batch immediately, so the order of calls is the order in the log. Dropping the receiver does not cancel
+    /// the append. `budget` is dropped once the outcome is known.
     pub(crate) fn append(
         &self,
         to: PartitionId,
@@ -87,70 +87,75 @@ impl Remote {
         acks: Acks,
         budget: impl Send + 'static,
         until: Instant,
-    ) -> oneshot::Receiver<Appended> {
+    ) -> oneshot::Receiver<AppendOutcome> {
         let (answer, receiver) = oneshot::channel();
-        let queued = Queued {
+        let queued = QueuedBatch {
             batch,
             acks,
             until,
             answer,
             _budget: Box::new(budget),
         };
-        if self.lanes.push(to, queued) {
+        if self.queues.push(to, queued) {
             let this = self.clone();
-            tokio::spawn(async move { this.work_off(to).await });
+            tokio::spawn(async move { this.drain_queue(to).await });
         }
         receiver
     }
 
-    async fn work_off(&self, to: PartitionId) {
-        while let Some(run) = self.lanes.next_run(to) {
+    async fn drain_queue(&self, to: PartitionId) {
+        while let Some(run) = self.queues.next_run(to) {
             for late in run.late {
-                self.tell(late, Err(too_late()));
+                self.complete(late, Err(too_late()));
             }
             let Some(until) = run.until else { continue };
             let batches = run.queued.iter().map(|queued| queued.batch.clone());
-            let to = To {
+            let to = AppendTarget {
                 partition: to,
                 acks: run.acks,
             };
             let outcomes = self.deliver(to, batches.collect(), until).await;
             for (queued, outcome) in run.queued.into_iter().zip(outcomes) {
-                self.tell(queued, outcome);
+                self.complete(queued, outcome);
             }
         }
     }
 
-    fn tell(&self, queued: Queued, outcome: Appended) {
+    fn complete(&self, queued: QueuedBatch, outcome: AppendOutcome) {
         self.count(&outcome);
         // The caller may have gone away.
         let _ = queued.answer.send(outcome);
     }
 
-    /// What its leader refuses, that counts.
-    fn count(&self, outcome: &Appended) {
+    /// Counts failures to reach the leader. The leader counts its own rejections.
+    fn count(&self, outcome: &AppendOutcome) {
         let error = outcome.as_ref().err();
         if let Some(PublishError::LeaderUnavailable(_) | PublishError::OutcomeUnknown(_)) = error {
             self.counts.publishes_failed.add(1);
         }
     }
 
-    /// One outcome for each batch. What a leader did not take because it was handing over goes to the next.
-    async fn deliver(&self, to: To, batches: Vec<Batch>, until: Instant) -> Vec<Appended> {
+    /// Returns one outcome per batch. Batches rejected during a leadership transfer are retried with the next leader.
+    async fn deliver(
+        &self,
+        to: AppendTarget,
+        batches: Vec<Batch>,
+        until: Instant,
+    ) -> Vec<AppendOutcome> {
         let mut outcomes = self.deliver_once(to, batches.clone(), until).await;
         loop {
             let pairs = batches.iter().zip(&outcomes);
             let again: Vec<Batch> = pairs
-                .filter(|(_, outcome)| is_refused(outcome))
+                .filter(|(_, outcome)| was_deposed(outcome))
                 .map(|(batch, _)| batch.clone())
                 .collect();
-            let is_late = Instant::now() + CALL_PATIENCE_MIN >= until;
+            let is_late = Instant::now() + CALL_TIMEOUT_MIN >= until;
             if again.is_empty() || is_late || !self.has_next_leader(to.partition) {
                 return outcomes;
             }
-            self.wait_for_news().await;
+            self.wait_for_catalog_change().await;
             let mut next = self.deliver_once(to, again, until).await.into_iter();
-            for outcome in outcomes.iter_mut().filter(|outcome| is_refused(outcome)) {
+            for outcome in outcomes.iter_mut().filter(|outcome| was_deposed(outcome)) {
                 if let Some(next) = next.next() {
                     *outcome = next;
                 }
@@ -158,35 +163,47 @@ impl Remote {
         }
     }
 
-    async fn deliver_once(&self, to: To, batches: Vec<Batch>, until: Instant) -> Vec<Appended> {
+    async fn deliver_once(
+        &self,
+        to: AppendTarget,
+        batches: Vec<Batch>,
+        until: Instant,
+    ) -> Vec<AppendOutcome> {
         let count = batches.len();
         let mut outcomes = match self.call_leader(to, &batches, until).await {
             Ok(outcomes) => outcomes,
-            Err(Trouble::Moved(why) | Trouble::Unavailable(why)) => {
+            Err(RpcError::Moved(why) | RpcError::Unavailable(why)) => {
                 return vec![Err(PublishError::LeaderUnavailable(why)); count];
             }
-            Err(Trouble::Unknown(why)) => vec![Err(PublishError::OutcomeUnknown(why)); count],
+            Err(RpcError::Unknown(why)) => vec![Err(PublishError::OutcomeUnknown(why)); count],
         };
-        self.find_out(to, &batches, &mut outcomes, until).await;
+        self.resolve_unknown(to, &batches, &mut outcomes, until)
+            .await;
         outcomes
     }
 
-    /// Sends batches of unknown outcome once more if they have a producer, for the leader knows those again. Of the
-    /// others the caller hears that nobody knows.
-    async fn find_out(&self, to: To, batches: &[Batch], outcomes: &mut [Appended], until: Instant) {
+    /// Retries batches of unknown outcome if they have a producer id, which lets the leader deduplicate them. The
+    /// outcome of other batches stays unknown.
+    async fn resolve_unknown(
+        &self,
+        to: AppendTarget,
+        batches: &[Batch],
+        outcomes: &mut [AppendOutcome],
+        until: Instant,
+    ) {
         let is_unknown =
-            |outcome: &Appended| matches!(outcome, Err(PublishError::OutcomeUnknown(_)));
+            |outcome: &AppendOutcome| matches!(outcome, Err(PublishError::OutcomeUnknown(_)));
         let pairs = batches.iter().zip(outcomes);
-        let (again, unknown): (Vec<Batch>, Vec<&mut Appended>) = pairs
-            .filter(|(batch, outcome)| is_known_again(batch) && is_unknown(outcome))
+        let (again, unknown): (Vec<Batch>, Vec<&mut AppendOutcome>) = pairs
+            .filter(|(batch, outcome)| is_idempotent(batch) && is_unknown(outcome))
             .map(|(batch, outcome)| (batch.clone(), outcome))
             .unzip();
         if again.is_empty() {
             return;
         }
-        // Whatever goes wrong now, the first try may have gone well. That holds for a refusal of the
-        // batch too: of a producer's batches the leader remembers only the last ones.
-        let found = self.ask_again(to, &again, until).await;
+        // Only success settles the outcome, because the first attempt may have succeeded. Even a rejection proves
+        // nothing: the leader remembers only a producer's last few batches.
+        let found = self.retry_idempotent(to, &again, until).await;
         for (outcome, found) in unknown.into_iter().zip(found) {
             if found.is_ok() {
                 *outcome = found;
@@ -194,101 +211,109 @@ impl Remote {
         }
     }
 
-    /// Asks the leader, and the next one if that has moved. Where other nodes have copies, one of them
-    /// leads in a moment: that is worth waiting for, since nothing was done yet.
+    /// Calls the leader, and follows leader changes. For a replicated partition, waits for a failover, which is safe
+    /// because nothing was written yet.
     async fn call_leader(
         &self,
-        to: To,
+        to: AppendTarget,
         batches: &[Batch],
         until: Instant,
-    ) -> Result<Vec<Appended>, Trouble> {
+    ) -> Result<Vec<AppendOutcome>, RpcError> {
         let mut answer = self.call_append(to, batches.to_vec(), until).await;
-        if let Err(Trouble::Moved(_)) = answer {
+        if let Err(RpcError::Moved(_)) = answer {
             self.refresh_until(until).await;
             answer = self.call_append(to, batches.to_vec(), until).await;
         }
-        while let Err(Trouble::Moved(_) | Trouble::Unavailable(_)) = &answer
+        while let Err(RpcError::Moved(_) | RpcError::Unavailable(_)) = &answer
             && self.has_next_leader(to.partition)
-            && Instant::now() + CALL_PATIENCE_MIN < until
+            && Instant::now() + CALL_TIMEOUT_MIN < until
         {
-            self.wait_for_news().await;
+            self.wait_for_catalog_change().await;
             answer = self.call_append(to, batches.to_vec(), until).await;
         }
         answer
     }
 
-    async fn wait_for_news(&self) {
+    async fn wait_for_catalog_change(&self) {
         let mut changes = self.cluster.changes();
         changes.mark_unchanged();
-        let _ = timeout(LOOK_AGAIN_AFTER, changes.changed()).await;
+        let _ = timeout(RETRY_DELAY, changes.changed()).await;
     }
 
-    /// Whether another node may lead in a moment. Once it is this one, the caller takes the batch.
+    /// Returns true if another remote node may become the leader soon. If this node becomes the leader, the caller
+    /// appends the batch itself.
     fn has_next_leader(&self, partition: PartitionId) -> bool {
         let catalog = self.cluster.catalog();
         let state = catalog.partition(partition);
         let may_move =
             state.is_some_and(|it| it.replicas.len() > 1 && it.leader != Some(self.cluster.me()));
-        // Without a majority nobody replaces a leader.
+        // A failover needs a majority.
         may_move && self.cluster.has_majority()
     }
 
-    /// Asks what became of batches that a leader knows again. Where other nodes have copies, the next leader is waited
-    /// for. Nothing if nobody could say.
-    async fn ask_again(&self, to: To, batches: &[Batch], until: Instant) -> Vec<Appended> {
+    /// Resends idempotent batches to learn their outcome, waiting for a failover if one is possible. Returns an empty
+    /// list if no leader responded.
+    async fn retry_idempotent(
+        &self,
+        to: AppendTarget,
+        batches: &[Batch],
+        until: Instant,
+    ) -> Vec<AppendOutcome> {
         loop {
             self.refresh_until(until).await;
             let outcomes = self.call_leader(to, batches, until).await;
-            let is_late = Instant::now() + CALL_PATIENCE_MIN >= until;
+            let is_late = Instant::now() + CALL_TIMEOUT_MIN >= until;
             match outcomes {
-                Ok(outcomes) if !outcomes.iter().any(is_refused) => return outcomes,
+                Ok(outcomes) if !outcomes.iter().any(was_deposed) => return outcomes,
                 _ if is_late || !self.has_next_leader(to.partition) => return Vec::new(),
-                _ => self.wait_for_news().await,
+                _ => self.wait_for_catalog_change().await,
             }
         }
     }
 
     async fn call_append(
         &self,
-        to: To,
+        to: AppendTarget,
         batches: Vec<Batch>,
         until: Instant,
-    ) -> Result<Vec<Appended>, Trouble> {
+    ) -> Result<Vec<AppendOutcome>, RpcError> {
         let count = batches.len();
-        let can_ask_again = batches.iter().all(is_known_again);
+        let can_retry = batches.iter().all(is_idempotent);
         let PartitionId { topic, index } = to.partition;
         let (leader, partition, revision) = self.leader(topic, index)?;
-        // Older nodes know only one answer.
-        let ask = match to.acks {
+        // Nodes of cluster version 0 know only `Append`.
+        let request = match to.acks {
             Acks::None | Acks::Leader if self.cluster.catalog().version() > 0 => {
-                Ask::AppendQuickly {
+                RequestKind::AppendQuickly {
                     topic,
                     partition,
                     batches,
                 }
             }
-            _ => Ask::Append {
+            _ => RequestKind::Append {
                 topic,
                 partition,
                 batches,
             },
         };
-        let patience = until.saturating_duration_since(Instant::now());
-        if patience.is_zero() {
-            return Err(Trouble::Unavailable(Outage::DeadlinePassed));
+        let request_timeout = until.saturating_duration_since(Instant::now());
+        if request_timeout.is_zero() {
+            return Err(RpcError::Unavailable(Outage::DeadlinePassed));
         }
-        let answer = self.ask(leader, revision, ask, patience);
-        let last_words = match can_ask_again {
-            true => LAST_WORDS_MIN,
-            false => LAST_WORDS,
+        let answer = self.request(leader, revision, request, request_timeout);
+        let grace = match can_retry {
+            true => DEPOSED_GRACE_MIN,
+            false => DEPOSED_GRACE,
         };
-        let answer = self.unless_deposed(to.partition, (leader, partition), last_words, answer);
+        let answer = self.unless_deposed(to.partition, (leader, partition), grace, answer);
         let (outcomes, copies) = match answer.await? {
-            Response::Appended(outcomes) if outcomes.len() == count => (outcomes, vec![1; count]),
+            Response::AppendOutcome(outcomes) if outcomes.len() == count => {
+                (outcomes, vec![1; count])
+            }
             Response::Published { outcomes, copies } if outcomes.len() == count => {
                 (outcomes, copies)
             }
-            _ => return Err(unfitting(leader)),
+            _ => return Err(unexpected_response(leader)),
         };
         let receipts = outcomes.into_iter().zip(copies).map(|(outcome, copies)| {
             let receipt = outcome?.receipt(Mode::Leader, index);
@@ -297,59 +322,59 @@ impl Remote {
         Ok(receipts.collect())
     }
 
-    /// Waits for a leader's answer, but not for long any more once another node leads: this one may be silent
-    /// indefinitely.
+    /// Waits for a leader's response, but only for a grace period once the leader epoch has changed. A deposed leader
+    /// may never respond.
     async fn unless_deposed(
         &self,
         id: PartitionId,
-        (leader, led): (NodeId, Led),
-        last_words: Duration,
-        answer: impl Future<Output = Result<Response, Trouble>>,
-    ) -> Result<Response, Trouble> {
+        (leader, led): (NodeId, PartitionEpoch),
+        grace: Duration,
+        answer: impl Future<Output = Result<Response, RpcError>>,
+    ) -> Result<Response, RpcError> {
         let deposed = async {
             let mut changes = self.cluster.changes();
             let is_it = |catalog: &Arc<Catalog>| {
                 let state = catalog.partition(id);
                 state.is_none_or(|state| state.leader_epoch != led.epoch)
             };
-            // The cluster lives longer than this.
+            // Cannot fail: the cluster outlives this call.
             let _ = changes.wait_for(is_it).await;
-            sleep(last_words + round_trip(&*self.cluster, leader)).await;
+            sleep(grace + round_trip(&*self.cluster, leader)).await;
         };
         tokio::select! {
             biased;
             answer = answer => answer,
-            () = deposed => Err(Trouble::Unknown(Outage::OldLeaderSilent)),
+            () = deposed => Err(RpcError::Unknown(Outage::OldLeaderSilent)),
         }
     }
 
     async fn refresh_until(&self, until: Instant) {
-        // The next attempt finds out.
+        // The next attempt reports any remaining problem.
         let _ = timeout_at(until, self.refresh()).await;
     }
 }
 
-impl Lanes {
-    /// True when nobody works on the partition yet.
-    fn push(&self, to: PartitionId, queued: Queued) -> bool {
-        let mut lanes = self.0.lock();
-        let is_new = !lanes.contains_key(&to);
-        lanes.entry(to).or_default().push_back(queued);
+impl AppendQueues {
+    /// Queues a batch. Returns true if the caller must spawn a task to drain the queue.
+    fn push(&self, to: PartitionId, queued: QueuedBatch) -> bool {
+        let mut queues = self.0.lock();
+        let is_new = !queues.contains_key(&to);
+        queues.entry(to).or_default().push_back(queued);
         is_new
     }
 
-    /// What goes into the next call; `None` when there is no more and the work is done.
-    fn next_run(&self, of: PartitionId) -> Option<Run> {
-        let mut lanes = self.0.lock();
-        let lane = lanes.get_mut(&of)?;
-        if lane.is_empty() {
-            lanes.remove(&of);
+    /// Dequeues the batches for the next call. Removes the queue and returns `None` if it is empty.
+    fn next_run(&self, of: PartitionId) -> Option<AppendCall> {
+        let mut queues = self.0.lock();
+        let queue = queues.get_mut(&of)?;
+        if queue.is_empty() {
+            queues.remove(&of);
             return None;
         }
-        let too_late = Instant::now() + CALL_PATIENCE_MIN;
+        let too_late = Instant::now() + CALL_TIMEOUT_MIN;
         let mut bytes = 0;
-        let mut run = Run::default();
-        while let Some(next) = lane.pop_front() {
+        let mut run = AppendCall::default();
+        while let Some(next) = queue.pop_front() {
             if next.until < too_late {
                 run.late.push(next);
                 continue;
@@ -357,7 +382,7 @@ impl Lanes {
             bytes += next.batch.bytes().len();
             let is_full = bytes > PEER_APPEND_BYTES_MAX || next.acks != run.acks;
             if is_full && !run.queued.is_empty() {
-                lane.push_front(next);
+                queue.push_front(next);
                 break;
             }
             run.acks = next.acks;
@@ -368,17 +393,17 @@ impl Lanes {
     }
 }
 
-/// Whether a leader that has taken a batch knows it when it comes again.
-fn is_known_again(batch: &Batch) -> bool {
+/// Returns true if the leader can deduplicate a retry of the batch.
+fn is_idempotent(batch: &Batch) -> bool {
     batch.header().producer.is_some()
 }
 
-/// Whether a batch was not taken because its leader was replaced.
-fn is_refused(outcome: &Appended) -> bool {
+/// Returns true if a batch was rejected because its leader was deposed.
+fn was_deposed(outcome: &AppendOutcome) -> bool {
     outcome.as_ref().is_err_and(is_deposed)
 }
 
-/// A batch that never left this node.
+/// Returns the error for a batch that expired before it was sent.
 pub(crate) const fn too_late() -> PublishError {
     PublishError::LeaderUnavailable(Outage::QueueTimeout)
 }

@@ -1,21 +1,20 @@
-//! The format of messages between brokers: that of [`wire::codec`], with limits on texts and lists.
+//! The encoding of messages between brokers: [`wire::codec`], with limits on strings and lists.
 
+mod api_types;
 mod compat;
 mod errors;
-mod nouns;
 
 use wire::codec::Format;
 
 pub(super) use self::compat::parse_outage;
 
-/// The format of messages between brokers.
 #[derive(Debug)]
 pub(super) struct Rpc;
 
 impl Format for Rpc {
     const NAME: &str = "the broker's protocol";
     const STRING_BYTES_MAX: usize = 16 * 1024;
-    /// More than any message needs. Some items take forty times as much memory as bytes.
+    /// More than any message needs. Some items take forty times as much memory as their encoding.
     const LIST_MAX: usize = 1 << 20;
 }
 

@@ -14,19 +14,19 @@ use model::{NodeId, PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use super::message::{Ask, Led};
-use super::{Remote, Trouble};
+use super::message::{PartitionEpoch, RequestKind};
+use super::{Remote, RpcError};
 use crate::error::Outage;
 use crate::node::round_trip;
-use crate::revision::{News, Revision};
+use crate::revision::{Revision, RevisionWatcher};
 
 /// The polling interval for membership, which sends no notification.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time that a replaced leader still has to answer. One that shuts down cleanly does.
+/// The time that a replaced leader still has to respond. A leader that shuts down cleanly does.
 const GRACE: Duration = Duration::from_millis(100);
 /// The ping timeout for a suspected node.
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
-/// The round trips that a ping may take on top: it may need a new connection.
+/// Extra round trips allowed for a ping, which may need a new connection.
 const ROUND_TRIPS: u32 = 4;
 
 /// The nodes that are fenced, or down according to membership. Calls watch this set and not the catalog, so that a
@@ -39,7 +39,7 @@ pub(super) struct Suspects {
 
 impl Remote {
     /// Keeps the set of suspects up to date until it is stopped.
-    pub(crate) async fn watch_suspects(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn watch_suspects(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.cluster.changes();
         loop {
             let catalog = Arc::clone(&changes.borrow_and_update());
@@ -53,29 +53,29 @@ impl Remote {
         }
     }
 
-    /// Returns when an answer of `to` is no longer worth waiting for.
-    pub(super) async fn until_failed_over(&self, to: NodeId, ask: &Ask) -> Trouble {
-        // Appends and followers watch their leader themselves.
-        if !ask.is_repeatable() && !matches!(ask, Ask::Group { .. }) {
+    /// Returns once a response from `to` is no longer worth waiting for.
+    pub(super) async fn until_failed_over(&self, to: NodeId, request: &RequestKind) -> RpcError {
+        // Appends and replication fetches watch their leader themselves.
+        if !request.is_repeatable() && !matches!(request, RequestKind::Group { .. }) {
             return pending().await;
         }
         loop {
             self.suspects.wait_for(to).await;
             // Boxed, because few calls get here and every call would carry the memory.
-            if let Some(trouble) = Box::pin(self.check_suspect(to, ask)).await {
-                return trouble;
+            if let Some(error) = Box::pin(self.check_suspect(to, request)).await {
+                return error;
             }
         }
     }
 
-    async fn check_suspect(&self, to: NodeId, ask: &Ask) -> Option<Trouble> {
+    async fn check_suspect(&self, to: NodeId, request: &RequestKind) -> Option<RpcError> {
         let round_trip = round_trip(&*self.cluster, to);
-        let Some((topic, partitions)) = self.leaderships(ask) else {
+        let Some((topic, partitions)) = self.leaderships(request) else {
             let ping = PING_TIMEOUT + round_trip * ROUND_TRIPS;
             // Most calls to a live suspect end in this time, and need no ping.
             sleep(CHECK_INTERVAL).await;
             let is_silent = !self.cluster.answers(to, ping).await && self.suspects.contains(to);
-            return is_silent.then_some(Trouble::Unknown(Outage::Down(to)));
+            return is_silent.then_some(RpcError::Unknown(Outage::Down(to)));
         };
         let mut changes = self.cluster.changes();
         let has_moved = |catalog: &Arc<Catalog>| has_moved(catalog, to, topic, &partitions);
@@ -83,16 +83,16 @@ impl Remote {
         let has_moved = moved.await.ok()?.is_ok();
         sleep(GRACE + round_trip).await;
         let why = Outage::FailedOver(to);
-        has_moved.then(|| match ask.is_repeatable() {
-            true => Trouble::Moved(why),
-            false => Trouble::Unknown(why),
+        has_moved.then(|| match request.is_repeatable() {
+            true => RpcError::Moved(why),
+            false => RpcError::Unknown(why),
         })
     }
 
     /// Returns the partitions whose leader a request is meant for.
-    fn leaderships(&self, ask: &Ask) -> Option<(TopicId, Vec<Led>)> {
-        let Ask::Group { coordinator, .. } = ask else {
-            return ask.partitions();
+    fn leaderships(&self, request: &RequestKind) -> Option<(TopicId, Vec<PartitionEpoch>)> {
+        let RequestKind::Group { coordinator, .. } = request else {
+            return request.partitions();
         };
         // A fallback coordinator leads no partition.
         let catalog = self.cluster.catalog();
@@ -119,16 +119,21 @@ impl Suspects {
     }
 
     async fn wait_for(&self, node: NodeId) {
-        let mut news = self.changed.news();
+        let mut watcher = self.changed.watcher();
         while !self.contains(node) {
-            news.changed().await;
+            watcher.changed().await;
         }
     }
 }
 
-/// Returns whether another node than `from` leads one of these partitions now.
-fn has_moved(catalog: &Catalog, from: NodeId, topic: TopicId, partitions: &[Led]) -> bool {
-    partitions.iter().any(|&Led { index, .. }| {
+/// Returns true if a node other than `from` now leads one of the partitions, or one no longer exists.
+fn has_moved(
+    catalog: &Catalog,
+    from: NodeId,
+    topic: TopicId,
+    partitions: &[PartitionEpoch],
+) -> bool {
+    partitions.iter().any(|&PartitionEpoch { index, .. }| {
         let state = catalog.partition(PartitionId { topic, index });
         state.is_none_or(|state| state.leader.is_some_and(|leader| leader != from))
     })

@@ -1,7 +1,7 @@
-//! The fetches of one read, which wait at the leaders of its remote partitions.
+//! The fetches of one read, which long-poll the leaders of its remote partitions.
 //!
-//! Each leader gets one fetch for all of its partitions, and holds it until there are batches. A leader that does not
-//! answer is asked again after a pause. Dropping [`Fetches`] cancels them all.
+//! Each leader gets one fetch for all of its partitions, and holds it until there are batches. A failed fetch is
+//! retried after a delay. Dropping [`Fetches`] cancels them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 use tokio::time::{Instant, sleep};
 
-use super::message::{Ask, Led, Response};
-use super::{Remote, Trouble, nobody, unfitting};
+use super::message::{PartitionEpoch, RequestKind, Response};
+use super::{Remote, RpcError, no_leader, unexpected_response};
 use crate::api::FetchedPartition;
 use crate::error::{FetchError, Outage};
 use crate::topic::Topic;
 
-/// How long a leader that did not answer is left alone.
+/// The delay before retrying a failed fetch.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long a leader may be silent before a reader that needs it is told.
-const SILENCE_PATIENCE: Duration = Duration::from_secs(2);
-/// What a leader may send at any rate, however many others are asked.
+/// The time that fetches may keep failing before the reader gets an error.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The minimum byte limit per leader, regardless of the number of leaders.
 const SHARE_BYTES_MIN: usize = 1 << 20;
 
 /// The remote partitions of one read.
@@ -34,26 +34,26 @@ pub(crate) struct Fetches {
     size: FetchSize,
     /// Sorted.
     partitions: Vec<PartitionIndex>,
-    /// Those without a fetch in flight.
+    /// Partitions without a fetch in flight.
     idle: BTreeSet<PartitionIndex>,
-    in_flight: FuturesUnordered<BoxFuture<'static, (Vec<PartitionIndex>, Answer)>>,
-    /// Those whose last fetch failed, and why.
+    in_flight: FuturesUnordered<BoxFuture<'static, (Vec<PartitionIndex>, FetchResult)>>,
+    /// Partitions whose last fetch failed, with the cause.
     pub(crate) failed: BTreeMap<PartitionIndex, Outage>,
     some_failed_since: Option<Instant>,
     all_failed_since: Option<Instant>,
 }
 
-type Answer = Result<Vec<FetchedPartition>, Trouble>;
+type FetchResult = Result<Vec<FetchedPartition>, RpcError>;
 
-/// How much one leader answers with.
+/// The limits of one leader's response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FetchSize {
     pub(crate) max_bytes: usize,
-    /// Of each partition; `None` for whole batches.
+    /// The limit per partition; `None` requests whole batches.
     pub(crate) max_records: Option<usize>,
 }
 
-/// What one leader is asked.
+/// A fetch from one leader.
 struct Fetch {
     remote: Remote,
     topic: TopicId,
@@ -63,8 +63,8 @@ struct Fetch {
 }
 
 impl FetchSize {
-    /// What a leader of `led` of all partitions may send, so that all answers together are not much
-    /// larger than one may be.
+    /// Returns the limits for a leader of `led` out of `of` partitions, so that all responses together stay near the
+    /// read's limit.
     fn share(self, led: usize, of: usize) -> Self {
         let share = self.max_bytes.saturating_mul(led) / of.max(1);
         Self {
@@ -75,7 +75,6 @@ impl FetchSize {
 }
 
 impl Fetches {
-    /// Sends nothing yet.
     pub(crate) fn new(
         remote: &Remote,
         topic: &Arc<Topic>,
@@ -112,9 +111,10 @@ impl Fetches {
         let leaders = self.remote.leaders(self.topic.id, &idle);
         let mut positions = positions.to_vec();
         positions.sort_unstable();
-        let lowest = |led: &Led| positions.get(positions.partition_point(|it| it.0 < led.index));
+        let lowest =
+            |led: &PartitionEpoch| positions.get(positions.partition_point(|it| it.0 < led.index));
         for (leader, mut led) in leaders.others {
-            // The leader serves them in this order, and the first may fill its answer.
+            // Rotate for fairness: the leader serves partitions in this order, and the first may fill its response.
             let turn = self.topic.first_to_read(led.len());
             led.rotate_left(turn);
             let fetch = Fetch {
@@ -126,17 +126,18 @@ impl Fetches {
             };
             self.start(fetch.partitions(), fetch.run(leader, leaders.revision, led));
         }
-        if !leaders.nobody.is_empty() {
-            self.start(leaders.nobody, async { Err(nobody()) });
+        if !leaders.no_leader.is_empty() {
+            self.start(leaders.no_leader, async { Err(no_leader()) });
         }
     }
 
-    /// The next answer of any leader; empty if its fetch failed. Never ends while nothing is in flight. Cancel safe.
+    /// Returns the next response of any leader, or an empty list if that fetch failed. Pends forever while nothing is
+    /// in flight. Cancel safe.
     pub(crate) async fn next(&mut self) -> Vec<FetchedPartition> {
         let Some((partitions, answer)) = self.in_flight.next().await else {
             return pending().await;
         };
-        let answer = answer.map_err(Trouble::into_cause);
+        let answer = answer.map_err(RpcError::into_cause);
         for index in partitions {
             self.idle.insert(index);
             match &answer {
@@ -152,35 +153,36 @@ impl Fetches {
         answer.unwrap_or_default()
     }
 
-    /// Counts the fetches in flight as failed.
+    /// Marks the fetches in flight as failed.
     pub(crate) fn time_out(&mut self) {
         let late = self.partitions.iter().filter(|it| !self.idle.contains(it));
         self.failed
             .extend(late.map(|index| (*index, Outage::LeaderTimeout)));
     }
 
-    /// The deadline of a read that needs any leader. Fails once none has answered for a while, or at the deadline.
+    /// Returns the deadline of a read that needs any one leader. Fails once all fetches have been failing for a while,
+    /// or are failing at the deadline.
     pub(crate) fn deadline_for_any(&self, deadline: Instant) -> Result<Instant, FetchError> {
         let Some((since, why)) = self.all_failed_since.zip(self.failed.values().next()) else {
             return Ok(deadline);
         };
-        match deadline.min(since + SILENCE_PATIENCE) {
+        match deadline.min(since + FAILURE_TIMEOUT) {
             until if Instant::now() < until => Ok(until),
             _ => Err(FetchError::LeaderUnavailable(why.clone())),
         }
     }
 
-    /// The deadline of a read that needs all leaders. It waits a while for a silent one, or its client would retry in a
-    /// tight loop.
+    /// Returns the deadline of a read that needs all leaders. The read waits a while after a failure, so that its
+    /// client does not retry in a tight loop.
     pub(crate) fn deadline_for_all(&self, deadline: Instant) -> Instant {
         let since = self.some_failed_since;
-        since.map_or(deadline, |since| deadline.min(since + SILENCE_PATIENCE))
+        since.map_or(deadline, |since| deadline.min(since + FAILURE_TIMEOUT))
     }
 
     fn start(
         &self,
         partitions: Vec<PartitionIndex>,
-        fetch: impl Future<Output = Answer> + Send + 'static,
+        fetch: impl Future<Output = FetchResult> + Send + 'static,
     ) {
         let has_failed = partitions.iter().any(|it| self.failed.contains_key(it));
         let fetch = Box::pin(fetch);
@@ -196,37 +198,46 @@ impl Fetch {
         self.positions.keys().copied().collect()
     }
 
-    /// If the partitions have moved, asks their new leaders, which must all answer.
-    async fn run(mut self, leader: NodeId, revision: u64, led: Vec<Led>) -> Answer {
-        match self.ask(leader, revision, led).await {
-            Err(Trouble::Moved(_)) => self.remote.refresh().await,
+    /// Runs the fetch. If the partitions have moved, retries with their new leaders, which must all respond.
+    async fn run(mut self, leader: NodeId, revision: u64, led: Vec<PartitionEpoch>) -> FetchResult {
+        match self.request(leader, revision, led).await {
+            Err(RpcError::Moved(_)) => self.remote.refresh().await,
             answer => return answer,
         }
-        // A leader without records must not delay those of another. The read's next fetches wait again.
+        // Do not long-poll here: a leader without records would delay the records of another.
         self.wait = Duration::ZERO;
         let leaders = self.remote.leaders(self.topic, &self.partitions());
-        if !leaders.nobody.is_empty() {
-            return Err(nobody());
+        if !leaders.no_leader.is_empty() {
+            return Err(no_leader());
         }
-        let ask = |(leader, led)| self.ask(leader, leaders.revision, led);
-        let parts = try_join_all(leaders.others.into_iter().map(ask)).await?;
+        let request = |(leader, led)| self.request(leader, leaders.revision, led);
+        let parts = try_join_all(leaders.others.into_iter().map(request)).await?;
         Ok(parts.into_iter().flatten().collect())
     }
 
-    async fn ask(&self, leader: NodeId, revision: u64, led: Vec<Led>) -> Answer {
-        let position = |led: Led| Some((led, *self.positions.get(&led.index)?));
-        let ask = Ask::Fetch {
+    async fn request(
+        &self,
+        leader: NodeId,
+        revision: u64,
+        led: Vec<PartitionEpoch>,
+    ) -> FetchResult {
+        let position = |led: PartitionEpoch| Some((led, *self.positions.get(&led.index)?));
+        let request = RequestKind::Fetch {
             topic: self.topic,
             positions: led.into_iter().filter_map(position).collect(),
             max_bytes: u32::try_from(self.size.max_bytes).unwrap_or(u32::MAX),
             max_records: self.size.max_records.and_then(|it| u32::try_from(it).ok()),
             wait: self.wait,
         };
-        let patience = self.wait + self.remote.patience(leader);
-        match self.remote.ask(leader, revision, ask, patience).await? {
+        let request_timeout = self.wait + self.remote.request_timeout(leader);
+        match self
+            .remote
+            .request(leader, revision, request, request_timeout)
+            .await?
+        {
             Response::Fetched(parts) => Ok(parts),
-            Response::FetchFailed(error) => Err(Trouble::Unavailable(error.into())),
-            _ => Err(unfitting(leader)),
+            Response::FetchFailed(error) => Err(RpcError::Unavailable(error.into())),
+            _ => Err(unexpected_response(leader)),
         }
     }
 }
@@ -236,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_of_many_leaders_share_the_limit() {
+    fn responses_of_many_leaders_share_the_limit() {
         let size = FetchSize {
             max_bytes: 8 << 20,
             max_records: None,

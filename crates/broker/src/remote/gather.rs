@@ -1,4 +1,4 @@
-//! Questions about many partitions: each leader is asked once, all at the same time.
+//! Scatter-gather requests for many partitions: one concurrent call per leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,30 +8,29 @@ use futures_util::future::join_all;
 use model::limits::POLL_TIMEOUT_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 
-use super::message::{Ask, Led, Response};
-use super::{Remote, Trouble, nobody, unfitting};
+use super::message::{PartitionEpoch, RequestKind, Response};
+use super::{Remote, RpcError, no_leader, unexpected_response};
 use crate::api::{Delivered, Extent, Lag, Poll, Polled, Start};
 use crate::error::FetchError;
-use crate::topic::lookup::Sought;
+use crate::topic::lookup::SearchResult;
 
-/// How long a leader has to say what it holds, when many partitions are described.
-const DESCRIBE_PATIENCE: Duration = Duration::from_secs(2);
+/// The shorter timeout for calls that only describe partitions.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where partitions are to be read from, or why that is not known.
 type Positions = Vec<(PartitionIndex, Result<Offset, FetchError>)>;
 
-/// What was asked of a leader, and what it said.
-type Told<T> = (Vec<PartitionIndex>, Result<T, Trouble>);
+/// The partitions requested from one leader, and its result.
+type LeaderResult<T> = (Vec<PartitionIndex>, Result<T, RpcError>);
 
 impl Remote {
-    /// Where partitions stand for a start, which is no cursor; or why that cannot be had of one.
+    /// Resolves a start position, which must not be a cursor, to an offset in each partition.
     pub(crate) async fn resolve(
         &self,
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
         start: &Start,
     ) -> BTreeMap<PartitionIndex, Result<Offset, FetchError>> {
-        let ask = |partitions| Ask::Resolve {
+        let request = |partitions| RequestKind::Resolve {
             topic,
             partitions,
             start: start.clone(),
@@ -41,24 +40,24 @@ impl Remote {
             Response::FetchFailed(error) => Some(Err(error)),
             _ => None,
         };
-        let told = self.ask_leaders(topic, partitions, ask, read).await;
-        by_partition(told)
+        let results = self.request_leaders(topic, partitions, request, read).await;
+        by_partition(results)
     }
 
-    /// Where partitions begin and end, or why their leader does not say.
+    /// Returns the log bounds of each partition, or the reason why its leader did not report them.
     pub(crate) async fn extents(
         &self,
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
     ) -> BTreeMap<PartitionIndex, Result<Extent, String>> {
-        let ask = |partitions| Ask::Extents { topic, partitions };
+        let request = |partitions| RequestKind::Extents { topic, partitions };
         let read = |answer| match answer {
             Response::Extents(extents) => Some(extents),
             _ => None,
         };
         let mut all = BTreeMap::new();
-        for (asked, told) in self.ask_leaders(topic, partitions, ask, read).await {
-            match told.map_err(Trouble::into_text) {
+        for (asked, results) in self.request_leaders(topic, partitions, request, read).await {
+            match results.map_err(RpcError::into_text) {
                 Ok(extents) => all.extend(extents.into_iter().map(|(index, it)| (index, Ok(it)))),
                 Err(why) => all.extend(asked.into_iter().map(|index| (index, Err(why.clone())))),
             }
@@ -66,53 +65,56 @@ impl Remote {
         all
     }
 
-    /// What a node reads from its copies; `None` when it does not answer.
+    /// Forwards a poll to a node that reads its own replicas. Returns `None` if the node does not respond.
     pub(crate) async fn poll(
         &self,
         node: NodeId,
         poll: Poll,
     ) -> Option<Result<Polled, FetchError>> {
         let revision = self.cluster.catalog().revision();
-        let patience = poll.wait.min(POLL_TIMEOUT_MAX) + self.patience(node);
-        match self.ask(node, revision, Ask::Poll(poll), patience).await {
+        let request_timeout = poll.wait.min(POLL_TIMEOUT_MAX) + self.request_timeout(node);
+        match self
+            .request(node, revision, RequestKind::Poll(poll), request_timeout)
+            .await
+        {
             Ok(Response::Polled(polled)) => Some(Ok(polled)),
             Ok(Response::FetchFailed(error)) => Some(Err(error)),
             Ok(_) | Err(_) => None,
         }
     }
 
-    /// How far the followers of partitions are behind; those whose leader does not answer are left out.
+    /// Returns the follower lags of the partitions whose leaders respond.
     pub(crate) async fn lags(
         &self,
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
     ) -> BTreeMap<PartitionIndex, Vec<Lag>> {
-        let ask = |partitions| Ask::Lags { topic, partitions };
+        let request = |partitions| RequestKind::Lags { topic, partitions };
         let read = |answer| match answer {
             Response::Lags(lags) => Some(lags),
             _ => None,
         };
-        let told = self.ask_leaders(topic, partitions, ask, read).await;
-        let lags = told.into_iter().filter_map(|(_, told)| told.ok());
+        let results = self.request_leaders(topic, partitions, request, read).await;
+        let lags = results.into_iter().filter_map(|(_, results)| results.ok());
         lags.flatten().collect()
     }
 
-    /// The last records of partitions, one of each leader: the newest it has.
+    /// Returns the newest record of each leader of the partitions.
     pub(crate) async fn last(
         &self,
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
     ) -> Result<Vec<Delivered>, FetchError> {
-        let ask = |partitions| Ask::Last { topic, partitions };
+        let request = |partitions| RequestKind::Last { topic, partitions };
         let read = |answer| match answer {
             Response::Last(last) => Some(Ok(last)),
             Response::FetchFailed(error) => Some(Err(error)),
             _ => None,
         };
-        let told = self.ask_leaders(topic, partitions, ask, read).await;
-        let last = told.into_iter().map(|(_, told)| match told {
+        let results = self.request_leaders(topic, partitions, request, read).await;
+        let last = results.into_iter().map(|(_, results)| match results {
             Ok(last) => last,
-            Err(trouble) => Err(silent(trouble)),
+            Err(error) => Err(silent(error)),
         });
         Ok(last
             .collect::<Result<Vec<_>, _>>()?
@@ -121,59 +123,59 @@ impl Remote {
             .collect())
     }
 
-    /// Drops the records of a partition before an offset. Idempotent.
+    /// Deletes the records of a partition before an offset. Idempotent.
     pub(crate) async fn delete_records(
         &self,
         of: PartitionId,
         before: Offset,
     ) -> Result<Extent, FetchError> {
-        let ask = |partition| Ask::DeleteRecords {
+        let request = |partition| RequestKind::DeleteRecords {
             topic: of.topic,
             partition,
             before,
         };
-        match self.ask_leader(of, ask).await? {
+        match self.request_leader(of, request).await? {
             (_, Response::Deleted(left)) => Ok(left),
-            (leader, _) => Err(silent(unfitting(leader))),
+            (leader, _) => Err(silent(unexpected_response(leader))),
         }
     }
 
-    /// Looks back for a key in a partition, for one turn.
+    /// Runs one round of the backward search for a key in a partition.
     pub(crate) async fn seek(
         &self,
         of: PartitionId,
         key: &Bytes,
         before: Offset,
-    ) -> Result<Sought, FetchError> {
-        let ask = |partition| Ask::Seek {
+    ) -> Result<SearchResult, FetchError> {
+        let request = |partition| RequestKind::Seek {
             topic: of.topic,
             partition,
             key: key.clone(),
             before,
         };
-        match self.ask_leader(of, ask).await? {
-            (_, Response::Last(found)) => Ok(Sought {
+        match self.request_leader(of, request).await? {
+            (_, Response::Last(found)) => Ok(SearchResult {
                 found,
                 before: None,
             }),
-            (_, Response::Further(before)) => Ok(Sought {
+            (_, Response::Further(before)) => Ok(SearchResult {
                 found: None,
                 before: Some(before),
             }),
-            (leader, _) => Err(silent(unfitting(leader))),
+            (leader, _) => Err(silent(unexpected_response(leader))),
         }
     }
 
-    /// Asks the leader of one partition, and the next one if it has moved.
-    async fn ask_leader(
+    /// Calls the leader of one partition, and retries once if leadership has moved.
+    async fn request_leader(
         &self,
         of: PartitionId,
-        ask: impl Fn(Led) -> Ask,
+        request: impl Fn(PartitionEpoch) -> RequestKind,
     ) -> Result<(NodeId, Response), FetchError> {
-        let mut answer = self.ask_leader_once(of, &ask).await;
-        if let Err(Trouble::Moved(_)) = answer {
+        let mut answer = self.request_leader_once(of, &request).await;
+        if let Err(RpcError::Moved(_)) = answer {
             self.refresh().await;
-            answer = self.ask_leader_once(of, &ask).await;
+            answer = self.request_leader_once(of, &request).await;
         }
         match answer.map_err(silent)? {
             (_, Response::FetchFailed(error)) => Err(error),
@@ -181,55 +183,64 @@ impl Remote {
         }
     }
 
-    async fn ask_leader_once(
+    async fn request_leader_once(
         &self,
         of: PartitionId,
-        ask: impl Fn(Led) -> Ask,
-    ) -> Result<(NodeId, Response), Trouble> {
+        request: impl Fn(PartitionEpoch) -> RequestKind,
+    ) -> Result<(NodeId, Response), RpcError> {
         let (leader, partition, revision) = self.leader(of.topic, of.index)?;
-        let patience = self.patience(leader);
-        let answer = self.ask(leader, revision, ask(partition), patience).await?;
+        let request_timeout = self.request_timeout(leader);
+        let answer = self
+            .request(leader, revision, request(partition), request_timeout)
+            .await?;
         Ok((leader, answer))
     }
 
-    /// Asks the leader of each partition, and those that have moved once more. `read` gives `None`
-    /// for an answer to something else.
-    async fn ask_leaders<T>(
+    /// Calls the leaders of the partitions, and retries once for those that have moved. `read` returns `None` for a
+    /// response of the wrong type.
+    async fn request_leaders<T>(
         &self,
         topic: TopicId,
         mut partitions: Vec<PartitionIndex>,
-        ask: impl Fn(Vec<Led>) -> Ask,
+        request: impl Fn(Vec<PartitionEpoch>) -> RequestKind,
         read: impl Fn(Response) -> Option<T>,
-    ) -> Vec<Told<T>> {
-        let mut told = Vec::new();
+    ) -> Vec<LeaderResult<T>> {
+        let mut results = Vec::new();
         if !partitions.is_empty() {
-            told = self.ask_round(topic, &partitions, &ask, &read).await;
-            let moved = told.extract_if(.., |(_, told)| matches!(told, Err(Trouble::Moved(_))));
+            results = self
+                .request_round(topic, &partitions, &request, &read)
+                .await;
+            let moved = results.extract_if(.., |(_, results)| {
+                matches!(results, Err(RpcError::Moved(_)))
+            });
             partitions = moved.flat_map(|(partitions, _)| partitions).collect();
         }
         if !partitions.is_empty() {
             self.refresh().await;
-            told.extend(self.ask_round(topic, &partitions, &ask, &read).await);
+            results.extend(
+                self.request_round(topic, &partitions, &request, &read)
+                    .await,
+            );
         }
-        told
+        results
     }
 
-    async fn ask_round<T>(
+    async fn request_round<T>(
         &self,
         topic: TopicId,
         partitions: &[PartitionIndex],
-        ask: &impl Fn(Vec<Led>) -> Ask,
+        request: &impl Fn(Vec<PartitionEpoch>) -> RequestKind,
         read: &impl Fn(Response) -> Option<T>,
-    ) -> Vec<Told<T>> {
+    ) -> Vec<LeaderResult<T>> {
         let leaders = self.leaders(topic, partitions);
         let asked = leaders.others.into_iter().map(|(node, led)| {
             let indexes = led.iter().map(|led| led.index).collect();
-            let ask = ask(led);
-            let patience = match ask.describes() {
-                true => self.patience(node).min(DESCRIBE_PATIENCE),
-                false => self.patience(node),
+            let request = request(led);
+            let request_timeout = match request.describes() {
+                true => self.request_timeout(node).min(DESCRIBE_TIMEOUT),
+                false => self.request_timeout(node),
             };
-            let asking = self.ask(node, leaders.revision, ask, patience);
+            let asking = self.request(node, leaders.revision, request, request_timeout);
             async move {
                 (
                     indexes,
@@ -237,25 +248,25 @@ impl Remote {
                 )
             }
         });
-        let mut told: Vec<Told<T>> = join_all(asked).await;
-        if !leaders.nobody.is_empty() {
-            told.push((leaders.nobody, Err(nobody())));
+        let mut results: Vec<LeaderResult<T>> = join_all(asked).await;
+        if !leaders.no_leader.is_empty() {
+            results.push((leaders.no_leader, Err(no_leader())));
         }
-        told
+        results
     }
 }
 
-fn fitting<T>(node: NodeId, read: Option<T>) -> Result<T, Trouble> {
-    read.ok_or_else(|| unfitting(node))
+fn fitting<T>(node: NodeId, read: Option<T>) -> Result<T, RpcError> {
+    read.ok_or_else(|| unexpected_response(node))
 }
 
-/// What was told of each partition. A leader that fails fails for all that it was asked for.
+/// Flattens the leaders' results by partition. A leader's error applies to all partitions requested from it.
 fn by_partition(
-    told: Vec<Told<Result<Positions, FetchError>>>,
+    results: Vec<LeaderResult<Result<Positions, FetchError>>>,
 ) -> BTreeMap<PartitionIndex, Result<Offset, FetchError>> {
     let mut all = BTreeMap::new();
-    for (asked, told) in told {
-        match told.unwrap_or_else(|trouble| Err(silent(trouble))) {
+    for (asked, results) in results {
+        match results.unwrap_or_else(|error| Err(silent(error))) {
             Ok(positions) => all.extend(positions),
             Err(error) => all.extend(asked.into_iter().map(|index| (index, Err(error.clone())))),
         }
@@ -263,6 +274,6 @@ fn by_partition(
     all
 }
 
-fn silent(trouble: Trouble) -> FetchError {
-    FetchError::LeaderUnavailable(trouble.into_cause())
+fn silent(error: RpcError) -> FetchError {
+    FetchError::LeaderUnavailable(error.into_cause())
 }

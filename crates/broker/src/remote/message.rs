@@ -1,25 +1,25 @@
-//! What brokers say to each other.
+//! The messages between brokers.
 //!
-//! A request is
+//! A request consists of:
 //!
-//! | field | |
+//! | field | encoding |
 //! |---|---|
 //! | version | one byte, 1 |
-//! | revision | u64, the catalog as the caller knows it |
-//! | ask | one byte that says which, and then its fields in the order in which they stand below |
+//! | revision | u64, the caller's catalog revision |
+//! | kind | a tag byte, then the variant's fields in declaration order |
 //!
-//! and an answer is the version and then one byte that says which answer, and its fields. The bytes
-//! of each word are described where it is coded, in [`codec`](super::codec).
+//! A response consists of the version, a tag byte and the variant's fields. The tags are in the table at the end of
+//! this file, and [`codec`](super::codec) encodes the field types.
 //!
-//! The receiver checks whether it leads what it is asked for, under the epoch that the caller
-//! believes in. If not, it first learns the catalog as far as the caller knows it, so that a topic made
-//! a moment ago is found. So a caller that is behind is told, and asks the right one.
+//! The receiver checks that it leads the requested partitions in the caller's leader epoch. If not, it first catches up
+//! to the caller's catalog revision, so that it finds a topic that was just created. A caller whose catalog is stale
+//! gets `NotLeader`, and retries with the right node.
 
-mod copying;
 pub(crate) mod groups;
 pub(crate) mod origin;
 pub(crate) mod profile;
 pub(crate) mod receipt;
+mod replication;
 
 use std::time::Duration;
 
@@ -30,13 +30,15 @@ use model::{
 use wire::Batch;
 use wire::codec::DecodeError;
 
-pub(crate) use self::copying::{Copied, Followed, Following, Lane, Moved, Next, Session};
 use self::groups::Visit;
-pub(crate) use self::groups::{GroupAnswer, GroupAsk};
+pub(crate) use self::groups::{GroupRequest, GroupResponse};
 use self::origin::LogExtent;
 pub(crate) use self::origin::Pushed;
 use self::profile::Profile;
 use self::receipt::PeerReceipt;
+pub(crate) use self::replication::{
+    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
+};
 use super::codec::{Reader, Rpc, Writer};
 use crate::api::{
     Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, NodeHealth, Poll, Polled,
@@ -48,249 +50,243 @@ use crate::metadata::provisional::Stage;
 /// The first byte of every message.
 const VERSION: u8 = 1;
 
-/// A question to another broker.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Request {
-    /// The catalog's revision that the caller's beliefs are from.
+    /// The catalog revision that the caller routed the request by.
     pub(crate) revision: u64,
-    pub(crate) ask: Ask,
+    pub(crate) kind: RequestKind,
 }
 
-/// A partition as the caller believes it to be led.
+/// A partition, with the leader epoch that the caller expects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Led {
+pub(crate) struct PartitionEpoch {
     pub(crate) index: PartitionIndex,
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// What is asked for. Nothing but [`Ask::Group`] is passed on: what a node does not lead it does not
-/// answer for.
+/// The operation of a request. A node rejects requests for partitions that it does not lead, and does not forward them.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Ask {
-    /// 1: append these batches to one partition, in this order; each has its own outcome.
+pub(crate) enum RequestKind {
+    /// Appends batches to one partition, in order. Each batch has its own outcome.
     Append {
         topic: TopicId,
-        partition: Led,
+        partition: PartitionEpoch,
         batches: Vec<Batch>,
     },
-    /// 2: batches from these positions on. A position before the first record kept reads from there;
-    /// 2⁶³ − 1 is the end as it is now, 2⁶³ − 2 the first record kept. Answered once something is there,
-    /// at the latest after `wait`. A caller that needs only some records of each partition, and not the batches
-    /// as they were written, says how many: large batches are cut to that.
+    /// Long-polls for batches at these positions, for at most `wait`. A position before the log start reads from the
+    /// start. Offset 2⁶³ − 1 means the current end, and 2⁶³ − 2 the log start. With `max_records`, large batches are
+    /// trimmed to that many records per partition.
     Fetch {
         topic: TopicId,
-        positions: Vec<(Led, Offset)>,
+        positions: Vec<(PartitionEpoch, Offset)>,
         max_bytes: u32,
         max_records: Option<u32>,
         wait: Duration,
     },
-    /// 3: where these partitions stand for a start, which is no cursor.
+    /// Resolves a start position, which must not be a cursor, to offsets.
     Resolve {
         topic: TopicId,
-        partitions: Vec<Led>,
+        partitions: Vec<PartitionEpoch>,
         start: Start,
     },
-    /// 4: where these partitions begin and end.
+    /// Returns the log bounds of the partitions.
     Extents {
         topic: TopicId,
-        partitions: Vec<Led>,
+        partitions: Vec<PartitionEpoch>,
     },
-    /// 5: the newest of the last records of these partitions.
+    /// Returns the newest record across the partitions.
     Last {
         topic: TopicId,
-        partitions: Vec<Led>,
+        partitions: Vec<PartitionEpoch>,
     },
-    /// 6: drop the records before an offset.
+    /// Deletes the records before an offset.
     DeleteRecords {
         topic: TopicId,
-        partition: Led,
+        partition: PartitionEpoch,
         before: Offset,
     },
-    /// 7: something of one group; `coordinator` is its partition of the internal topic.
-    Group { coordinator: Led, ask: GroupAsk },
-    /// 8: the groups that this node keeps, in the order of their names, after this one.
+    /// A request to a group coordinator. `coordinator` is the group's partition of `__groups`.
+    Group {
+        coordinator: PartitionEpoch,
+        request: GroupRequest,
+    },
+    /// Lists the groups that the receiver coordinates, sorted by name, starting after `after`.
     Groups { after: Option<String> },
-    /// 9: what comes next for the copies of a session. Answered once there is something, at the latest after
-    /// `wait`.
+    /// A replication fetch, which long-polls for at most `wait`.
     Follow {
         session: Session,
-        /// All of them, if the session begins.
-        copies: Vec<Following>,
-        moved: Vec<Moved>,
+        /// All replicas of the session in its first request, and empty afterwards.
+        copies: Vec<FollowedReplica>,
+        moved: Vec<ChangedReplica>,
         max_bytes: u32,
         wait: Duration,
     },
-    /// 10: the process of a node has ended, as the caller has found; to the controller.
+    /// Reports to the controller that a node's process has exited.
     Ended { node: NodeId, incarnation: u64 },
-    /// 13: read records from the copies of this node.
+    /// Reads records from the receiver's replicas.
     Poll(Poll),
-    /// 12: how far the followers of these partitions are behind.
+    /// Returns the follower lags of the partitions.
     Lags {
         topic: TopicId,
-        partitions: Vec<Led>,
+        partitions: Vec<PartitionEpoch>,
     },
-    /// 14: whether the node understands commands and messages of this version.
+    /// Checks that the receiver supports commands and messages of this version.
     Understands { version: u8 },
-    /// 15: batches of this node's copy, as long as all from one offset to the other is committed. For a node on which
-    /// they are damaged.
+    /// Fetches `from..to` from the receiver's replica, to repair damaged records. The whole range must be committed.
     Batches {
         topic: TopicId,
         partition: PartitionIndex,
         from: Offset,
         to: Offset,
     },
-    /// 16: take what comes next of these origin logs.
+    /// Pushes the next batches of origin logs.
     Push { parts: Vec<Pushed> },
-    /// 17: how far these origin logs of a topic are at the caller; all of them, or those that have changed.
+    /// Reports the caller's end offsets of a topic's origin logs: all of them if `is_all`, otherwise the changed ones.
     Tell {
         topic: TopicId,
         heads: Vec<(PartitionIndex, Offset)>,
         is_all: bool,
     },
-    /// 18: what this node has of an origin log from an offset on.
+    /// Fetches batches of an origin log.
     Pull {
         log: PartitionId,
         from: Offset,
         max_bytes: u32,
     },
-    /// 19: answer once this node has an origin log up to here.
+    /// Waits until the receiver has an origin log up to `end`.
     Await {
         log: PartitionId,
         end: Offset,
         wait: Duration,
     },
-    /// 20: keep a gossiped topic, or no longer.
+    /// Subscribes the receiver to a gossip topic, or unsubscribes it.
     Subscribe { topic: TopicId, is_on: bool },
-    /// 21: which logs of a gossiped topic this node has.
+    /// Lists the receiver's origin logs of a gossip topic.
     Logs { topic: TopicId },
-    /// 22: the newest record with a key before an offset, as far back as one turn goes.
+    /// Runs one round of the backward search for a key, starting before `before`.
     Seek {
         topic: TopicId,
-        partition: Led,
+        partition: PartitionEpoch,
         key: Bytes,
         before: Offset,
     },
-    /// 23: what producers have written to a partition, for a copy that cannot read it in the log: records may be
-    /// deleted or compacted away.
-    Producers { topic: TopicId, partition: Led },
-    /// 24: which consumers of a group have spoken to this node.
+    /// Returns a partition's producer table, for a follower that cannot rebuild it because records were deleted or
+    /// compacted.
+    Producers {
+        topic: TopicId,
+        partition: PartitionEpoch,
+    },
+    /// Lists the consumers of a group that have connected to the receiver.
     Visits { group: String },
-    /// 25: take a batch for a gossiped topic that a client has published through the caller, which is drained.
+    /// Appends a batch to the receiver's origin log on behalf of a drained caller.
     Take {
         topic: TopicId,
         batch: Batch,
         acks: Acks,
     },
-    /// 30: what time it is by the clock of this node.
+    /// Returns the receiver's wall-clock time.
     Time,
-    /// 31: since when all records before some offsets of these logs are on this node.
+    /// Returns the ages of the records in the receiver's replicas of these logs.
     Ages { logs: Vec<PartitionId> },
-    /// 32: who has published to a topic through this node.
+    /// Lists the clients that published to a topic through the receiver.
     Publishers { topic: TopicId },
-    /// 45: announces a provisional topic, and asks for its stage.
+    /// Announces a provisional topic, and returns its stage on the receiver.
     Provisional { topic: TopicId, name: TopicName },
-    /// 33: how the store and the disk of the caller are; answered with the same.
+    /// Exchanges the health of the caller and the receiver.
     Health(NodeHealth),
-    /// 40: store these profiles, unless newer ones are known.
+    /// Stores node profiles, unless the receiver has newer ones.
     Profiles { profiles: Vec<Profile> },
-    /// 41: change the receiver's own subscriptions, or those that it holds as pending for another `node`.
+    /// Changes the receiver's own subscriptions, or those that it holds as pending for another `node`.
     ChangeSubscriptions {
         node: NodeId,
         topics: Vec<TopicName>,
         is_on: bool,
     },
-    /// 11: as `Append`, answered once the batches are on the leader's disk.
+    /// Like `Append`, but responds once the batches are on the leader's disk.
     AppendQuickly {
         topic: TopicId,
-        partition: Led,
+        partition: PartitionEpoch,
         batches: Vec<Batch>,
     },
 }
 
-/// The answer.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Response {
-    /// 0: the request cannot be understood or served, or its answer cannot be sent.
+    /// The request cannot be decoded or served, or its response is too large.
     Refused(String),
-    /// 1: the node has not learned yet what the caller knows; nothing was done.
-    Behind { revision: u64 },
-    /// 2: another one leads, as of this revision; nothing was done.
+    /// The receiver has not caught up to the caller's catalog revision. Nothing was executed.
+    Behind {
+        revision: u64,
+    },
+    /// The receiver is not the leader as of `revision`. Nothing was executed.
     NotLeader {
         leader: Option<NodeId>,
         revision: u64,
     },
-    /// 3: the outcome of each batch.
-    Appended(Vec<Result<PeerReceipt, PublishError>>),
-    /// 4: one for each position, in their order.
+    /// The outcome of each batch.
+    AppendOutcome(Vec<Result<PeerReceipt, PublishError>>),
+    /// One part per requested position, in order.
     Fetched(Vec<FetchedPartition>),
-    /// 5
     Resolved(Vec<(PartitionIndex, Result<Offset, FetchError>)>),
-    /// 6
     Extents(Vec<(PartitionIndex, Extent)>),
-    /// 7: nothing while all are empty.
+    /// `None` if there is no matching record.
     Last(Option<Delivered>),
-    /// 8: what is left of the partition.
+    /// The partition's bounds after the deletion.
     Deleted(Extent),
-    /// 9: a read as a whole has failed.
+    /// The whole read failed.
     FetchFailed(FetchError),
-    /// 10
-    Group(Box<GroupAnswer>),
-    /// 11
+    Group(Box<GroupResponse>),
     GroupFailed(GroupError),
-    /// 12: some groups, and whether there are more.
+    /// One page of groups.
     Groups {
         groups: Vec<GroupDescription>,
         more: bool,
     },
-    /// 13: the outcome of each batch, and on how many disks it is. Only where all nodes understand it.
+    /// Like `AppendOutcome`, with the number of disks that have each batch. Sent from cluster version 1 on.
     Published {
         outcomes: Vec<Result<PeerReceipt, PublishError>>,
         copies: Vec<u16>,
     },
-    /// 14: for those copies of which there is something to say.
-    Followed(Vec<Followed>),
-    /// 15: it was looked into.
+    /// One part for each replica of the session that has an update.
+    ReplicaUpdate(Vec<ReplicaUpdate>),
+    /// Success, without a result.
     Noted,
-    /// 18
     Polled(Polled),
-    /// 17
     Lags(Vec<(PartitionIndex, Vec<Lag>)>),
-    /// 19: how far each log that was pushed is on this node's disk; nothing for one that it does not take.
+    /// The durable end offset of each pushed log; `None` for a log that the receiver did not accept.
     Taken(Vec<Option<Offset>>),
-    /// 20: logs that are further at this node.
+    /// The origin logs in which the receiver is ahead, with their end offsets.
     Ahead(Vec<(PartitionIndex, Offset)>),
-    /// 21
     Logs(Vec<LogExtent>),
-    /// 22: this turn did not find the key; the next one searches before this offset.
+    /// The key was not found in this round. The next round searches before this offset.
     Further(Offset),
-    /// 23: a table of producers as it is kept in `hark.db`, and up to where it knows the log.
-    Producers { table: Bytes, up_to: Offset },
-    /// 24
+    /// A producer table, encoded as in `hark.db`, and the offset that it covers.
+    Producers {
+        table: Bytes,
+        up_to: Offset,
+    },
     Visits(Vec<Visit>),
-    /// 25: in which log the batch is, and where; on how many disks.
+    /// The origin log and receipt of a batch appended for a drained node.
     TakenFor {
         taken: Result<(PartitionIndex, PeerReceipt), PublishError>,
         copies: u16,
     },
-    /// 30
     Time(Timestamp),
-    /// 31: for each log, offsets and how long all before them have been there.
+    /// For each log, pairs of an offset and the minimum age of all records before it.
     Ages(Vec<Vec<(Offset, Duration)>>),
-    /// 32
     Publishers(Vec<Publisher>),
-    /// 45: the stage of a provisional topic; `None` if this node never had it.
+    /// The stage of a provisional topic; `None` if the receiver never had it.
     Stage(Option<Stage>),
-    /// 33: how the store and the disk of this node are.
     Health(NodeHealth),
-    /// 41: the profile of this node after the change, or the limit that prevented it.
+    /// The receiver's profile after the change, or the limit that prevented it.
     Profile(Result<Profile, Limit>),
-    /// 16: the session is not known; another one is to begin.
+    /// The replication session is unknown, so the follower must start a new one.
     NoSession,
 }
 
 impl Request {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Writer::with_capacity(self.ask.bytes_guess());
+        let mut out = Writer::with_capacity(self.kind.bytes_guess());
         out.u8(VERSION).put(self).finish().into()
     }
 
@@ -299,9 +295,9 @@ impl Request {
     }
 }
 
-impl Ask {
-    /// The topic and the partitions of it that the receiver must lead; `None` when it is about groups.
-    pub(crate) fn partitions(&self) -> Option<(TopicId, Vec<Led>)> {
+impl RequestKind {
+    /// Returns the topic and partitions that the receiver must lead, if the request has that precondition.
+    pub(crate) fn partitions(&self) -> Option<(TopicId, Vec<PartitionEpoch>)> {
         match self {
             Self::Append {
                 topic, partition, ..
@@ -350,12 +346,12 @@ impl Ask {
         }
     }
 
-    /// Whether it is for people who look at a topic, and can be answered in part.
+    /// Returns true for requests that only describe a topic, where a partial result is acceptable.
     pub(super) const fn describes(&self) -> bool {
         matches!(self, Self::Extents { .. } | Self::Lags { .. })
     }
 
-    /// About how many bytes it takes.
+    /// Estimates the encoded size.
     fn bytes_guess(&self) -> usize {
         match self {
             Self::Append { batches, .. } | Self::AppendQuickly { batches, .. } => {
@@ -381,7 +377,7 @@ impl Response {
         Reader::shared(&bytes).version(VERSION)?.last()
     }
 
-    /// About how many bytes it takes.
+    /// Estimates the encoded size.
     fn bytes_guess(&self) -> usize {
         match self {
             Self::Fetched(parts) => {
@@ -393,24 +389,24 @@ impl Response {
     }
 }
 
-/// A batch and the length before it.
+/// Returns the encoded size of a batch, including its length prefix.
 fn sized(batch: &Batch) -> usize {
     batch.bytes().len() + 4
 }
 
 wire::coded! { Rpc:
-    struct Request { revision, ask }
-    struct Led { index, epoch }
+    struct Request { revision, kind }
+    struct PartitionEpoch { index, epoch }
     struct Lag { node, records, time }
     enum Stage { 0 => Open, 1 => Adopted, 2 => Merged }
-    enum Ask {
+    enum RequestKind {
         1 => Append { topic, partition, batches },
         2 => Fetch { topic, positions, max_bytes, max_records, wait },
         3 => Resolve { topic, partitions, start },
         4 => Extents { topic, partitions },
         5 => Last { topic, partitions },
         6 => DeleteRecords { topic, partition, before },
-        7 => Group { coordinator, ask },
+        7 => Group { coordinator, request },
         8 => Groups { after },
         9 => Follow { session, copies, moved, max_bytes, wait },
         10 => Ended { node, incarnation },
@@ -441,7 +437,7 @@ wire::coded! { Rpc:
         0 => Refused(why),
         1 => Behind { revision },
         2 => NotLeader { leader, revision },
-        3 => Appended(outcomes),
+        3 => AppendOutcome(outcomes),
         4 => Fetched(parts),
         5 => Resolved(positions),
         6 => Extents(extents),
@@ -452,7 +448,7 @@ wire::coded! { Rpc:
         11 => GroupFailed(error),
         12 => Groups { groups, more },
         13 => Published { outcomes, copies },
-        14 => Followed(parts),
+        14 => ReplicaUpdate(parts),
         15 => Noted,
         16 => NoSession,
         18 => Polled(polled),

@@ -5,8 +5,8 @@ use std::time::Duration;
 use model::{NodeId, TopicName};
 
 use super::message::profile::Profile;
-use super::message::{Ask, Response};
-use super::version::VERSION_OF_COPY_SETTINGS;
+use super::message::{RequestKind, Response};
+use super::version::VERSION_OF_REPLICA_SETTINGS;
 use super::{Remote, unexpected};
 use crate::error::{Limit, Outage};
 
@@ -16,12 +16,12 @@ const VERSION_OF_PROFILES: u8 = 10;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Remote {
-    /// Returns whether the release of a node has profiles, or an error if the node does not answer.
+    /// Returns true if a node's release supports profiles. Fails if the node does not respond.
     pub(crate) async fn supports_profiles(&self, node: NodeId) -> Result<bool, Outage> {
         match self.is_older(node, VERSION_OF_PROFILES).await {
             Some(false) => Ok(true),
             // A node that is shutting down refuses every version, so check one that all releases accept.
-            Some(true) if self.is_older(node, VERSION_OF_COPY_SETTINGS).await == Some(false) => {
+            Some(true) if self.is_older(node, VERSION_OF_REPLICA_SETTINGS).await == Some(false) => {
                 Ok(false)
             }
             _ => Err(Outage::Silent(node)),
@@ -34,7 +34,10 @@ impl Remote {
         node: NodeId,
         profiles: Vec<Profile>,
     ) -> Result<(), Outage> {
-        match self.ask(node, 0, Ask::Profiles { profiles }, TIMEOUT).await {
+        match self
+            .request(node, 0, RequestKind::Profiles { profiles }, TIMEOUT)
+            .await
+        {
             Ok(Response::Noted) => Ok(()),
             other => Err(unexpected(node, other)),
         }
@@ -50,12 +53,12 @@ impl Remote {
         topics: &[TopicName],
         is_on: bool,
     ) -> Result<Result<Profile, Limit>, Outage> {
-        let ask = Ask::ChangeSubscriptions {
+        let request = RequestKind::ChangeSubscriptions {
             node,
             topics: topics.to_vec(),
             is_on,
         };
-        match self.ask(to, 0, ask, TIMEOUT).await {
+        match self.request(to, 0, request, TIMEOUT).await {
             Ok(Response::Profile(outcome)) => Ok(outcome),
             other => Err(unexpected(to, other)),
         }

@@ -1,11 +1,11 @@
-//! Decides which requests may be sent again after their link was cut.
+//! Decides which requests may be resent after their link broke.
 
 use std::time::Duration;
 
-use super::message::{Ask, GroupAsk};
+use super::message::{GroupRequest, RequestKind};
 
-impl Ask {
-    /// Returns whether the request may be repeated although it may have arrived.
+impl RequestKind {
+    /// Returns true if the request is safe to repeat even though it may have arrived.
     pub(super) const fn is_repeatable(&self) -> bool {
         match self {
             // Reads.
@@ -54,7 +54,7 @@ impl Ask {
     }
 }
 
-impl GroupAsk {
+impl GroupRequest {
     /// Subtracts the time that a long poll has already waited.
     pub(crate) fn shorten_wait(&mut self, waited: Duration) {
         if let Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) = self {

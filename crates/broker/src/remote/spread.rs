@@ -1,4 +1,4 @@
-//! Sends origin logs to other nodes, and asks for theirs.
+//! The calls that gossip origin logs between nodes.
 
 use std::time::Duration;
 
@@ -9,18 +9,18 @@ use wire::Batch;
 
 use super::message::origin::LogExtent;
 use super::message::receipt::PeerReceipt;
-use super::message::{Ask, Pushed, Response};
-use super::{Remote, Trouble, unexpected, unfitting};
+use super::message::{Pushed, RequestKind, Response};
+use super::{Remote, RpcError, unexpected, unexpected_response};
 use crate::api::{Acks, FetchedPartition, Receipt};
 use crate::error::{Outage, PublishError};
 use crate::metadata::provisional::Stage;
 
-/// How long records may take to another node's disk.
-const PUSH_PATIENCE: Duration = Duration::from_secs(10);
-const ANSWER_PATIENCE: Duration = Duration::from_secs(3);
+/// The timeout of calls that wait for the other node's disk.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Remote {
-    /// Pushes records; gives how far each log is on the other disk.
+    /// Pushes batches, and returns each log's durable end offset on the receiver.
     pub(crate) async fn push(
         &self,
         to: NodeId,
@@ -28,14 +28,14 @@ impl Remote {
         parts: Vec<Pushed>,
     ) -> Result<Vec<Option<Offset>>, String> {
         let count = parts.len();
-        let ask = Ask::Push { parts };
-        match self.ask(to, revision, ask, PUSH_PATIENCE).await {
+        let request = RequestKind::Push { parts };
+        match self.request(to, revision, request, PUSH_TIMEOUT).await {
             Ok(Response::Taken(ends)) if ends.len() == count => Ok(ends),
             other => Err(unexpected(to, other).to_string()),
         }
     }
 
-    /// Whether a node has a log up to here in time.
+    /// Returns true if `node` has a log up to `end` before the deadline.
     pub(crate) async fn has(
         &self,
         node: NodeId,
@@ -44,13 +44,13 @@ impl Remote {
         until: Instant,
     ) -> bool {
         let wait = until.saturating_duration_since(Instant::now());
-        let ask = Ask::Await { log, end, wait };
-        let answer = self.ask(node, 0, ask, wait).await;
+        let request = RequestKind::Await { log, end, wait };
+        let answer = self.request(node, 0, request, wait).await;
         matches!(answer, Ok(Response::Taken(ends)) if ends.iter().flatten().any(|there| *there >= end))
     }
 
-    /// Tells how far logs are here; gives those that are further there.
-    pub(crate) async fn tell_heads(
+    /// Reports this node's end offsets, and returns the logs in which the receiver is ahead.
+    pub(crate) async fn exchange_heads(
         &self,
         to: NodeId,
         topic: TopicId,
@@ -58,18 +58,18 @@ impl Remote {
         heads: Vec<(PartitionIndex, Offset)>,
         is_all: bool,
     ) -> Result<Vec<(PartitionIndex, Offset)>, String> {
-        let ask = Ask::Tell {
+        let request = RequestKind::Tell {
             topic,
             heads,
             is_all,
         };
-        match self.ask(to, revision, ask, ANSWER_PATIENCE).await {
+        match self.request(to, revision, request, RESPONSE_TIMEOUT).await {
             Ok(Response::Ahead(heads)) => Ok(heads),
             other => Err(unexpected(to, other).to_string()),
         }
     }
 
-    /// Makes a node keep a topic, or no longer.
+    /// Subscribes a node to a topic, or unsubscribes it.
     pub(crate) async fn subscribe(
         &self,
         node: NodeId,
@@ -77,32 +77,32 @@ impl Remote {
         revision: u64,
         is_on: bool,
     ) -> Result<(), Outage> {
-        let ask = Ask::Subscribe { topic, is_on };
-        match self.ask(node, revision, ask, PUSH_PATIENCE).await {
+        let request = RequestKind::Subscribe { topic, is_on };
+        match self.request(node, revision, request, PUSH_TIMEOUT).await {
             Ok(Response::Noted) => Ok(()),
             other => Err(unexpected(node, other)),
         }
     }
 
-    /// Lets a node take a batch for a gossiped topic; gives in which log it is, and where.
-    pub(crate) async fn take_for(
+    /// Appends a batch to the origin log of `node`, on behalf of this drained node.
+    pub(crate) async fn append_via(
         &self,
         node: NodeId,
         revision: u64,
         topic: TopicId,
         (batch, acks): (Batch, Acks),
-        patience: Duration,
+        request_timeout: Duration,
     ) -> Result<Receipt, PublishError> {
-        let ask = Ask::Take { topic, batch, acks };
-        match self.ask(node, revision, ask, patience).await {
+        let request = RequestKind::Take { topic, batch, acks };
+        match self.request(node, revision, request, request_timeout).await {
             Ok(Response::TakenFor { taken, copies }) => {
                 taken.map(|(log, place)| PeerReceipt { copies, ..place }.receipt(Mode::Gossip, log))
             }
             Ok(_) => Err(PublishError::OutcomeUnknown(Outage::UnexpectedResponse(
                 node,
             ))),
-            Err(Trouble::Unknown(why)) => Err(PublishError::OutcomeUnknown(why)),
-            Err(trouble) => Err(PublishError::LeaderUnavailable(trouble.into_cause())),
+            Err(RpcError::Unknown(why)) => Err(PublishError::OutcomeUnknown(why)),
+            Err(error) => Err(PublishError::LeaderUnavailable(error.into_cause())),
         }
     }
 
@@ -113,26 +113,29 @@ impl Remote {
         revision: u64,
         topic: &ProvisionalTopic,
     ) -> Result<Option<Stage>, String> {
-        let ask = Ask::Provisional {
+        let request = RequestKind::Provisional {
             topic: topic.id,
             name: topic.name.clone(),
         };
-        match self.ask(node, revision, ask, ANSWER_PATIENCE).await {
+        match self
+            .request(node, revision, request, RESPONSE_TIMEOUT)
+            .await
+        {
             Ok(Response::Stage(stage)) => Ok(stage),
             other => Err(unexpected(node, other).to_string()),
         }
     }
 
-    /// Which logs of a topic a node has; `None` when it does not answer.
+    /// Lists a node's origin logs of a topic. Returns `None` if the node does not respond.
     pub(crate) async fn logs(&self, node: NodeId, topic: TopicId) -> Option<Vec<LogExtent>> {
-        let asked = self.ask(node, 0, Ask::Logs { topic }, ANSWER_PATIENCE);
+        let asked = self.request(node, 0, RequestKind::Logs { topic }, RESPONSE_TIMEOUT);
         match asked.await {
             Ok(Response::Logs(logs)) => Some(logs),
             _ => None,
         }
     }
 
-    /// Asks for what comes next in a log.
+    /// Fetches the batches of an origin log from offset `from`.
     pub(crate) async fn pull(
         &self,
         to: NodeId,
@@ -142,15 +145,15 @@ impl Remote {
         max_bytes: usize,
     ) -> Result<FetchedPartition, String> {
         let max_bytes = u32::try_from(max_bytes).unwrap_or(u32::MAX);
-        let ask = Ask::Pull {
+        let request = RequestKind::Pull {
             log,
             from,
             max_bytes,
         };
-        match self.ask(to, revision, ask, PUSH_PATIENCE).await {
+        match self.request(to, revision, request, PUSH_TIMEOUT).await {
             Ok(Response::Fetched(parts)) => {
                 let part = parts.into_iter().next();
-                part.ok_or_else(|| unfitting(to).into_text())
+                part.ok_or_else(|| unexpected_response(to).into_text())
             }
             Ok(Response::FetchFailed(error)) => Err(error.to_string()),
             other => Err(unexpected(to, other).to_string()),

@@ -1,7 +1,7 @@
-//! Everything that brokers say comes out as it went in, and nothing else is believed.
+//! Messages between brokers round-trip, and malformed ones are rejected.
 
 mod errors;
-mod words;
+mod strategies;
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -9,11 +9,11 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use wire::codec::Fault;
 
-use self::words::{request, response};
+use self::strategies::{request, response};
 use super::message::{Request, Response};
 use super::reread;
 
-/// A byte of a message, and what of it is flipped.
+/// Generates a byte position and a mask of bits to flip.
 fn change() -> impl Strategy<Value = (Index, u8)> {
     let bit = (0..8).prop_map(|bit| 1_u8 << bit);
     (any::<Index>(), prop_oneof![bit, 1..=u8::MAX])
@@ -23,17 +23,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn a_request_comes_out_as_it_went_in(request in request()) {
+    fn requests_round_trip(request in request()) {
         prop_assert_eq!(Request::decode(request.encode()), Ok(request));
     }
 
     #[test]
-    fn an_answer_comes_out_as_it_went_in(response in response()) {
+    fn responses_round_trip(response in response()) {
         prop_assert_eq!(Response::decode(response.encode()), Ok(response));
     }
 
     #[test]
-    fn what_is_cut_off_is_no_message(request in request(), response in response(), cut in any::<Index>()) {
+    fn truncated_messages_are_rejected(request in request(), response in response(), cut in any::<Index>()) {
         let (request, response) = (request.encode(), response.encode());
         let short = request.slice(..cut.index(request.len()));
         prop_assert!(Request::decode(short).is_err());
@@ -42,14 +42,14 @@ proptest! {
     }
 
     #[test]
-    fn what_follows_a_message_is_refused(request in request()) {
+    fn trailing_bytes_are_rejected(request in request()) {
         let longer = Bytes::from([&request.encode()[..], &[0]].concat());
         prop_assert_eq!(Request::decode(longer).map_err(|it| it.fault), Err(Fault::TrailingBytes(1)));
     }
 
-    /// Whatever is read at all is read for what it says.
+    /// Any bytes that decode must encode back to the same bytes.
     #[test]
-    fn changed_bytes_are_refused_or_say_something_else(request in request(), response in response(), changes in vec(change(), 1..4)) {
+    fn corrupted_bytes_are_rejected_or_round_trip(request in request(), response in response(), changes in vec(change(), 1..4)) {
         for bytes in [request.encode(), response.encode()] {
             let mut bytes = bytes.to_vec();
             for (at, flipped) in &changes {
@@ -63,7 +63,7 @@ proptest! {
         }
     }
 
-    /// A count that is made up, anywhere, is not believed.
+    /// A huge count at any position must not cause a huge allocation.
     #[test]
     fn a_count_takes_no_memory_anywhere(request in request(), response in response(), at in any::<Index>()) {
         for bytes in [request.encode(), response.encode()] {
@@ -88,7 +88,7 @@ proptest! {
     }
 }
 
-/// A count is not believed beyond the bytes that are there.
+/// A count larger than the remaining input is rejected.
 #[test]
 fn a_count_takes_no_memory() {
     let bytes = [&[1, 3][..], &u32::MAX.to_be_bytes()].concat();
@@ -98,11 +98,11 @@ fn a_count_takes_no_memory() {
     );
 }
 
-/// A list of many small things would take much more memory than its bytes.
+/// A list of many small items would take much more memory than its encoding.
 #[test]
 fn a_list_is_not_longer_than_any_message_needs() {
     const COUNT: u32 = (1 << 20) + 1;
-    let empty = [1, 3]; // An error, and that nothing was given.
+    let empty = [1, 3]; // The tags of `Err` and `PublishError::Empty`.
     let outcomes = empty.repeat(COUNT as usize);
     let bytes = [&[1, 3][..], &COUNT.to_be_bytes(), &outcomes].concat();
     let refused = Response::decode(bytes.into());

@@ -1,45 +1,45 @@
-//! The versions of commands and messages. A cluster uses a feature once all its nodes understand it.
+//! The versions of commands and messages. A cluster uses a feature once all its nodes support its version.
 
 use std::time::Duration;
 
 use catalog::{Catalog, Command};
 use model::NodeId;
 
-use super::copying::ANSWER_PATIENCE;
-use super::message::{Ask, Lane, Response, Session};
-use super::{Remote, Trouble};
+use super::message::{Lane, RequestKind, Response, Session};
+use super::replication::CALL_TIMEOUT;
+use super::{Remote, RpcError};
 use crate::error::{Outage, TopicError};
 
-/// The first version in which a partition has several copies.
-pub(crate) const VERSION_OF_COPIES: u8 = 1;
-/// The first in which their number can be changed.
-pub(crate) const VERSION_OF_COPY_SETTINGS: u8 = 2;
-/// The first with gossiped topics.
+/// Adds replicated partitions.
+pub(crate) const VERSION_OF_REPLICATION: u8 = 1;
+/// Adds changing the replication factor.
+pub(crate) const VERSION_OF_REPLICA_SETTINGS: u8 = 2;
+/// Adds gossip topics.
 pub(crate) const VERSION_OF_GOSSIP: u8 = 3;
-/// The first in which a topic can change its mode.
+/// Adds changing a topic's mode.
 pub(crate) const VERSION_OF_SWITCHING: u8 = 4;
-/// The first in which topics can be compacted.
+/// Adds compaction.
 pub(crate) const VERSION_OF_COMPACTION: u8 = 5;
-/// The first with signed topics.
+/// Adds signed topics.
 pub(crate) const VERSION_OF_SIGNING: u8 = 6;
-/// The first in which a topic can go on with another number of partitions.
+/// Adds changing a topic's partition count.
 pub(crate) const VERSION_OF_REPARTITIONING: u8 = 7;
-/// The first in which nodes take messages for gossiped topics for others that are drained.
+/// Adds appending to gossip topics on behalf of drained nodes.
 pub(crate) const VERSION_OF_DRAINING: u8 = 8;
-/// The first with users and rules. An older node would let everybody in.
+/// Adds users and access rules. An older node would admit every client.
 pub(crate) const VERSION_OF_USERS: u8 = 9;
-/// The first in which provisional topics are announced and discarded.
+/// Adds announcing and discarding provisional topics.
 pub(crate) const VERSION_OF_PROVISIONAL_TOPICS: u8 = 10;
-/// The first with guarded commands.
+/// Adds guarded commands.
 pub(crate) const VERSION_OF_GUARDS: u8 = 11;
 
-/// Nodes understand the question for the time from this version of messages on.
+/// Adds the `Time` request.
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;
 
-/// Nodes understand the question for ages from this version of messages on.
+/// Adds the `Ages` request.
 pub(super) const VERSION_OF_AGES: u8 = 8;
 
-/// Nodes understand the question for publishers from this version of messages on.
+/// Adds the `Publishers` request.
 pub(super) const VERSION_OF_PUBLISHERS: u8 = 8;
 
 /// A session that no leader knows.
@@ -49,19 +49,19 @@ const NO_SESSION: Session = Session {
 };
 
 impl Remote {
-    /// Raises the version of the cluster to `version`, unless it is there already. Call it before the first use of a
-    /// feature: older releases refuse the catalog afterwards.
+    /// Raises the cluster version to `version` if it is lower. Call it before the first use of a feature. Older
+    /// releases reject the catalog afterwards.
     ///
-    /// For an answer without any call, see [`Catalog::all_understand`].
-    pub(crate) async fn know_version(&self, version: u8) -> Result<(), TopicError> {
+    /// To check without any call, see [`Catalog::all_understand`].
+    pub(crate) async fn require_version(&self, version: u8) -> Result<(), TopicError> {
         match self.cluster.catalog().version() >= version {
             true => Ok(()),
-            false => self.agree_on_version(version).await,
+            false => self.raise_version(version).await,
         }
     }
 
     /// Checks all nodes, even if the version was raised before, and raises it.
-    pub(crate) async fn agree_on_version(&self, version: u8) -> Result<(), TopicError> {
+    pub(crate) async fn raise_version(&self, version: u8) -> Result<(), TopicError> {
         let local = self.cluster.catalog();
         self.check_nodes(&local, version).await?;
         // The local catalog may lack the registration of a node that has joined or was rolled back.
@@ -73,7 +73,7 @@ impl Remote {
         raised.await.map(drop).map_err(unavailable)
     }
 
-    /// Asks the nodes that have not announced `version`. The others may be down.
+    /// Queries the nodes that have not announced `version`. Nodes that have announced it may be down.
     async fn check_nodes(&self, catalog: &Catalog, version: u8) -> Result<(), TopicError> {
         let nodes = catalog.nodes_not_announcing(version).map(|node| node.id);
         let others: Vec<NodeId> = nodes.filter(|id| *id != self.cluster.me()).collect();
@@ -85,29 +85,29 @@ impl Remote {
         Ok(())
     }
 
-    /// Whether a node understands commands and messages of this version, or why that cannot be said.
+    /// Checks that a node supports commands and messages of this version.
     pub(crate) async fn understands(&self, node: NodeId, version: u8) -> Result<(), Outage> {
-        let ask = match version <= VERSION_OF_COPIES {
-            // A node of that version does not know the other question.
-            true => Ask::Follow {
+        let request = match version <= VERSION_OF_REPLICATION {
+            // Nodes of version 1 do not know `Understands`.
+            true => RequestKind::Follow {
                 session: NO_SESSION,
                 copies: Vec::new(),
                 moved: Vec::new(),
                 max_bytes: 0,
                 wait: Duration::ZERO,
             },
-            false => Ask::Understands { version },
+            false => RequestKind::Understands { version },
         };
-        match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
+        match self.request_raw(node, 0, request, CALL_TIMEOUT).await {
             Ok(Response::Refused(_)) => Err(Outage::UnknownVersion { node, version }),
-            answer => answer.map(drop).map_err(Trouble::into_cause),
+            answer => answer.map(drop).map_err(RpcError::into_cause),
         }
     }
 
-    /// Whether a node runs a release that does not understand this version; none when it does not say.
+    /// Returns true if a node's release does not support this version, or `None` if the node does not respond.
     pub(crate) async fn is_older(&self, node: NodeId, version: u8) -> Option<bool> {
-        let ask = Ask::Understands { version };
-        match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
+        let request = RequestKind::Understands { version };
+        match self.request_raw(node, 0, request, CALL_TIMEOUT).await {
             Ok(Response::Noted) => Some(false),
             Ok(Response::Refused(_)) => Some(true),
             _ => None,

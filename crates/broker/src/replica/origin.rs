@@ -1,5 +1,5 @@
-//! Origin logs: those of a gossiped topic. One node writes each of them, and every other one takes what comes next
-//! as it is. There is nobody to wait for, so what is on this disk is committed.
+//! The origin logs of gossip topics. Each has one writer, and other nodes replicate its batches unchanged. There is no
+//! ISR, so a record is committed once it is on the local disk.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -11,41 +11,40 @@ use seglog::Store;
 use tokio::sync::{Notify, oneshot};
 use wire::{Batch, EpochStart};
 
-use super::copying::Copied;
 use super::producers::Verdict;
+use super::replication::WriteCompletion;
 use super::signer::Signer;
-use super::{Appended, LeftOut, Replica};
+use super::{AppendOutcome, Replica, SkippedOffsets};
 use crate::api::{Acks, Receipt};
 use crate::error::{PublishError, StoreFailure};
 
-/// What only the logs of a gossiped topic use.
+/// The replica state that only origin logs use.
 #[derive(Debug)]
 pub(crate) struct Origin {
-    pub(crate) left_out: LeftOut,
-    /// Signs what this node writes, if the topic is signed.
+    pub(crate) skipped: SkippedOffsets,
+    /// Set on this node's own log if the topic is signed.
     pub(crate) signer: OnceLock<Arc<Signer>>,
 }
 
-/// This node's own logs of which there is more to hand on.
+/// This node's own origin logs that have new batches to gossip.
 #[derive(Debug, Default)]
-pub(crate) struct Grown {
+pub(crate) struct GrownLogs {
     pub(crate) logs: Mutex<BTreeSet<PartitionId>>,
-    /// Notified when there is something to do.
     pub(crate) changed: Notify,
 }
 
 impl Replica {
-    /// Begins an epoch of this node's own log, behind everything that it has written in any earlier life: other
-    /// nodes have it up to `elsewhere`.
+    /// Starts a new epoch in this node's own log, after every offset that an earlier boot may have used. `elsewhere` is
+    /// the highest end offset known on other nodes.
     pub(crate) fn begin_epoch(
         self: &Arc<Self>,
         store: &dyn Store,
         elsewhere: Offset,
         now: Timestamp,
-    ) -> Result<oneshot::Receiver<Appended>, PublishError> {
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
-        // What others have sent of it may still be on its way to the disk, and comes before.
+        // Batches recovered from other nodes may still be in flight to the disk, and precede the new epoch.
         let previous_end = log.next;
         let epoch = OriginEpoch::after(previous_end.max(elsewhere), now);
         let start = EpochStart { previous_end }.into_batch(now);
@@ -57,17 +56,21 @@ impl Replica {
             .leader_epoch
             .store(leader_epoch.0, Ordering::Release);
         let batch = start.placed_at(log.next, leader_epoch);
-        self.origin.left_out.note(&batch);
+        self.origin.skipped.note(&batch);
         let stored = self.store(&mut log, store, (batch, Acks::Leader), ());
         stored.map_err(|error| {
-            // The next try must not tell others that the log went further.
+            // Otherwise the next attempt would announce a `previous_end` that the log never reached.
             log.next = previous_end;
             PublishError::from_append(error, self.id)
         })
     }
 
-    /// Takes what comes next of another node's log, as far as it continues what is here.
-    pub(crate) fn take(self: &Arc<Self>, store: &dyn Store, batches: Vec<Batch>) -> Option<Copied> {
+    /// Appends batches of another node's origin log, skipping known ones and stopping at a gap.
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        batches: Vec<Batch>,
+    ) -> Option<WriteCompletion> {
         let mut log = self.log.lock();
         let attempt = self.apply_losses(&mut log);
         let mut last = None;
@@ -89,7 +92,7 @@ impl Replica {
         last
     }
 
-    /// Where a batch stands that this log has taken before.
+    /// Returns the receipt of a batch that this log has already committed.
     pub(crate) fn receipt_of(&self, batch: &Batch) -> Option<Receipt> {
         let header = batch.header();
         let producer = header.producer?;
@@ -123,7 +126,7 @@ impl Replica {
     }
 }
 
-impl Grown {
+impl GrownLogs {
     /// Called on the store's thread.
     pub(crate) fn note(&self, log: PartitionId) {
         self.logs.lock().insert(log);

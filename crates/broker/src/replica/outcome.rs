@@ -1,7 +1,7 @@
-//! What becomes of batches: lost, on this disk, or committed, which is on those of all copies in sync.
+//! Tracks appended batches until they are committed or lost, and sends their receipts.
 //!
-//! The store tells of this disk on its own thread, in order, and the followers of theirs. A loss is only
-//! noted here; the next holder of `log` applies it.
+//! The store reports local writes in order on its own thread, and followers report theirs through fetches. A failed
+//! write is only recorded here; the next holder of `log` rolls it back.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -16,48 +16,47 @@ use super::{Log, Replica};
 use crate::api::{Acks, Receipt};
 use crate::error::{Outage, PublishError};
 
-/// Why the outcome of a batch is not known.
+/// The cause for batches that were uncommitted when leadership moved.
 pub(super) const MOVED: &Outage = &Outage::LeaderChanged;
 
-/// The outcome of a batch that the partition took.
-pub(crate) type Appended = Result<Receipt, PublishError>;
+pub(crate) type AppendOutcome = Result<Receipt, PublishError>;
 
-/// What became of batches.
+/// The replication state machine, and the batches that wait for an outcome.
 #[derive(Debug)]
 pub(super) struct Outcomes {
     pub(super) replica: replica::Replica,
-    /// Attempt and offset from which on everything was lost.
+    /// The attempt and first offset of failed writes that are not rolled back yet.
     lost_from: Option<(u64, Offset)>,
-    /// Retries of batches whose outcome on this disk is open: they get the same answer.
+    /// Retries of batches whose local write is still in flight. They share the original's outcome.
     retries: Vec<Retry>,
-    /// Batches on this disk that are not committed yet, in their order.
-    waiting: VecDeque<Waiting>,
+    /// Locally durable batches that are not committed yet, in offset order.
+    waiting: VecDeque<PendingBatch>,
 }
 
 #[derive(Debug)]
 struct Retry {
     attempt: u64,
     base: Offset,
-    answer: oneshot::Sender<Appended>,
+    reply: oneshot::Sender<AppendOutcome>,
 }
 
-/// A batch that the other copies do not have yet.
+/// A locally durable batch that waits for the followers.
 #[derive(Debug)]
-struct Waiting {
+struct PendingBatch {
     /// One past its last record.
     end: Offset,
     receipt: Receipt,
-    /// None if that was given already.
-    answer: Option<oneshot::Sender<Appended>>,
-    retries: Vec<oneshot::Sender<Appended>>,
+    /// `None` if the batch was already acknowledged.
+    reply: Option<oneshot::Sender<AppendOutcome>>,
+    retries: Vec<oneshot::Sender<AppendOutcome>>,
 }
 
-/// Answers that are due. They are given once no lock is held.
+/// Outcomes to send once all locks are released.
 #[must_use]
-pub(super) struct Due(Vec<(Waiting, Result<u16, PublishError>)>);
+pub(super) struct Due(Vec<(PendingBatch, Result<u16, PublishError>)>);
 
 impl Due {
-    pub(super) fn tell(self) {
+    pub(super) fn send(self) {
         for (waiting, outcome) in self.0 {
             let receipt = |duplicate| {
                 let copies = outcome.clone()?;
@@ -67,9 +66,9 @@ impl Due {
                     ..waiting.receipt
                 })
             };
-            if let Some(answer) = waiting.answer {
-                // The publisher may have gone away; the batch stays where it is.
-                let _ = answer.send(receipt(false));
+            if let Some(reply) = waiting.reply {
+                // The publisher may have disconnected, which does not affect the batch.
+                let _ = reply.send(receipt(false));
             }
             for retry in waiting.retries {
                 let _ = retry.send(receipt(true));
@@ -79,42 +78,48 @@ impl Due {
 }
 
 impl Replica {
-    /// Runs on the store's thread, in order, when a batch that this node took is on its disk, or lost.
+    /// Handles the completion of a leader's local write. Runs on the store's thread, in offset order.
     pub(super) fn finish(
         &self,
         attempt: u64,
         (batch, acks): (Batch, Acks),
         result: Result<(), AppendError>,
-        answer: oneshot::Sender<Appended>,
+        reply: oneshot::Sender<AppendOutcome>,
     ) {
         let header = batch.header();
         match result {
-            Ok(()) => self.on_disk(attempt, batch, acks, answer),
+            Ok(()) => self.on_disk(attempt, batch, acks, reply),
             Err(error) => {
                 let base = header.base_offset;
                 tracing::debug!(partition = %self.id, %base, %error, "append refused");
                 self.context.counts.publishes_failed.add(1);
                 let retries = self.lost(attempt, base);
                 let error = PublishError::from_append(error, self.id);
-                for answer in retries.into_iter().chain([answer]) {
-                    let _ = answer.send(Err(error.clone()));
+                for reply in retries.into_iter().chain([reply]) {
+                    let _ = reply.send(Err(error.clone()));
                 }
             }
         }
     }
 
-    fn on_disk(&self, attempt: u64, batch: Batch, acks: Acks, answer: oneshot::Sender<Appended>) {
+    fn on_disk(
+        &self,
+        attempt: u64,
+        batch: Batch,
+        acks: Acks,
+        reply: oneshot::Sender<AppendOutcome>,
+    ) {
         let header = batch.header();
         let size = batch.bytes().len() as u64;
         if !header.is_control {
             let records = u64::from(header.record_count);
             self.context.counts.published.add(records, size);
         }
-        // Kept before it can be seen, so that the run of kept batches never ends before the log.
-        if !self.context.waiters.is_empty() || self.is_copied() {
-            self.cache.fresh.push(batch);
+        // Cache the batch before it becomes visible, so that the cache never ends before the log.
+        if !self.context.waiters.is_empty() || self.is_replicated() {
+            self.cache.tail.push(batch);
         } else {
-            self.cache.fresh.clear();
+            self.cache.tail.clear();
         }
         let mut outcomes = self.outcomes.lock();
         let retries = outcomes.take_retries(attempt, header.base_offset);
@@ -122,32 +127,32 @@ impl Replica {
             leader_epoch: header.leader_epoch,
             ..self.receipt(header.base_offset, header.max_timestamp)
         };
-        let answer = match acks {
+        let reply = match acks {
             Acks::None | Acks::Leader => {
                 // The publisher may have gone away.
-                let _ = answer.send(Ok(receipt));
+                let _ = reply.send(Ok(receipt));
                 None
             }
-            _ => Some(answer),
+            _ => Some(reply),
         };
-        outcomes.waiting.push_back(Waiting {
+        outcomes.waiting.push_back(PendingBatch {
             end: next_of(&header),
             receipt,
-            answer,
+            reply,
             retries,
         });
         let due = self.synced(&mut outcomes, &header, size);
-        // It was on its way to the disk when another node began to lead, whose records may stand in its place.
+        // Leadership moved during the write, so the new leader may have other records at these offsets.
         let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));
         drop(outcomes);
-        due.tell();
+        due.send();
         if let Some(moved) = moved {
-            moved.tell();
+            moved.send();
         }
         self.context.waiters.notify(self.id.index);
     }
 
-    /// The same for a batch that the leader has sent.
+    /// Handles the completion of a write of a replicated batch.
     pub(super) fn copied(
         &self,
         attempt: u64,
@@ -157,10 +162,10 @@ impl Replica {
         match result {
             Ok(()) => {
                 let due = self.synced(&mut self.outcomes.lock(), header, header.size as u64);
-                due.tell();
+                due.send();
             }
             Err(error) => {
-                tracing::debug!(partition = %self.id, %error, "a copy was refused");
+                tracing::debug!(partition = %self.id, %error, "could not write a replicated batch");
                 drop(self.lost(attempt, header.base_offset));
             }
         }
@@ -176,13 +181,13 @@ impl Replica {
         outcomes.replica.synced(end);
         if let Some(grown) = &self.context.grown {
             grown.note(self.id);
-        } else if self.is_copied() {
-            self.context.copying.notify_waiters();
+        } else if self.is_replicated() {
+            self.context.replication.notify_waiters();
         }
         self.commit(outcomes)
     }
 
-    /// Shows what is committed by now, and gives the answers that waited for it.
+    /// Publishes the new high watermark, and returns the outcomes of the batches that it commits.
     pub(super) fn commit(&self, outcomes: &mut Outcomes) -> Due {
         let committed = outcomes.replica.committed();
         self.extent.end.fetch_max(committed.get(), Ordering::SeqCst);
@@ -197,25 +202,25 @@ impl Replica {
         Due(due)
     }
 
-    /// Whether somebody waits for the other copies to have a batch.
+    /// Returns true if any batch waits for the followers.
     pub(crate) fn has_waiting(&self) -> bool {
         !self.outcomes.lock().waiting.is_empty()
     }
 
-    /// The node stops, and nothing is copied from it any more.
+    /// Fails all uncommitted batches at shutdown.
     pub(crate) fn abandon(&self) {
         let given_up = Self::give_up(&mut self.outcomes.lock(), &Outage::Stopping);
-        given_up.tell();
+        given_up.send();
     }
 
-    /// Another copy may have what was not committed, or not.
+    /// Fails all uncommitted batches with an unknown outcome, because another replica may have them.
     pub(super) fn give_up(outcomes: &mut Outcomes, why: &Outage) -> Due {
         let unknown = || Err(PublishError::OutcomeUnknown(why.clone()));
         let waiting = std::mem::take(&mut outcomes.waiting).into_iter();
         Due(waiting.map(|waiting| (waiting, unknown())).collect())
     }
 
-    /// A follower has all records between these offsets on its disk.
+    /// Records that a follower has `start..end` on its disk.
     pub(crate) fn follower_synced(&self, node: NodeId, start: Offset, end: Offset, now: Instant) {
         self.update(|machine| {
             machine.follower_synced(node, end, now);
@@ -223,23 +228,23 @@ impl Replica {
         });
     }
 
-    /// Changes the state machine, then acknowledges and shows whatever that has committed.
+    /// Applies a change to the state machine, then acknowledges and exposes any newly committed records.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut replica::Replica) -> T) -> T {
         let mut outcomes = self.outcomes.lock();
         let before = self.end();
         let result = change(&mut outcomes.replica);
         let due = self.commit(&mut outcomes);
         drop(outcomes);
-        due.tell();
+        due.send();
         if self.end() > before {
             self.context.waiters.notify(self.id.index);
         }
         result
     }
 
-    fn lost(&self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<Appended>> {
+    fn lost(&self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
         let mut outcomes = self.outcomes.lock();
-        // Failures of one attempt come in order, so the first of them says from where.
+        // Failures of one attempt arrive in order, so the first one has the lowest offset.
         if outcomes
             .lost_from
             .is_none_or(|(earlier, _)| earlier < attempt)
@@ -249,13 +254,13 @@ impl Replica {
         outcomes.take_retries(attempt, base)
     }
 
-    /// Waits with a batch that was taken before; `None` when that one was lost just now.
+    /// Attaches a retry to the outcome of its original batch. Returns `None` if the original was just lost.
     pub(super) fn follow(
         &self,
         log: &Log,
         original: Remembered,
-    ) -> Option<oneshot::Receiver<Appended>> {
-        let (answer, receiver) = oneshot::channel();
+    ) -> Option<oneshot::Receiver<AppendOutcome>> {
+        let (reply, receiver) = oneshot::channel();
         let mut guard = self.outcomes.lock();
         let outcomes = &mut *guard;
         let base = original.base_offset;
@@ -267,30 +272,30 @@ impl Replica {
                 copies: u16::try_from(copies).unwrap_or(u16::MAX),
                 ..self.receipt(base, original.timestamp)
             };
-            // The receiver is right here, so it cannot be gone.
-            let _ = answer.send(Ok(receipt));
+            // Cannot fail: the receiver is still in scope.
+            let _ = reply.send(Ok(receipt));
         } else if let Some(waiting) = waiting.find(|it| it.receipt.offset == base) {
-            waiting.retries.push(answer);
+            waiting.retries.push(reply);
         } else if outcomes.lost_from.is_some_and(|lost| lost.0 == log.attempt) {
             return None;
         } else {
             outcomes.retries.push(Retry {
                 attempt: log.attempt,
                 base,
-                answer,
+                reply,
             });
         }
         Some(receiver)
     }
 
-    /// Takes back what was lost since the last time. Gives the attempt that begins then.
+    /// Rolls the log state back over failed writes. Returns the current attempt.
     pub(super) fn apply_losses(&self, log: &mut Log) -> u64 {
         let lost = self.outcomes.lock().lost_from.take();
         if let Some((attempt, from)) = lost
             && attempt == log.attempt
         {
             debug_assert!(from >= self.synced_end(), "a durable batch cannot be lost");
-            // Nothing is before the start of an epoch that was lost: the log ends where it did.
+            // If an epoch marker was lost, the log ends where it did before the jump to that epoch.
             let epoch_start = log.epoch_start.filter(|(first, _)| *first == from);
             let end = epoch_start.map_or(from, |(_, previous_end)| previous_end);
             log.next = log.next.min(end);
@@ -300,7 +305,7 @@ impl Replica {
         log.attempt
     }
 
-    /// The receipt of a new batch that is on this disk only.
+    /// Returns the receipt of a new batch that is only on the local disk.
     pub(super) fn receipt(&self, offset: Offset, timestamp: Timestamp) -> Receipt {
         Receipt {
             mode: self.context.mode,
@@ -324,10 +329,10 @@ impl Outcomes {
         }
     }
 
-    fn take_retries(&mut self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<Appended>> {
+    fn take_retries(&mut self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
         let of_it = |retry: &mut Retry| retry.attempt == attempt && retry.base == base;
         let taken = self.retries.extract_if(.., of_it);
-        taken.map(|retry| retry.answer).collect()
+        taken.map(|retry| retry.reply).collect()
     }
 }
 

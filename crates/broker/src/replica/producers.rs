@@ -1,15 +1,15 @@
-//! What one partition remembers of idempotent producers, so that a retry is recognised and a gap
-//! or a replaced producer is refused. Pure: offsets and headers in, verdicts out.
+//! The idempotent producer state of one partition. It recognises retries, and rejects sequence gaps and fenced
+//! producers. Performs no I/O.
 //!
-//! Rules (those of Kafka's brokers, which every client expects):
-//! - A producer that is not known may begin with any sequence number: it may have been forgotten.
-//! - A batch equal in epoch, sequence and length to one of the last five and more
-//!   ([`PRODUCER_BATCHES_REMEMBERED`]) is a retry: it has the original's offset.
-//! - Otherwise a batch must begin where the producer's last one ended; numbers wrap past 2³¹ − 1.
-//! - A newer epoch begins at 0 and fences every older one.
+//! The rules are those of Kafka's brokers, which clients expect:
+//! - An unknown producer may start at any sequence number, because its state may have been evicted.
+//! - A batch that matches a recent one ([`PRODUCER_BATCHES_REMEMBERED`]) in epoch, sequence and length is a retry, and
+//!   gets the original's offset.
+//! - Any other batch must start where the producer's last one ended. Sequence numbers wrap after 2³¹ − 1.
+//! - A newer epoch starts at 0 and fences all older epochs.
 //!
-//! Batches that are not yet committed are remembered like others, and taken back when they fail.
-//! Five *committed* ones are kept beside them, so that a failure forgets nothing that stays.
+//! Uncommitted batches are recorded too, and rolled back if they fail. The last five *committed* batches are kept in
+//! addition, so that a rollback cannot lose their entries.
 
 mod codec;
 #[cfg(test)]
@@ -22,41 +22,40 @@ use model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use wire::BatchHeader;
 use wire::batch::Producer;
 
-/// The producers of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
     producers: BTreeMap<ProducerId, Entry>,
-    /// Who was heard at which turn, the longest silent first.
+    /// The producers by last use, least recent first.
     silent: BTreeMap<u64, ProducerId>,
-    /// Grows with every batch taken.
+    /// A logical clock, incremented for every recorded batch.
     turn: u64,
-    reach: Reach,
+    reach: Coverage,
 }
 
-/// Which batches a table knows. Those of the log it belongs to it has read, unless they were gone already.
+/// The part of the log that a table covers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Reach {
-    /// All of the log.
+enum Coverage {
+    /// The whole local log.
     #[default]
     Log,
-    /// The leader has told of all before this offset, of which the log may have nothing yet.
-    Told(Offset),
-    /// Not all: some were deleted before they were read.
+    /// Everything before this offset, from the leader's table. The local log may not have these batches yet.
+    FromLeader(Offset),
+    /// Incomplete, because batches were deleted before they were recorded.
     Lacking,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
     epoch: ProducerEpoch,
-    /// Where the next batch must begin.
+    /// The expected sequence number of the next batch.
     next: Sequence,
-    /// In order; see the module's words on how many.
+    /// Oldest first: the last few committed batches, and all uncommitted ones.
     batches: VecDeque<Remembered>,
-    /// The turn at which it was last heard.
+    /// The value of `turn` at the producer's last batch.
     heard: u64,
 }
 
-/// A batch that was taken.
+/// An accepted batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Remembered {
     pub(crate) base_sequence: Sequence,
@@ -65,45 +64,45 @@ pub(crate) struct Remembered {
     pub(crate) timestamp: Timestamp,
 }
 
-/// What is to be done with a batch.
+/// The result of checking a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Append it, and tell [`ProducerTable::record`].
+    /// Append the batch, and call [`ProducerTable::record`].
     Append,
-    /// It was taken before, there.
+    /// A retry of this batch.
     Duplicate(Remembered),
     /// A newer epoch is known.
     Fenced,
-    /// It leaves a gap or goes back further than is remembered.
+    /// The batch leaves a gap, or is older than the remembered batches.
     OutOfOrder { expected: Sequence, given: Sequence },
 }
 
 impl ProducerTable {
-    /// One that does not know what was written before it.
+    /// Returns an empty table that is marked as incomplete.
     pub(crate) fn lacking() -> Self {
         Self {
-            reach: Reach::Lacking,
+            reach: Coverage::Lacking,
             ..Self::default()
         }
     }
 
-    /// What the leader said: all before this offset.
-    pub(crate) const fn told(mut self, up_to: Offset) -> Self {
-        self.reach = Reach::Told(up_to);
+    /// Marks the table as complete for all batches before `up_to`.
+    pub(crate) const fn complete_before(mut self, up_to: Offset) -> Self {
+        self.reach = Coverage::FromLeader(up_to);
         self
     }
 
-    /// Whether the leader has to be asked before batches up to here are copied. When the copy `catches_up`, some of
-    /// them may be deleted or compacted away.
+    /// Returns true if a follower must fetch the leader's table before it replicates up to `up_to`. A follower that
+    /// `catches_up` may miss batches that were deleted or compacted.
     pub(crate) fn is_lacking(&self, up_to: Offset, catches_up: bool) -> bool {
         match self.reach {
-            Reach::Log => catches_up,
-            Reach::Told(told) => catches_up && told < up_to,
-            Reach::Lacking => true,
+            Coverage::Log => catches_up,
+            Coverage::FromLeader(from_leader) => catches_up && from_leader < up_to,
+            Coverage::Lacking => true,
         }
     }
 
-    /// Judges a batch of `record_count` records; changes nothing.
+    /// Checks a batch of `record_count` records, without changing the table.
     pub(crate) fn check(&self, producer: Producer, record_count: u32) -> Verdict {
         let given = producer.base_sequence;
         let Some(entry) = self.producers.get(&producer.id) else {
@@ -121,8 +120,8 @@ impl ProducerTable {
         }
     }
 
-    /// Remembers a batch that was given its place. `committed_end` is the partition's: what lies
-    /// below it can no longer fail.
+    /// Records a batch whose offsets are assigned. `committed_end` is the high watermark, below which no rollback
+    /// occurs.
     pub(crate) fn record(&mut self, header: &BatchHeader, committed_end: Offset) {
         let Some(producer) = header.producer else {
             return;
@@ -130,7 +129,7 @@ impl ProducerTable {
         let entry = self.producers.get(&producer.id);
         let last = entry.and_then(|entry| entry.batches.back());
         if last.is_some_and(|last| last.base_offset >= header.base_offset) {
-            // The leader has told of it.
+            // Already included in the table from the leader.
             return;
         }
         self.make_room_for(producer.id);
@@ -148,10 +147,10 @@ impl ProducerTable {
         entry.record(producer, header, committed_end);
     }
 
-    /// Takes back every batch at or above `end`: they were never committed.
+    /// Removes all batches at or above `end`, which were never committed.
     pub(crate) fn roll_back(&mut self, end: Offset) {
-        if matches!(self.reach, Reach::Told(up_to) if up_to > end) {
-            self.reach = Reach::Lacking;
+        if matches!(self.reach, Coverage::FromLeader(up_to) if up_to > end) {
+            self.reach = Coverage::Lacking;
         }
         for entry in self.producers.values_mut() {
             while let Some(last) = entry.batches.pop_back_if(|last| last.base_offset >= end) {
@@ -164,7 +163,6 @@ impl ProducerTable {
         self.producers.is_empty()
     }
 
-    /// How many are known.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.producers.len()
@@ -196,7 +194,7 @@ impl Entry {
             self.batches.clear();
         }
         let next = producer.base_sequence.wrapping_add(header.record_count);
-        // One that others have overtaken changes nothing.
+        // A batch that later ones overtook does not move the sequence back.
         if self.batches.is_empty() || !self.next.is_after(next) {
             self.next = next;
         }
@@ -209,7 +207,7 @@ impl Entry {
         self.forget_old(committed_end);
     }
 
-    /// The front goes once enough later ones are committed.
+    /// Drops the oldest batches while enough later ones are committed.
     fn forget_old(&mut self, committed_end: Offset) {
         let enough = |batches: &VecDeque<Remembered>| {
             let sixth = batches.get(PRODUCER_BATCHES_REMEMBERED);

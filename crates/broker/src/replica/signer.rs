@@ -1,4 +1,4 @@
-//! Signatures of batches: no node that passes a batch on can change it.
+//! Signs batches with Ed25519, so that nodes which relay a batch cannot alter it.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -12,10 +12,9 @@ use wire::batch::SIGNATURE_BYTES;
 
 pub(crate) const FILE: &str = "signing.key";
 pub(crate) const SEED_BYTES: usize = 32;
-/// What every signature begins with, so that it means nothing elsewhere.
+/// The domain separation prefix of the signed digest.
 const PURPOSE: &[u8] = b"hark batch 1";
 
-/// Signs batches.
 #[derive(Debug)]
 pub(crate) struct Signer {
     pair: Ed25519KeyPair,
@@ -23,13 +22,14 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
-    /// Reads the key, or makes one. May wait for the disk.
+    /// Loads the key, or creates it from `new_seed`. Blocks.
     pub(crate) fn open(dir: &Path, new_seed: [u8; SEED_BYTES]) -> std::io::Result<Self> {
         let path = dir.join(FILE);
-        // An earlier release left an empty file on a full disk. No key was used then.
+        // An earlier release could leave an empty file on a full disk. No key was used in that case.
         let seed = match files::durable::read_unless_empty(&path)? {
-            Some(seed) => <[u8; SEED_BYTES]>::try_from(seed)
-                .map_err(|_| std::io::Error::new(ErrorKind::InvalidData, "it is no key"))?,
+            Some(seed) => <[u8; SEED_BYTES]>::try_from(seed).map_err(|_| {
+                std::io::Error::new(ErrorKind::InvalidData, "not a valid signing key")
+            })?,
             None => {
                 files::durable::replace(&path, &new_seed, 0o600)?;
                 new_seed
@@ -42,7 +42,7 @@ impl Signer {
         Ok(Self { pair, public })
     }
 
-    /// The batch, which has its place in the log, with a signature.
+    /// Signs a batch whose offsets are assigned.
     pub(crate) fn sign(&self, log: PartitionId, batch: Batch) -> Batch {
         batch.signed_by(|covered| {
             let signature = self.pair.sign(digest(log, covered).as_ref());
@@ -53,7 +53,7 @@ impl Signer {
     }
 }
 
-/// Whether one of these keys has signed the batch for its place in this log.
+/// Returns true if one of `keys` signed the batch for its offset in this log.
 pub(crate) fn is_genuine(log: PartitionId, batch: &Batch, keys: &[PublicKey]) -> bool {
     batch.signature().is_some_and(|signature| {
         let digest = digest(log, signature.covered);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_key_of_its_node_makes_a_batch_genuine_and_only_where_it_was_written() {
+    fn a_signature_is_valid_only_for_its_key_log_and_offset() {
         let dir = tempfile::tempdir().unwrap();
         let signer = Signer::open(dir.path(), [7; SEED_BYTES]).unwrap();
         let again = Signer::open(dir.path(), [8; SEED_BYTES]).unwrap();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_file_is_no_key_and_gets_one() {
+    fn an_empty_key_file_is_replaced() {
         let dir = tempfile::tempdir().unwrap();
         for nothing in [&b""[..], &[0; SEED_BYTES]] {
             std::fs::write(dir.path().join(FILE), nothing).unwrap();
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_key_is_refused() {
+    fn an_invalid_key_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FILE), "short").unwrap();
         let error = Signer::open(dir.path(), [7; SEED_BYTES]).unwrap_err();

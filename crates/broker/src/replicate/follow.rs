@@ -1,9 +1,8 @@
-//! Copies partitions that other nodes lead.
+//! The follower side of replication.
 //!
-//! For each node that leads something of which this one keeps a copy there are two lanes with one request
-//! under way in each: one for copies in sync, and one for those that have yet to catch up. What an answer
-//! brings for all partitions goes to the store together, so one sync makes it durable, and the next request
-//! acknowledges all of it.
+//! For each leader, a follower runs two fetch loops ("lanes") with one request in flight each: one for in-sync
+//! replicas, and one for replicas that are catching up. The batches of all partitions in a response are written
+//! together, so one sync makes them durable and the next request acknowledges them all.
 
 mod producers;
 
@@ -20,62 +19,64 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Replication;
 use crate::partition::Partition;
-use crate::remote::{Copied, Followed, Following, Lane, Led, Moved, Next, Session};
+use crate::remote::{
+    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, PartitionEpoch, ReplicaUpdate,
+    Session,
+};
 use crate::replica::Replica;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::Topic;
 
-/// How much one answer brings.
-const ANSWER_BYTES: u32 = 4 << 20;
-/// How long a leader waits for something to send.
+/// The byte limit of one response.
+const RESPONSE_BYTES: u32 = 4 << 20;
+/// The long-poll wait of a fetch.
 const WAIT: Duration = Duration::from_millis(150);
-/// An answer that is so much later is a reason to look after the leader.
+/// A response that is this much overdue triggers a liveness check of the leader.
 const LATE: Duration = Duration::from_millis(100);
-/// How long after a failure it is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// How often a node that can store nothing looks whether it can again.
+/// The retry interval while the local store rejects appends.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The least time between two lists of all copies, for each copy: a few times what it takes.
-const LIST_INTERVAL_PER_COPY: Duration = Duration::from_micros(10);
+/// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
+const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
 const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
-/// The longest pause between two large answers to copies that catch up.
+/// The longest pause between two large catch-up fetches.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A copy that this node keeps.
+/// A local follower replica, with the leader epoch that it follows.
 #[derive(Debug)]
-struct Copy {
+struct FollowerReplica {
     replica: Arc<Replica>,
     epoch: LeaderEpoch,
 }
 
-/// What came of one answer.
+/// The effect of applying one response.
 #[derive(Debug, Default)]
-struct Brought {
-    /// The places of copies that may have changed.
+struct AppliedResponse {
+    /// The session indexes of the replicas that may have changed.
     changed: BTreeSet<usize>,
     bytes: usize,
 }
 
-/// To list all copies takes time for each, so that is not done after each of many changes.
+/// A rate limit for listing all replicas, which is too slow to repeat after every catalog change.
 #[derive(Debug)]
-struct Pace {
+struct ListingPacer {
     listed: Instant,
-    copies: usize,
+    replicas: usize,
 }
 
-impl Pace {
-    fn new(copies: usize) -> Self {
+impl ListingPacer {
+    fn new(replicas: usize) -> Self {
         Self {
             listed: Instant::now(),
-            copies,
+            replicas,
         }
     }
 
-    /// When they may be listed again. At once, if that was long ago.
+    /// Returns the earliest time for the next listing.
     fn next(&self) -> Instant {
-        let copies = u32::try_from(self.copies).unwrap_or(u32::MAX);
-        match LIST_INTERVAL_PER_COPY.saturating_mul(copies) {
-            // A timer would take longer.
+        let replicas = u32::try_from(self.replicas).unwrap_or(u32::MAX);
+        match LIST_INTERVAL_PER_REPLICA.saturating_mul(replicas) {
+            // Shorter than the timer's resolution.
             short if short < LIST_INTERVAL_MIN => self.listed,
             pause => self.listed + pause,
         }
@@ -88,7 +89,7 @@ async fn until(time: Instant) {
     }
 }
 
-/// From which leader, in which lane and under which epoch this node copies a partition.
+/// Returns the leader, lane and epoch from which this node replicates a partition, if it is a follower.
 fn source_of(partition: &Partition, me: NodeId) -> Option<((NodeId, Lane), LeaderEpoch)> {
     partition.with_agreed(|agreed| {
         let leader = agreed
@@ -98,23 +99,24 @@ fn source_of(partition: &Partition, me: NodeId) -> Option<((NodeId, Lane), Leade
     })
 }
 
-fn are_same(some: &[Copy], others: &[Copy]) -> bool {
-    let is_same =
-        |(a, b): (&Copy, &Copy)| Arc::ptr_eq(&a.replica, &b.replica) && a.epoch == b.epoch;
+fn are_same(some: &[FollowerReplica], others: &[FollowerReplica]) -> bool {
+    let is_same = |(a, b): (&FollowerReplica, &FollowerReplica)| {
+        Arc::ptr_eq(&a.replica, &b.replica) && a.epoch == b.epoch
+    };
     some.len() == others.len() && some.iter().zip(others).all(is_same)
 }
 
 impl Replication {
-    /// Keeps copies until it is stopped.
-    pub(crate) async fn follow_leaders(self: Arc<Self>, mut stopped: News) {
-        let mut news = self.topics.applied.news_of_copies();
+    /// Runs one fetch task per leader and lane until shutdown.
+    pub(crate) async fn follow_leaders(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut news = self.topics.applied.replica_watcher();
         let mut tasks: BTreeMap<(NodeId, Lane), JoinHandle<()>> = BTreeMap::new();
         loop {
             news.mark_seen();
             let topics = self.topics.copied();
-            let pace = Pace::new(topics.len());
+            let pace = ListingPacer::new(topics.len());
             tasks.retain(|_, task| !task.is_finished());
-            for (leader, lane) in self.lanes_of_copies(&topics) {
+            for (leader, lane) in self.active_lanes(&topics) {
                 let follow = || tokio::spawn(Arc::clone(&self).follow_leader(leader, lane));
                 tasks.entry((leader, lane)).or_insert_with(follow);
             }
@@ -123,54 +125,54 @@ impl Replication {
                 biased;
                 () = stopped.changed() => break,
                 () = async { news.changed().await; until(pace.next()).await } => {}
-                // A task may have ended between two looks.
+                // A task may have exited without a later notification.
                 () = sleep(Duration::from_secs(1)) => {}
             }
         }
         for task in tasks.into_values() {
             task.abort();
-            // It was told to end.
+            // The task was just aborted.
             let _ = task.await;
         }
     }
 
-    /// Copies what one node leads, for as long as there is something.
+    /// Fetches from one leader for as long as this lane has replicas.
     async fn follow_leader(self: Arc<Self>, leader: NodeId, lane: Lane) {
-        let mut news = self.topics.applied.news_of_copies();
+        let mut news = self.topics.applied.replica_watcher();
         let mut changed = None;
         loop {
-            let copies = Arc::new(changed.take().unwrap_or_else(|| {
+            let replicas = Arc::new(changed.take().unwrap_or_else(|| {
                 news.mark_seen();
-                self.copies_led_by(leader, lane)
+                self.replicas_led_by(leader, lane)
             }));
-            if copies.is_empty() {
+            if replicas.is_empty() {
                 return;
             }
             if self.node.health() != Health::Ok {
-                // As a copy in sync, this node might be made the leader, and it can store nothing.
+                // Stop fetching, so as to leave the ISR: a node that cannot write must not be elected leader.
                 sleep(FULL_RETRY_INTERVAL).await;
                 continue;
             }
-            let mut pace = Pace::new(copies.len());
-            let copying = self.copy_until_failure(leader, lane, &copies);
-            tokio::pin!(copying);
+            let mut pace = ListingPacer::new(replicas.len());
+            let fetching = self.fetch_until_failure(leader, lane, &replicas);
+            tokio::pin!(fetching);
             loop {
                 tokio::select! {
                     biased;
                     () = async { news.changed().await; until(pace.next()).await } => {
                         news.mark_seen();
-                        let listed = self.copies_led_by(leader, lane);
-                        if !are_same(&copies, &listed) {
+                        let listed = self.replicas_led_by(leader, lane);
+                        if !are_same(&replicas, &listed) {
                             changed = Some(listed);
                             break;
                         }
-                        pace = Pace::new(copies.len());
+                        pace = ListingPacer::new(replicas.len());
                     }
-                    why = &mut copying => {
-                        tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "nothing was copied");
+                    why = &mut fetching => {
+                        tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "replication fetch failed");
                         if self.node.health() == Health::Ok {
                             self.watchdog.check_alive(leader).await;
-                            let ids = copies.iter().map(|copy| copy.replica.id);
+                            let ids = replicas.iter().map(|copy| copy.replica.id);
                             self.watchdog.replace_if_fenced(leader, ids).await;
                             sleep(RETRY_INTERVAL).await;
                         }
@@ -181,9 +183,9 @@ impl Replication {
         }
     }
 
-    fn lanes_of_copies(&self, topics: &[Arc<Topic>]) -> BTreeSet<(NodeId, Lane)> {
+    fn active_lanes(&self, topics: &[Arc<Topic>]) -> BTreeSet<(NodeId, Lane)> {
         let (me, mut lanes) = (self.node.id(), BTreeSet::new());
-        for partition in self.partitions_to_copy(topics) {
+        for partition in self.partitions_to_follow(topics) {
             if let Some((lane, _)) = source_of(partition, me)
                 && !lanes.contains(&lane)
                 && partition.replica().is_some()
@@ -194,18 +196,18 @@ impl Replication {
         lanes
     }
 
-    fn copies_led_by(&self, leader: NodeId, lane: Lane) -> Vec<Copy> {
+    fn replicas_led_by(&self, leader: NodeId, lane: Lane) -> Vec<FollowerReplica> {
         let (me, topics) = (self.node.id(), self.topics.copied());
-        let copies = self.partitions_to_copy(&topics).filter_map(|partition| {
+        let replicas = self.partitions_to_follow(&topics).filter_map(|partition| {
             let (_, epoch) = source_of(partition, me).filter(|(it, _)| *it == (leader, lane))?;
             let replica = partition.replica()?;
-            Some(Copy { replica, epoch })
+            Some(FollowerReplica { replica, epoch })
         });
-        copies.collect()
+        replicas.collect()
     }
 
-    /// A node that is leaving copies nothing.
-    fn partitions_to_copy<'a>(
+    /// Returns the partitions to consider for replication: none while the node is leaving.
+    fn partitions_to_follow<'a>(
         &self,
         topics: &'a [Arc<Topic>],
     ) -> impl Iterator<Item = &'a Partition> {
@@ -213,26 +215,26 @@ impl Replication {
         topics.iter().flat_map(|topic| topic.partitions.iter())
     }
 
-    /// Copies until something goes wrong, and says what.
-    async fn copy_until_failure(
+    /// Runs fetch sessions until one fails, and returns the reason.
+    async fn fetch_until_failure(
         &self,
         leader: NodeId,
         lane: Lane,
-        copies: &Arc<Vec<Copy>>,
+        replicas: &Arc<Vec<FollowerReplica>>,
     ) -> String {
         loop {
-            if let Err(why) = self.copy_in_session(leader, lane, copies).await {
+            if let Err(why) = self.fetch_in_session(leader, lane, replicas).await {
                 return why;
             }
         }
     }
 
-    /// Copies for as long as the leader knows the session.
-    async fn copy_in_session(
+    /// Runs one fetch session. Returns `Ok` when the leader no longer knows the session.
+    async fn fetch_in_session(
         &self,
         leader: NodeId,
         lane: Lane,
-        copies: &Arc<Vec<Copy>>,
+        replicas: &Arc<Vec<FollowerReplica>>,
     ) -> Result<(), String> {
         let mut number = [0; 8];
         self.node.entropy.fill(&mut number);
@@ -240,13 +242,13 @@ impl Replication {
             lane,
             number: u64::from_ne_bytes(number) | 1,
         };
-        self.until_written(copies).await;
-        let mut changed: BTreeSet<usize> = (0..copies.len()).collect();
+        self.until_written(replicas).await;
+        let mut changed: BTreeSet<usize> = (0..replicas.len()).collect();
         let mut begins = true;
         loop {
-            let extents = self.extents_of(copies, &changed).await?;
+            let extents = self.extents_of(replicas, &changed).await?;
             let said = if begins {
-                (listed(copies, &extents), Vec::new())
+                (listed(replicas, &extents), Vec::new())
             } else {
                 (Vec::new(), moved(&extents))
             };
@@ -254,33 +256,33 @@ impl Replication {
             let asked = Instant::now();
             let answer = self
                 .remote
-                .follow(leader, session, said, ANSWER_BYTES, WAIT);
+                .follow(leader, session, said, RESPONSE_BYTES, WAIT);
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
-            let brought = self.take_parts((leader, lane), copies, parts).await?;
+            let brought = self.apply_response((leader, lane), replicas, parts).await?;
             changed = brought.changed;
-            // Those that catch up leave half of the time to everybody else.
-            if lane == Lane::CatchUp && brought.bytes >= ANSWER_BYTES as usize / 2 {
+            // Throttle catch-up to half of the time, to leave room for other traffic.
+            if lane == Lane::CatchUp && brought.bytes >= RESPONSE_BYTES as usize / 2 {
                 sleep(asked.elapsed().min(PAUSE_MAX)).await;
             }
         }
     }
 
-    /// Waits for writes under way. They may be what this node took while it led, or copied from an earlier
-    /// leader: the end that the session begins with must not change behind its back.
-    async fn until_written(&self, copies: &[Copy]) {
+    /// Waits for writes in flight, from this node's own leadership or from an earlier leader. The end offsets that a
+    /// session starts with must be stable.
+    async fn until_written(&self, replicas: &[FollowerReplica]) {
         loop {
-            let written = self.topics.shared.copying.notified();
-            if copies.iter().all(|copy| copy.replica.is_written()) {
+            let written = self.topics.shared.replication.notified();
+            if replicas.iter().all(|copy| copy.replica.is_written()) {
                 return;
             }
-            // A write that fails notifies nobody.
+            // A failed write sends no notification.
             let _ = timeout(RETRY_INTERVAL, written).await;
         }
     }
 
-    /// Waits for an answer, and looks after the leader when it is late.
+    /// Waits for a response, and checks the leader's liveness whenever it is overdue.
     async fn or_check_alive<T>(&self, leader: NodeId, answer: impl Future<Output = T>) -> T {
         tokio::pin!(answer);
         loop {
@@ -299,34 +301,34 @@ impl Replication {
         }
     }
 
-    /// Puts what an answer brings on this node's disk.
-    async fn take_parts(
+    /// Applies a response, and waits until its batches are durable.
+    async fn apply_response(
         &self,
         from: (NodeId, Lane),
-        copies: &Arc<Vec<Copy>>,
-        parts: Vec<Followed>,
-    ) -> Result<Brought, String> {
-        let mut brought = Brought::default();
+        replicas: &Arc<Vec<FollowerReplica>>,
+        parts: Vec<ReplicaUpdate>,
+    ) -> Result<AppliedResponse, String> {
+        let mut brought = AppliedResponse::default();
         let mut copied = Vec::new();
         let mut committed = Vec::with_capacity(parts.len());
         for part in parts {
             let place = usize::try_from(part.place).unwrap_or(usize::MAX);
-            let Some(copy) = copies.get(place) else {
+            let Some(copy) = replicas.get(place) else {
                 continue;
             };
-            if matches!(part.next, Next::Batches(_)) {
+            if matches!(part.next, NextStep::Batches(_)) {
                 committed.push((copy, part.committed));
             }
-            let is_commit = part.next == Next::Batches(Vec::new());
+            let is_commit = part.next == NextStep::Batches(Vec::new());
             if !is_commit || part.start > copy.replica.start() {
                 brought.changed.insert(place);
             }
             brought.bytes += part.bytes();
-            copied.extend(self.take_part(from, copy, part).await?);
+            copied.extend(self.apply_update(from, copy, part).await?);
         }
         for done in copied {
             if !done.await.unwrap_or(false) {
-                return Err("the store did not take it".to_owned());
+                return Err("the store failed to write the fetched batches".to_owned());
             }
         }
         for (copy, committed) in committed {
@@ -335,29 +337,29 @@ impl Replication {
         Ok(brought)
     }
 
-    /// What these copies hold, by their places. An end that cannot be read is repaired first.
+    /// Returns the log bounds of the replicas at these session indexes. Repairs an unreadable log end first.
     async fn extents_of(
         &self,
-        copies: &Arc<Vec<Copy>>,
+        replicas: &Arc<Vec<FollowerReplica>>,
         places: &BTreeSet<usize>,
-    ) -> Result<Vec<(usize, Copied)>, String> {
-        let extent = |copy: &Copy, Tip { end, epoch }| Copied {
+    ) -> Result<Vec<(usize, FollowerLog)>, String> {
+        let extent = |copy: &FollowerReplica, Tip { end, epoch }| FollowerLog {
             start: copy.replica.start(),
             end,
             last_epoch: epoch,
         };
         let known = places.iter().map(|place| {
-            let copy = copies.get(*place)?;
+            let copy = replicas.get(*place)?;
             Some((*place, extent(copy, copy.replica.known_tip()?)))
         });
         if let Some(known) = known.collect::<Option<Vec<_>>>() {
             return Ok(known);
         }
         loop {
-            let (copies, places) = (Arc::clone(copies), places.clone());
+            let (replicas, places) = (Arc::clone(replicas), places.clone());
             let read = self.node.on_disk(move |store| {
                 let known = places.into_iter();
-                let known = known.filter_map(|place| Some((place, copies.get(place)?)));
+                let known = known.filter_map(|place| Some((place, replicas.get(place)?)));
                 let extents = known.map(|(place, copy)| match copy.replica.tip(store) {
                     Ok(tip) => Ok((place, extent(copy, tip))),
                     Err(error) => Err((Arc::clone(&copy.replica), error)),
@@ -374,8 +376,8 @@ impl Replication {
         }
     }
 
-    /// Puts the damaged end of a copy back. If no other copy has it, this one ends before it, once it is not in sync: as
-    /// long as it is, it could be chosen to lead.
+    /// Repairs the damaged end of a replica. If no other replica has the records, truncates the log before them, but
+    /// only outside the ISR: an in-sync replica could be elected leader.
     async fn repair_end(&self, replica: Arc<Replica>, at: Offset) -> Result<(), String> {
         if self.repair(replica.id, at).await {
             return Ok(());
@@ -389,27 +391,27 @@ impl Replication {
             .try_on_disk(move |store| {
                 let damage = store.damage_around(replica.id, at);
                 let damage = damage.map_err(|error| StoreError::Damaged(error.to_string()))?;
-                replica.cut_before(store, damage.start)
+                replica.truncate_before(store, damage.start)
             })
             .await
     }
 
-    /// Hands on what came for one copy.
-    async fn take_part(
+    /// Applies the update for one replica. Returns a receiver if batches were passed to the store.
+    async fn apply_update(
         &self,
         (leader, lane): (NodeId, Lane),
-        copy: &Copy,
-        part: Followed,
+        copy: &FollowerReplica,
+        part: ReplicaUpdate,
     ) -> Result<Option<oneshot::Receiver<bool>>, String> {
         let replica = Arc::clone(&copy.replica);
         let (start, epoch) = (part.start, copy.epoch);
         match part.next {
-            Next::Batches(batches) => {
+            NextStep::Batches(batches) => {
                 let catches_up = lane == Lane::CatchUp;
                 self.learn_before_copying((leader, epoch), &replica, &batches, catches_up)
                     .await?;
                 if let Some(batch) = batches.iter().find(|b| b.header().producer.is_some()) {
-                    // A restart reads from there on.
+                    // Advance the high watermark first, because a restart replays producer state from there.
                     replica.heard_committed(epoch, part.committed);
                     let noted = self.topics.note_producer(&replica, batch).await;
                     noted.map_err(|error| error.to_string())?;
@@ -417,9 +419,9 @@ impl Replication {
                 if catches_up && !batches.is_empty() {
                     replica.marks.lock().elder = Some(leader);
                 }
-                let copied = replica.copy(&*self.node.store, epoch, batches);
+                let copied = replica.append_replicated(&*self.node.store, epoch, batches);
                 if start > replica.start() && start <= replica.synced_end() {
-                    // Deleted there, so it must not come back from here.
+                    // Delete the same records as the leader, so that a failover cannot bring them back.
                     self.node
                         .try_on_disk(move |store| {
                             let bounds = store.delete_before(replica.id, start)?;
@@ -430,20 +432,21 @@ impl Replication {
                 }
                 Ok(copied)
             }
-            Next::Parts { end, epoch } => {
+            NextStep::Parts { end, epoch } => {
                 tracing::info!(partition = %replica.id, %end, "the leader's log is shorter: records that were never committed are dropped");
                 self.node
-                    .try_on_disk(move |store| replica.cut(store, end, epoch))
+                    .try_on_disk(move |store| replica.truncate_diverged(store, end, epoch))
                     .await?;
                 Ok(None)
             }
-            Next::Begins { at } => {
-                // Before the copy is empty: a start must not take it for one that nobody wrote to.
-                let told = self.ask_producers(leader, epoch, &replica, at).await?;
+            NextStep::Begins { at } => {
+                // Save the producer table before emptying the log, or a restart would assume that no producer wrote
+                // here.
+                let from_leader = self.fetch_producers(leader, epoch, &replica, at).await?;
                 self.node
                     .try_on_disk(move |store| {
                         replica.begin_at(store, at)?;
-                        replica.learn_producers(told, at);
+                        replica.learn_producers(from_leader, at);
                         Ok::<_, StoreError>(())
                     })
                     .await?;
@@ -461,23 +464,23 @@ fn lane_of(isr: &[NodeId], me: NodeId) -> Lane {
     }
 }
 
-/// All copies, as a session begins with them.
-fn listed(copies: &[Copy], extents: &[(usize, Copied)]) -> Vec<Following> {
-    let following = |(copy, (_, extent)): (&Copy, &(usize, Copied))| {
+/// Returns the full list of replicas that starts a session.
+fn listed(replicas: &[FollowerReplica], extents: &[(usize, FollowerLog)]) -> Vec<FollowedReplica> {
+    let following = |(copy, (_, extent)): (&FollowerReplica, &(usize, FollowerLog))| {
         let PartitionId { topic, index } = copy.replica.id;
         let epoch = copy.epoch;
-        Following {
+        FollowedReplica {
             topic,
-            partition: Led { index, epoch },
+            partition: PartitionEpoch { index, epoch },
             extent: *extent,
         }
     };
-    copies.iter().zip(extents).map(following).collect()
+    replicas.iter().zip(extents).map(following).collect()
 }
 
-fn moved(extents: &[(usize, Copied)]) -> Vec<Moved> {
+fn moved(extents: &[(usize, FollowerLog)]) -> Vec<ChangedReplica> {
     let moved = extents.iter().filter_map(|(place, extent)| {
-        Some(Moved {
+        Some(ChangedReplica {
             place: u32::try_from(*place).ok()?,
             extent: *extent,
         })

@@ -1,7 +1,9 @@
-//! Tells the cluster which copies of what this node leads are in sync. Lets the home of a partition lead it again once it has
-//! everything, and another copy if this node can store nothing. While a home is away, the others share what it led.
+//! Maintains the ISR of the partitions that this node leads, and transfers their leadership when needed.
+//!
+//! Leadership returns to the preferred leader once it is in sync, and moves to another replica if this node cannot
+//! write. While a preferred leader is down, its partitions are spread over the other replicas.
 
-mod deputies;
+mod interim_leaders;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,72 +14,71 @@ use model::{NodeId, PartitionId, TopicId};
 use seglog::Health;
 use tokio::time::sleep;
 
-use self::deputies::Deputies;
+use self::interim_leaders::InterimLeaders;
 use super::Replication;
 use crate::replica::Replica;
-use crate::revision::News;
-use crate::topics::placement::CHANGED_AT_ONCE;
+use crate::revision::RevisionWatcher;
+use crate::topics::placement::CHANGES_PER_COMMAND_MAX;
 
-/// How often to check.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// The least time between two looks for each partition: twenty times what a look at it takes.
-const LOOK_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(5);
-/// A follower that has not asked for this long, and the time of a message on top, is looked after.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum check interval per partition: twenty times the cost of checking one.
+const CHECK_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(5);
+/// A follower that has not fetched for this long, plus a round trip, gets a liveness check.
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// What is to be done for the copies of what this node leads.
+/// The actions that one check has found necessary.
 #[derive(Debug, Default)]
-struct Due {
-    /// Followers that should have asked for more by now.
+struct PendingActions {
+    /// Followers whose fetch is overdue.
     silent: BTreeSet<NodeId>,
-    /// Partitions with another ISR than the cluster knows.
+    /// ISR changes to propose.
     in_sync: Vec<(Arc<Replica>, PartitionChange)>,
-    /// Partitions that other nodes are to lead.
+    /// Leadership transfers to propose.
     leaving: Vec<(Arc<Replica>, PartitionChange)>,
-    /// Whether they leave because this node can store nothing.
+    /// True if this node cannot write, so that transfers must not wait for a drain.
     must_leave: bool,
-    /// Partitions that were looked at.
+    /// The number of partitions checked.
     partitions: u32,
 }
 
 impl Replication {
-    /// Runs until it is stopped.
-    pub(crate) async fn watch_followers(self: Arc<Self>, mut stopped: News) {
+    /// Checks the followers periodically until shutdown.
+    pub(crate) async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut pause = Duration::ZERO;
         while stopped.unless_changed(sleep(pause)).await.is_some() {
-            pause = LOOK_INTERVAL;
+            pause = CHECK_INTERVAL;
             if self.node.is_leaving() {
                 continue;
             }
-            let due = self.due_for_copies();
-            pause = pause.max(LOOK_INTERVAL_PER_PARTITION * due.partitions);
+            let due = self.pending_actions();
+            pause = pause.max(CHECK_INTERVAL_PER_PARTITION * due.partitions);
             for node in due.silent {
                 self.watchdog.check_alive(node).await;
             }
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                () = self.tell_who_is_in_sync(&due.in_sync) => {}
+                () = self.propose_isr_changes(&due.in_sync) => {}
             }
-            // Goes on to the end: partitions that take nothing must not stay so.
-            self.let_others_lead(due.leaving, due.must_leave).await;
+            // Not cancelled at shutdown, which would leave partitions that reject appends.
+            self.propose_transfers(due.leaving, due.must_leave).await;
         }
     }
 
-    fn due_for_copies(&self) -> Due {
+    fn pending_actions(&self) -> PendingActions {
         let (now, catalog) = (self.node.now(), self.node.catalog());
         let silence = SILENCE + self.node.farthest();
-        let mut due = Due {
+        let mut due = PendingActions {
             must_leave: self.node.health() != Health::Ok,
-            ..Due::default()
+            ..PendingActions::default()
         };
-        let mut deputies = Deputies::default();
+        let mut interim_leaders = InterimLeaders::default();
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
-        for (_, replica, agreed) in self.led_copies() {
+        for (_, replica, agreed) in self.led_replicas() {
             due.partitions += 1;
             let me = Some(self.node.id());
             if due.must_leave
-                && let Some(next) = deputies.leader(&catalog, replica.id, &agreed, me)
+                && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, me)
             {
                 let others = agreed.isr.iter().filter(|node| **node != self.node.id());
                 let change = change(&replica, &agreed, others.copied().collect(), Some(next));
@@ -95,7 +96,8 @@ impl Replication {
             if let Some(isr) = replica.next_isr(now, is_fenced) {
                 let change = change(&replica, &agreed, isr, agreed.leader);
                 due.in_sync.push((replica, change));
-            } else if let Some(next) = self.next_leader(&catalog, &mut deputies, &replica, &agreed)
+            } else if let Some(next) =
+                self.next_leader(&catalog, &mut interim_leaders, &replica, &agreed)
             {
                 let change = change(&replica, &agreed, agreed.isr.clone(), Some(next));
                 due.leaving.push((replica, change));
@@ -104,8 +106,8 @@ impl Replication {
         due
     }
 
-    async fn tell_who_is_in_sync(&self, requests: &[(Arc<Replica>, PartitionChange)]) {
-        for requests in requests.chunks(CHANGED_AT_ONCE) {
+    async fn propose_isr_changes(&self, requests: &[(Arc<Replica>, PartitionChange)]) {
+        for requests in requests.chunks(CHANGES_PER_COMMAND_MAX) {
             let changes = requests.iter().map(|(_, change)| change.clone()).collect();
             let command = Command::ChangePartitions { changes };
             let outcome = self.node.cluster.propose(command).await;
@@ -122,12 +124,12 @@ impl Replication {
         }
     }
 
-    /// The node that is to lead instead of this one: at once if this node is to lose its copy, otherwise once the copies
-    /// have been steady for a while.
+    /// Returns the node to transfer leadership to. The transfer is immediate if this node is about to lose its replica,
+    /// and otherwise waits until the ISR has been stable for a while.
     fn next_leader(
         &self,
         catalog: &Catalog,
-        deputies: &mut Deputies,
+        interim_leaders: &mut InterimLeaders,
         replica: &Replica,
         agreed: &PartitionState,
     ) -> Option<NodeId> {
@@ -135,37 +137,37 @@ impl Replication {
         if agreed.home() == Some(me) || !replica.serves() {
             return None;
         }
-        let next = deputies.leader(catalog, replica.id, agreed, None);
+        let next = interim_leaders.leader(catalog, replica.id, agreed, None);
         let next = next.filter(|next| *next != me)?;
         let place = agreed.replicas.iter().position(|node| *node == me);
         let is_surplus =
-            place.is_none_or(|place| place >= self.topics.wanted_copies(replica.id.topic));
+            place.is_none_or(|place| place >= self.topics.target_replicas(replica.id.topic));
         let is_draining = catalog
             .node(me)
             .is_some_and(|node| node.state == NodeState::Draining);
-        let patience = match is_surplus || is_draining {
+        let delay = match is_surplus || is_draining {
             true => Duration::ZERO,
-            false => self.node.options.home_patience,
+            false => self.node.options.preferred_leader_delay,
         };
-        (replica.steady_for(self.node.now()) >= patience).then_some(next)
+        (replica.steady_for(self.node.now()) >= delay).then_some(next)
     }
 
-    async fn let_others_lead(&self, leaving: Vec<(Arc<Replica>, PartitionChange)>, must: bool) {
-        let leaving = leaving.into_iter().take(CHANGED_AT_ONCE);
+    async fn propose_transfers(&self, leaving: Vec<(Arc<Replica>, PartitionChange)>, must: bool) {
+        let leaving = leaving.into_iter().take(CHANGES_PER_COMMAND_MAX);
         let (partitions, changes): (Vec<_>, Vec<_>) = leaving.unzip();
         if !partitions.is_empty() {
-            // One that is not ready does not keep the others here.
+            // A partition that has not drained does not block the transfer of the rest.
             let command = |ready: &BTreeSet<PartitionId>| {
                 let is_ready = |change: &PartitionChange| must || ready.contains(&change.partition);
                 let changes: Vec<_> = changes.into_iter().filter(is_ready).collect();
                 (!changes.is_empty()).then_some(Command::ChangePartitions { changes })
             };
-            self.hand_over(&partitions, command).await;
+            self.transfer_leadership(&partitions, command).await;
         }
     }
 
-    /// The partitions with several copies that this node leads.
-    pub(crate) fn led_copies(
+    /// Returns the replicated partitions that this node leads.
+    pub(crate) fn led_replicas(
         &self,
     ) -> impl Iterator<Item = (TopicId, Arc<Replica>, Arc<PartitionState>)> {
         let me = self.node.id();

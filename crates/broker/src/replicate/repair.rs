@@ -1,7 +1,7 @@
-//! Damaged records, put back from another copy of their partition.
+//! Repairs damaged records from another replica.
 //!
-//! A read that meets damage waits for that, and goes on as if there had been none. Only what no copy has is told
-//! as damaged.
+//! A read that hits damage waits for the repair, and then continues normally. Damage is reported only if no replica has
+//! the records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,19 +15,19 @@ use wire::Batch;
 
 use super::Replication;
 use crate::api::FetchedPartition;
-use crate::node::budget::AnswerMemory;
-use crate::remote::answer::{Answered, not_leader};
+use crate::node::budget::ResponseMemory;
+use crate::remote::answer::{ReservedResponse, not_leader};
 use crate::remote::message::Response;
 use crate::topic::lookup::read_failed;
 
-/// After a failure, how long nobody tries again.
+/// The time after a failed repair during which the partition is not tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// About how much is lent at once.
-const LOAN_BYTES: usize = 4 << 20;
+/// The approximate size of one repair response.
+const REPAIR_BYTES: usize = 4 << 20;
 
 impl Replication {
-    /// Starts to put back what cannot be read at an offset, unless something is being put back already.
+    /// Starts a repair in the background, unless one is already running.
     pub(crate) fn repair_soon(self: &Arc<Self>, id: PartitionId, at: Offset) {
         if self.repairs.try_lock().is_ok() {
             let replication = Arc::clone(self);
@@ -35,13 +35,13 @@ impl Replication {
         }
     }
 
-    /// Puts back what cannot be read at an offset, and says whether it can be read now.
+    /// Repairs the damage at an offset. Returns true if the offset is readable afterwards.
     pub(crate) async fn repair(&self, id: PartitionId, at: Offset) -> bool {
         let others = self.other_holders(id);
         if others.is_empty() {
             return false;
         }
-        // Many may meet the same damage: the first repairs it for all.
+        // Many readers may hit the same damage. The first one repairs it for all.
         let mut repairs = self.repairs.lock().await;
         let failed = repairs.get(&id);
         if failed.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
@@ -62,7 +62,7 @@ impl Replication {
         }
     }
 
-    /// The other nodes that have all that is committed.
+    /// Returns the other in-sync replicas.
     fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let isr = catalog.partition(id).map(|state| state.isr.as_slice());
@@ -70,7 +70,7 @@ impl Replication {
         others.filter(|node| *node != me).collect()
     }
 
-    /// `None` when nothing is damaged there any more.
+    /// Returns the repaired range, or `None` if the offset is no longer damaged.
     async fn repair_from(
         &self,
         others: &[NodeId],
@@ -101,7 +101,7 @@ impl Replication {
         Ok(Some(lost))
     }
 
-    /// The first of these records that another node has, whole batches.
+    /// Fetches the first batches of `wanted` from any of `others`.
     async fn batches_elsewhere(
         &self,
         others: &[NodeId],
@@ -113,33 +113,33 @@ impl Replication {
             match self.remote.batches(*node, id, wanted.clone()).await {
                 Ok(batches) if begin_at(&batches, wanted.start) => return Ok(batches),
                 Ok(_) => why = format!("node {node} has other records there"),
-                Err(trouble) => why = trouble,
+                Err(error) => why = error,
             }
         }
         Err(why)
     }
 
-    /// Batches of this node's copy, as long as all that is asked for is committed.
-    pub(crate) async fn answer_batches(
+    /// Serves a repair request from the local replica, provided that the whole range is committed.
+    pub(crate) async fn serve_batches(
         &self,
         asker: NodeId,
         topic: TopicId,
         index: PartitionIndex,
         wanted: Range<Offset>,
-    ) -> Result<Answered, Response> {
+    ) -> Result<ReservedResponse, Response> {
         let found = self.topics.any_by_id(topic);
-        let copy = found.and_then(|topic| Some((topic.copy(index)?, topic)));
+        let copy = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
         let (replica, topic) = copy.ok_or_else(|| not_leader(&self.node, None))?;
         if wanted.end > replica.end() {
             let why = "some of it is not known to be committed here";
             return Err(Response::Refused(why.to_owned()));
         }
-        let mut memory = AnswerMemory::to(asker);
+        let mut memory = ResponseMemory::to(asker);
         memory
-            .take(&self.node.budget, LOAN_BYTES.min(FETCH_BYTES_MAX))
+            .take(&self.node.budget, REPAIR_BYTES.min(FETCH_BYTES_MAX))
             .await;
         let read = self.node.on_disk(move |store| {
-            let read = store.read(replica.id, wanted.start, LOAN_BYTES);
+            let read = store.read(replica.id, wanted.start, REPAIR_BYTES);
             let batches = read.map(|mut batches| {
                 batches.retain(|batch| batch.header().last_offset < wanted.end);
                 batches
@@ -153,7 +153,7 @@ impl Replication {
         });
         let part = read.await.map_err(Response::FetchFailed)?;
         let response = Response::Fetched(vec![part]);
-        Ok(Answered { response, memory })
+        Ok(ReservedResponse { response, memory })
     }
 }
 

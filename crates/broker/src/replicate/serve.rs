@@ -1,7 +1,7 @@
-//! Gives followers what this node leads.
+//! The leader side of replication.
 //!
-//! A follower has one request under way in each of its lanes. The request says how far its copies are on
-//! its disk, and so acknowledges what the answer before it brought.
+//! A follower has one request in flight per lane. Each request carries the durable end offsets of its replicas, which
+//! acknowledge the previous response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,36 +16,37 @@ use wire::Batch;
 
 use super::Replication;
 use crate::api::deadline;
-use crate::node::budget::AnswerMemory;
-use crate::remote::answer::{Answered, not_leader};
+use crate::node::budget::ResponseMemory;
+use crate::remote::answer::{ReservedResponse, not_leader};
 use crate::remote::message::{
-    Copied, Followed, Following, Lane, Led, Moved, Next, Response, Session,
+    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, PartitionEpoch, ReplicaUpdate,
+    Response, Session,
 };
 use crate::replica::{Replica, bytes_of};
 
-/// How often a follower counts as heard for copies that have not changed.
+/// The interval at which fetches refresh the follower's liveness for unchanged replicas.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The nodes that copy from this one.
+/// The current fetch session of each follower and lane.
 #[derive(Debug, Default)]
-pub(crate) struct Followers(Mutex<BTreeMap<(NodeId, Lane), Arc<Follower>>>);
+pub(crate) struct Followers(Mutex<BTreeMap<(NodeId, Lane), Arc<FetchSession>>>);
 
-/// A node that copies, in one session.
+/// One fetch session of a follower.
 #[derive(Debug)]
-struct Follower {
+struct FetchSession {
     node: NodeId,
     number: u64,
-    copies: tokio::sync::Mutex<Copies>,
+    copies: tokio::sync::Mutex<SessionReplicas>,
 }
 
 impl Followers {
-    /// The session that a request belongs to. One that is not known begins if all copies are named.
+    /// Returns the session of a request. Starts a new one if the request lists its replicas.
     fn session(
         &self,
         node: NodeId,
         session: Session,
-        copies: Vec<Following>,
-    ) -> Option<Arc<Follower>> {
+        copies: Vec<FollowedReplica>,
+    ) -> Option<Arc<FetchSession>> {
         let mut sessions = self.0.lock();
         let known = sessions.get(&(node, session.lane));
         if let Some(known) = known.filter(|known| known.number == session.number) {
@@ -54,11 +55,11 @@ impl Followers {
         if copies.is_empty() {
             return None;
         }
-        let follower = Arc::new(Follower {
+        let follower = Arc::new(FetchSession {
             node,
             number: session.number,
-            copies: tokio::sync::Mutex::new(Copies {
-                all: copies.into_iter().map(Copy::new).collect(),
+            copies: tokio::sync::Mutex::new(SessionReplicas {
+                all: copies.into_iter().map(SessionReplica::new).collect(),
                 refreshed: None,
                 turn: 0,
             }),
@@ -69,105 +70,105 @@ impl Followers {
 }
 
 #[derive(Debug)]
-struct Copies {
-    all: Vec<Copy>,
-    /// When all of them were last counted as heard.
+struct SessionReplicas {
+    all: Vec<SessionReplica>,
+    /// The last time that all replicas were acknowledged.
     refreshed: Option<Instant>,
-    /// So that no copy is always last.
+    /// Rotates the serving order, so that no replica is always last.
     turn: usize,
 }
 
-/// A copy that another node keeps.
+/// The leader's view of one replica of the follower.
 #[derive(Debug)]
-struct Copy {
-    asked: Following,
-    /// The partition, while this node leads it in the epoch that was asked for.
+struct SessionReplica {
+    asked: FollowedReplica,
+    /// The local replica, while this node leads it in the requested epoch.
     replica: Option<Arc<Replica>>,
-    /// Whether its log is known to be the beginning of the leader's.
+    /// True once the follower's log is known to be a prefix of the leader's.
     fits: bool,
-    /// Whether the leader's log could not be read for it in this request.
+    /// True if reading the leader's log failed during this request.
     is_unreadable: bool,
-    /// The start and the committed end that the follower has heard of.
-    told: (Offset, Offset),
+    /// The start offset and high watermark last sent to the follower.
+    last_sent: (Offset, Offset),
 }
 
-/// What was found in the store for a copy.
-struct Found {
+/// The result of reading the store for one replica.
+struct StoreRead {
     fits: bool,
-    next: Option<Next>,
+    next: Option<NextStep>,
 }
 
 impl Replication {
-    /// Answers once there is more for any of the copies, at the latest after `wait`.
-    pub(crate) async fn answer_follow(
+    /// Serves a replication fetch. Responds once any replica has an update, or after `wait`.
+    pub(crate) async fn serve_follow(
         self: &Arc<Self>,
         from: NodeId,
         session: Session,
-        (copies, moved): (Vec<Following>, &[Moved]),
+        (copies, moved): (Vec<FollowedReplica>, &[ChangedReplica]),
         max_bytes: u32,
         wait: Duration,
-    ) -> Answered {
+    ) -> ReservedResponse {
         let Some(follower) = self.followers.session(from, session, copies) else {
             return Response::NoSession.into();
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         // If the call is cancelled, the follower's process may have ended.
-        let mut watch = Watch {
+        let mut watch = DisconnectGuard {
             replication: self,
             follower: Some(from),
         };
-        let answer = self.until_news(&follower, moved, max_bytes, wait).await;
+        let answer = self.until_update(&follower, moved, max_bytes, wait).await;
         watch.follower = None;
         answer
     }
 
-    async fn until_news(
+    async fn until_update(
         self: &Arc<Self>,
-        follower: &Follower,
-        moved: &[Moved],
+        follower: &FetchSession,
+        moved: &[ChangedReplica],
         max_bytes: usize,
         wait: Duration,
-    ) -> Answered {
+    ) -> ReservedResponse {
         let deadline = deadline(wait.min(PEER_FETCH_WAIT_MAX));
         let mut copies = follower.copies.lock().await;
         copies.acknowledge(follower.node, moved, self.node.now());
-        let mut memory = AnswerMemory::to(follower.node);
+        let mut memory = ResponseMemory::to(follower.node);
         let mut is_late = false;
         loop {
-            // Before the look: a notification after it is not missed.
-            let notified = self.topics.shared.copying.notified();
+            // Created before the check, so that no notification is missed.
+            let notified = self.topics.shared.replication.notified();
             copies.find(|asked| self.led_in(asked.topic, asked.partition));
-            let news = copies.with_news();
-            if !news.is_empty() {
+            let updates = copies.with_updates();
+            if !updates.is_empty() {
                 memory.take(&self.node.budget, max_bytes).await;
                 let parts = self
-                    .next_parts(&mut copies, follower.node, news, max_bytes)
+                    .next_parts(&mut copies, follower.node, updates, max_bytes)
                     .await;
                 if !parts.is_empty() {
-                    let response = Response::Followed(parts);
-                    return Answered { response, memory };
+                    let response = Response::ReplicaUpdate(parts);
+                    return ReservedResponse { response, memory };
                 }
             }
             if is_late || self.node.is_closed() {
-                let response = Response::Followed(copies.commits());
-                return Answered { response, memory };
+                let response = Response::ReplicaUpdate(copies.commits());
+                return ReservedResponse { response, memory };
             }
             is_late = timeout_at(deadline, notified).await.is_err();
         }
     }
 
-    /// What producers have written, for one that keeps a copy.
-    pub(crate) fn answer_producers(&self, topic: TopicId, partition: Led) -> Response {
+    /// Serves a follower's request for the producer table.
+    pub(crate) fn serve_producers(&self, topic: TopicId, partition: PartitionEpoch) -> Response {
         let Some(partition) = self.led_in(topic, partition) else {
             return not_leader(&self.node, None);
         };
-        let (table, up_to) = partition.told_producers();
+        let (table, up_to) = partition.producers_for_follower();
         let table = table.into();
         Response::Producers { table, up_to }
     }
 
-    /// A partition, if this node leads it in that epoch.
-    fn led_in(&self, topic: TopicId, led: Led) -> Option<Arc<Replica>> {
+    /// Returns the local replica if this node leads the partition in that epoch.
+    fn led_in(&self, topic: TopicId, led: PartitionEpoch) -> Option<Arc<Replica>> {
         let topic = self.topics.any_by_id(topic)?;
         let partition = topic.partition(led.index)?;
         let me = self.node.id();
@@ -175,16 +176,16 @@ impl Replication {
         partition.replica().filter(|_| is_it)
     }
 
-    /// What comes next for those copies of which there is news, as far as there is room.
+    /// Builds the updates for the replicas at the session indexes `news`, up to `max_bytes`.
     async fn next_parts(
         self: &Arc<Self>,
-        copies: &mut Copies,
+        copies: &mut SessionReplicas,
         node: NodeId,
-        news: Vec<usize>,
+        updates: Vec<usize>,
         max_bytes: usize,
-    ) -> Vec<Followed> {
+    ) -> Vec<ReplicaUpdate> {
         let (mut parts, mut to_read, mut left) = (Vec::new(), Vec::new(), max_bytes);
-        for place in news {
+        for place in updates {
             let Some(copy) = copies.all.get_mut(place) else {
                 continue;
             };
@@ -192,7 +193,7 @@ impl Replication {
                 Some(batches) if batches.is_empty() && !copy.has_new_start() => {}
                 Some(batches) => {
                     left = left.saturating_sub(bytes_of(&batches));
-                    parts.extend(copy.part(place, Next::Batches(batches)));
+                    parts.extend(copy.part(place, NextStep::Batches(batches)));
                 }
                 None => to_read.extend(copy.reading(place)),
             }
@@ -204,8 +205,8 @@ impl Replication {
             let mut found = Vec::with_capacity(to_read.len());
             for (place, partition, extent, fits) in to_read {
                 let read = read(store, node, &partition, extent, fits, left);
-                if let Ok(Found {
-                    next: Some(Next::Batches(batches)),
+                if let Ok(StoreRead {
+                    next: Some(NextStep::Batches(batches)),
                     ..
                 }) = &read
                 {
@@ -219,7 +220,7 @@ impl Replication {
         for (place, read) in found {
             let asked = copies.all.get(place).map(|copy| copy.asked);
             if let (Some(asked), Err(ReadError::Damaged { at, .. })) = (asked, &read) {
-                // Once that is done, a later request finds it.
+                // A later fetch reads the repaired records.
                 self.repair_soon(asked.id(), *at);
             }
             if let Some(copy) = copies.all.get_mut(place) {
@@ -230,13 +231,13 @@ impl Replication {
     }
 }
 
-/// Dropped with a follower in it when its connection breaks.
-struct Watch<'a> {
+/// A guard that checks the follower's liveness if its fetch is cancelled, as when the connection breaks.
+struct DisconnectGuard<'a> {
     replication: &'a Arc<Replication>,
     follower: Option<NodeId>,
 }
 
-impl Drop for Watch<'_> {
+impl Drop for DisconnectGuard<'_> {
     fn drop(&mut self) {
         let runtime = tokio::runtime::Handle::try_current();
         if let (Some(follower), Ok(runtime)) = (self.follower, runtime)
@@ -248,14 +249,14 @@ impl Drop for Watch<'_> {
     }
 }
 
-impl Copies {
-    /// The follower has all this on its disk.
-    fn acknowledge(&mut self, node: NodeId, moved: &[Moved], now: Instant) {
+impl SessionReplicas {
+    /// Records the follower's durable offsets.
+    fn acknowledge(&mut self, node: NodeId, moved: &[ChangedReplica], now: Instant) {
         self.turn = self.turn.wrapping_add(1);
         self.all
             .iter_mut()
             .for_each(|copy| copy.is_unreadable = false);
-        for Moved { place, extent } in moved {
+        for ChangedReplica { place, extent } in moved {
             let place = usize::try_from(*place).ok();
             if let Some(copy) = place.and_then(|place| self.all.get_mut(place)) {
                 copy.asked.extent = *extent;
@@ -269,8 +270,8 @@ impl Copies {
         }
     }
 
-    /// Looks for partitions that this node leads by now, and forgets those that it no longer does.
-    fn find(&mut self, led_for: impl Fn(&Following) -> Option<Arc<Replica>>) {
+    /// Resolves each entry to the local replica that this node now leads, if any.
+    fn find(&mut self, led_for: impl Fn(&FollowedReplica) -> Option<Arc<Replica>>) {
         for copy in &mut self.all {
             let epoch = copy.asked.partition.epoch;
             let known = copy.replica.as_ref();
@@ -281,32 +282,32 @@ impl Copies {
         }
     }
 
-    /// The places of copies that the follower can be told something of, each first in its turn.
-    fn with_news(&self) -> Vec<usize> {
-        let news = self.all.iter().enumerate();
-        let news = news.filter(|(_, copy)| copy.has_news());
-        let mut news: Vec<usize> = news.map(|(place, _)| place).collect();
-        let turn = self.turn % news.len().max(1);
-        news.rotate_left(turn);
-        news
+    /// Returns the session indexes of the replicas that have updates, rotated for fairness.
+    fn with_updates(&self) -> Vec<usize> {
+        let updates = self.all.iter().enumerate();
+        let updates = updates.filter(|(_, copy)| copy.has_update());
+        let mut updates: Vec<usize> = updates.map(|(place, _)| place).collect();
+        let turn = self.turn % updates.len().max(1);
+        updates.rotate_left(turn);
+        updates
     }
 
-    /// What was committed since the follower was last told.
-    fn commits(&mut self) -> Vec<Followed> {
+    /// Returns an update for each replica whose high watermark advanced since the last response.
+    fn commits(&mut self) -> Vec<ReplicaUpdate> {
         let copies = self.all.iter_mut().enumerate();
         let parts = copies.filter_map(|(place, copy)| {
             let committed = copy.replica.as_ref()?.end();
-            let is_news = copy.fits && committed > copy.told.1;
-            is_news.then(|| copy.part(place, Next::Batches(Vec::new())))?
+            let has_advanced = copy.fits && committed > copy.last_sent.1;
+            has_advanced.then(|| copy.part(place, NextStep::Batches(Vec::new())))?
         });
         parts.collect()
     }
 }
 
-impl Copy {
-    fn new(asked: Following) -> Self {
+impl SessionReplica {
+    fn new(asked: FollowedReplica) -> Self {
         Self {
-            told: (asked.extent.start, Offset::ZERO),
+            last_sent: (asked.extent.start, Offset::ZERO),
             asked,
             replica: None,
             fits: false,
@@ -319,12 +320,12 @@ impl Copy {
             return;
         };
         if partition.leader_epoch() == self.asked.partition.epoch {
-            let Copied { start, end, .. } = self.asked.extent;
+            let FollowerLog { start, end, .. } = self.asked.extent;
             partition.follower_synced(node, start, end, now);
         }
     }
 
-    fn has_news(&self) -> bool {
+    fn has_update(&self) -> bool {
         let Some(replica) = self.replica.as_ref().filter(|_| !self.is_unreadable) else {
             return false;
         };
@@ -332,13 +333,13 @@ impl Copy {
         !self.fits || end < replica.start() || end < replica.synced_end() || self.has_new_start()
     }
 
-    /// Whether the leader has deleted records that the follower may still have.
+    /// Returns true if the leader has deleted records that the follower may still have.
     fn has_new_start(&self) -> bool {
         let replica = self.replica.as_ref();
-        replica.is_some_and(|replica| replica.start() > self.told.0)
+        replica.is_some_and(|replica| replica.start() > self.last_sent.0)
     }
 
-    /// What comes next, if that is known without the store.
+    /// Returns the next batches, or `None` if that needs the store.
     fn kept_in_memory(&self, bytes_max: usize) -> Option<Vec<Batch>> {
         let replica = self.replica.as_ref().filter(|_| self.fits)?;
         let end = self.asked.extent.end;
@@ -348,76 +349,76 @@ impl Copy {
         if end >= replica.synced_end() || bytes_max == 0 {
             return Some(Vec::new());
         }
-        let kept = replica.cache.fresh.batches(end, bytes_max)?;
+        let kept = replica.cache.tail.batches(end, bytes_max)?;
         (kept.first()?.header().base_offset == end).then_some(kept)
     }
 
-    /// What is to be read for it.
-    fn reading(&self, place: usize) -> Option<(usize, Arc<Replica>, Copied, bool)> {
+    /// Returns the arguments for reading this replica's update from the store.
+    fn reading(&self, place: usize) -> Option<(usize, Arc<Replica>, FollowerLog, bool)> {
         let replica = Arc::clone(self.replica.as_ref()?);
         Some((place, replica, self.asked.extent, self.fits))
     }
 
-    /// Records what was read.
+    /// Converts the result of a store read into an update.
     fn found(
         &mut self,
         place: usize,
         node: NodeId,
-        read: Result<Found, ReadError>,
+        read: Result<StoreRead, ReadError>,
         now: Instant,
-    ) -> Option<Followed> {
+    ) -> Option<ReplicaUpdate> {
         match read {
-            Ok(Found { fits, next }) => {
+            Ok(StoreRead { fits, next }) => {
                 let is_new = fits && !self.fits;
                 self.fits = fits;
                 if is_new {
                     self.acknowledge(node, now);
                 }
-                let news = self.has_new_start().then(|| Next::Batches(Vec::new()));
-                self.part(place, next.or(news)?)
+                let updates = self.has_new_start().then(|| NextStep::Batches(Vec::new()));
+                self.part(place, next.or(updates)?)
             }
             Err(error) => {
                 let partition = self.asked.partition.index;
-                tracing::warn!(topic = %self.asked.topic, %partition, %node, %error, "cannot be copied");
+                tracing::warn!(topic = %self.asked.topic, %partition, %node, %error, "could not read the log for a follower");
                 self.is_unreadable = true;
                 None
             }
         }
     }
 
-    fn part(&mut self, place: usize, next: Next) -> Option<Followed> {
+    fn part(&mut self, place: usize, next: NextStep) -> Option<ReplicaUpdate> {
         let replica = self.replica.as_ref()?;
-        self.told = (replica.start(), replica.end());
-        Some(Followed {
+        self.last_sent = (replica.start(), replica.end());
+        Some(ReplicaUpdate {
             place: u32::try_from(place).ok()?,
-            start: self.told.0,
-            committed: self.told.1,
+            start: self.last_sent.0,
+            committed: self.last_sent.1,
             next,
         })
     }
 }
 
-/// Compares the logs, if that was not done yet, and reads what comes next.
+/// Checks that the follower's log matches, if that is not known yet, and reads the next batches.
 fn read(
     store: &dyn Store,
     node: NodeId,
     replica: &Replica,
-    extent: Copied,
+    extent: FollowerLog,
     fits: bool,
     bytes_max: usize,
-) -> Result<Found, ReadError> {
+) -> Result<StoreRead, ReadError> {
     if !fits || extent.end < replica.start() {
         let joint = replica.joint(store, node, extent.tip())?;
-        if let Some(next) = Next::of(joint) {
+        if let Some(next) = NextStep::of(joint) {
             let next = Some(next);
-            return Ok(Found { fits: false, next });
+            return Ok(StoreRead { fits: false, next });
         }
     }
     let mut next = None;
     if replica.synced_end() > extent.end && bytes_max > 0 {
-        // A copy may lack a batch of which the first records are deleted.
+        // The follower may need a batch whose first records are already deleted.
         let from = extent.end.max(replica.start());
-        next = Some(Next::Batches(store.read(replica.id, from, bytes_max)?));
+        next = Some(NextStep::Batches(store.read(replica.id, from, bytes_max)?));
     }
-    Ok(Found { fits: true, next })
+    Ok(StoreRead { fits: true, next })
 }

@@ -1,8 +1,8 @@
-//! Batches that stand in two logs of a gossiped topic.
+//! Detects batches that are stored in two origin logs of a gossip topic.
 //!
-//! A publisher that gets no answer sends its batch again, to another node. The first node may have it all the same, or take it late, after a
-//! pause. Each log has one writer and nothing is taken back, so the batch stays in both. A reader whose cursor has passed one
-//! of them passes over the other.
+//! A publisher that gets no response retries on another node, although the first node may have the batch or accept it
+//! later. Origin logs have one writer and are append-only, so both copies stay. A reader whose cursor has passed one
+//! copy skips the other.
 
 mod codec;
 
@@ -14,36 +14,36 @@ use parking_lot::Mutex;
 use seglog::{Bounds, ReadError, Store};
 use wire::{Batch, BatchHeader};
 
-/// Most producers of which it is known what they wrote where.
+/// The maximum number of producers tracked per topic.
 const PRODUCERS_MAX: usize = 10_000;
-/// Most pairs that are remembered.
+/// The maximum number of duplicate pairs remembered.
 const PAIRS_MAX: usize = 100_000;
-/// How much is read at once, and how much at most, to find a batch in another log.
+/// The size and the maximum number of reads when searching another log for a batch.
 const READ_BYTES: usize = 1 << 20;
 const READS_MAX: usize = 16;
 
-/// A place in a topic.
+/// An origin log and an offset in it.
 pub(crate) type Spot = (PartitionIndex, Offset);
 
-/// What one topic's producers wrote to which log, and which batches stand in two.
+/// One topic's sequence ranges per producer and log, and its known pairs of duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates {
-    known: Mutex<Known>,
-    /// Whether there are any pairs: readers of most topics look no further.
+    known: Mutex<DuplicateTable>,
+    /// Lets readers skip the lock in the usual case.
     has_pairs: AtomicBool,
     is_changed: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct DuplicateTable {
     runs: BTreeMap<(ProducerId, ProducerEpoch), Vec<Run>>,
-    /// In both directions.
+    /// Each pair is stored in both directions.
     pairs: BTreeMap<Spot, Spot>,
-    /// How far each log was read when this was saved.
+    /// The end offset of each log when the table was saved.
     ends: BTreeMap<PartitionIndex, Offset>,
 }
 
-/// Numbers of one producer that stand in one log without a gap.
+/// A contiguous range of one producer's sequence numbers in one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Run {
     log: PartitionIndex,
@@ -51,8 +51,8 @@ struct Run {
     to: u32,
 }
 
-impl Known {
-    /// Records a batch; gives another log that has it.
+impl DuplicateTable {
+    /// Records a batch, and returns another log that also has it.
     pub(crate) fn note(
         &mut self,
         log: PartitionIndex,
@@ -63,7 +63,7 @@ impl Known {
         let to = from.saturating_add(header.record_count);
         let key = (producer.id, producer.epoch);
         if !self.runs.contains_key(&key) && self.runs.len() >= PRODUCERS_MAX {
-            // Ids grow: the oldest goes.
+            // Ids increase over time, so this evicts the oldest producer.
             self.runs.pop_first();
         }
         let runs = self.runs.entry(key).or_default();
@@ -89,31 +89,30 @@ impl Known {
 }
 
 impl Duplicates {
-    /// Records a batch that comes into a log; gives another log that has it.
+    /// Records a batch appended to `log`, and returns another log that also has it.
     pub(crate) fn note(&self, log: PartitionIndex, batch: &BatchHeader) -> Option<PartitionIndex> {
         let other = self.known.lock().note(log, batch);
         self.is_changed.store(true, Ordering::Relaxed);
         other
     }
 
-    /// Remembers that these are the same batch.
+    /// Records that two positions hold the same batch.
     pub(super) fn pair(&self, a: Spot, b: Spot) {
         self.known.lock().pair(a, b);
         self.has_pairs.store(true, Ordering::Release);
         self.is_changed.store(true, Ordering::Relaxed);
     }
 
-    /// Whether any batch stands in two logs.
     pub(crate) fn has_pairs(&self) -> bool {
         self.has_pairs.load(Ordering::Acquire)
     }
 
-    /// Whether the batch here stands in another log too.
+    /// Returns true if the batch at `spot` is also in another log.
     pub(crate) fn has_duplicate(&self, spot: Spot) -> bool {
         self.has_pairs() && self.known.lock().pairs.contains_key(&spot)
     }
 
-    /// Whether a reader at these positions has read the same batch in another log.
+    /// Returns true if a reader at `positions` has already read the same batch in another log.
     pub(crate) fn is_passed(&self, spot: Spot, positions: &[Spot]) -> bool {
         if !self.has_pairs() {
             return false;
@@ -122,10 +121,10 @@ impl Duplicates {
             return false;
         };
         let position = positions.iter().find(|(index, _)| *index == log);
-        position.is_some_and(|(_, next)| *next > at && !crate::api::is_to_come(*next))
+        position.is_some_and(|(_, next)| *next > at && !crate::api::is_unresolved(*next))
     }
 
-    /// Whether the same batch also stands in a log with a lower number. Groups read only that copy.
+    /// Returns true if the same batch is also in a log with a lower index. Groups read only that copy.
     pub(crate) fn is_second(&self, spot: Spot) -> bool {
         self.has_pairs() && {
             let known = self.known.lock();
@@ -133,7 +132,7 @@ impl Duplicates {
         }
     }
 
-    /// Reads what has come into a log since this was saved.
+    /// Replays the batches appended to a log since the table was saved.
     pub(crate) fn replay(
         &self,
         store: &dyn Store,
@@ -150,7 +149,7 @@ impl Duplicates {
         })
     }
 
-    /// Finds a batch of one log in another one, and remembers the pair. May wait for the disk.
+    /// Finds a batch's duplicate in the log `other`, and records the pair. May block.
     pub(crate) fn find_and_pair(
         &self,
         store: &dyn Store,
@@ -165,7 +164,7 @@ impl Duplicates {
     }
 }
 
-/// Where a log has the batch that this is a copy of: both have the same times.
+/// Returns the offset of the duplicate of `wanted` in a log. Searches by timestamp, which duplicates share.
 pub(crate) fn find(
     store: &dyn Store,
     topic: TopicId,
@@ -186,7 +185,7 @@ pub(crate) fn find(
     None
 }
 
-/// Under which number `hark.db` keeps what is known of batches in two logs of a topic.
+/// Returns the pseudo-partition under which `hark.db` stores a topic's duplicates table.
 pub(crate) const fn duplicates_id(topic: TopicId) -> PartitionId {
     PartitionId {
         topic,
@@ -219,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_known_again_in_another_log_only() {
+    fn only_a_batch_in_another_log_is_a_duplicate() {
         let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
         assert_eq!(duplicates.note(a, &batch(7, 0, 3).header()), None);
         assert_eq!(duplicates.note(a, &batch(7, 3, 2).header()), None);
@@ -236,13 +235,13 @@ mod tests {
         assert_eq!(
             duplicates.note(b, &batch(7, 5, 2).header()),
             None,
-            "it goes on there"
+            "the producer continues in another log"
         );
         assert_eq!(duplicates.note(b, &batch(7, 3, 2).header()), Some(a));
     }
 
     #[test]
-    fn a_reader_passes_over_what_it_has_read_in_another_log() {
+    fn a_reader_skips_batches_it_has_read_in_another_log() {
         let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
         duplicates.pair((a, at(10)), (b, at(70)));
         for (spot, positions, is_passed) in [
@@ -259,7 +258,7 @@ mod tests {
         }
         assert!(
             !duplicates.is_passed((a, at(10)), &[(a, at(10))]),
-            "it reads only one"
+            "the reader reads only one log"
         );
         assert_eq!(
             [(a, at(10)), (b, at(70)), (b, at(71))].map(|spot| duplicates.is_second(spot)),
@@ -268,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_saved_comes_back() {
+    fn the_table_round_trips() {
         let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
         duplicates.note(a, &batch(7, 0, 3).header());
         duplicates.pair((a, at(10)), (b, at(70)));

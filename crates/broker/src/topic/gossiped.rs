@@ -1,4 +1,4 @@
-//! What a node knows of a gossiped topic besides its logs.
+//! The node-local state of a gossip topic, apart from its logs.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -14,52 +14,49 @@ use super::duplicates::Duplicates;
 use crate::partition::Partition;
 use crate::replica::Replica;
 
-/// How long a node stays subscribed to a topic that nobody reads there any more.
-const READ_PATIENCE: Duration = Duration::from_secs(300);
+/// The time that a node stays subscribed to a topic after its last local read.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How far the clocks of two nodes may be apart.
-const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(1);
+/// The maximum tolerated clock skew between nodes.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(1);
 
-/// A topic that is known to be gossiped. [`Topic::gossiped`] makes it.
+/// A topic that is statically known to be in gossip mode. Created by [`Topic::gossiped`].
 #[derive(Debug, Clone)]
 pub(crate) struct GossipedTopic {
     topic: Arc<Topic>,
     pub(crate) gossip: Arc<GossipState>,
 }
 
-/// The state that only gossiped topics have.
+/// The state that only gossip topics have.
 #[derive(Debug, Default)]
 pub(crate) struct GossipState {
-    /// Whether a signature is added to each batch.
     pub(super) is_signed: bool,
-    /// The log that this node writes, once it has begun.
+    /// The index of this node's origin log, once its first epoch has started.
     own: OnceLock<PartitionIndex>,
-    /// Batches that two logs have.
     pub(crate) duplicates: Arc<Duplicates>,
-    /// Whether it is read on this node.
     pub(crate) demand: Demand,
-    /// The newest time of a record that came from another node.
-    heard: AtomicI64,
+    /// The newest timestamp received from another node, in milliseconds.
+    newest_received: AtomicI64,
 }
 
-/// Whether a topic is read on this node, and whether it has what there was when that began.
+/// The state of the implicit subscription that local reads create.
 #[derive(Debug, Default)]
 pub(crate) struct Demand {
-    /// Milliseconds of the clock at the last read, and one more; 0 for none.
+    /// The monotonic time of the last read in milliseconds, plus one; 0 means never.
     last: AtomicU64,
     pub(crate) is_whole: AtomicBool,
-    /// Held while others are asked, with the time of the last attempt.
+    /// Held while catching up from other nodes. Contains the time of the last attempt.
     pub(crate) asking: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Demand {
-    /// It is read now.
+    /// Records a local read.
     pub(crate) fn note(&self, now: Instant) {
         let millis = u64::try_from(now.since(Instant::ZERO).as_millis()).unwrap_or(u64::MAX);
         self.last.store(millis.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// Nobody reads it any more.
+    /// Forgets the last read, which ends the implicit subscription.
     pub(crate) fn end(&self) {
         self.last.store(0, Ordering::Relaxed);
     }
@@ -67,15 +64,15 @@ impl Demand {
     pub(crate) fn is_recent(&self, now: Instant) -> bool {
         let last = self.last.load(Ordering::Relaxed).checked_sub(1);
         let last = last.map(|millis| Instant::ZERO.after(Duration::from_millis(millis)));
-        last.is_some_and(|last| now.since(last) < READ_PATIENCE)
+        last.is_some_and(|last| now.since(last) < IDLE_TIMEOUT)
     }
 
-    /// Whether this node has everything that there was when it began to keep the topic.
+    /// Returns true if this node has caught up on the records that existed when it subscribed.
     pub(crate) fn is_whole(&self) -> bool {
         self.is_whole.load(Ordering::Acquire)
     }
 
-    /// It no longer keeps the topic.
+    /// Records that this node no longer replicates the topic.
     pub(crate) fn forget(&self) {
         self.is_whole.store(false, Ordering::Release);
     }
@@ -90,7 +87,7 @@ impl GossipState {
         }
     }
 
-    /// The number of the log that this node writes, once it has begun.
+    /// Returns the index of this node's origin log, once its first epoch has started.
     pub(crate) fn own(&self) -> Option<PartitionIndex> {
         self.own.get().copied()
     }
@@ -109,7 +106,7 @@ impl GossipedTopic {
         Self { topic, gossip }
     }
 
-    /// Makes sure that there are partitions for the logs of this many nodes.
+    /// Ensures that the topic has partitions for the origin logs of `count` nodes.
     pub(crate) fn grow(&self, count: u32) {
         let state = Arc::new(PartitionState {
             replicas: vec![self.me],
@@ -127,32 +124,32 @@ impl GossipedTopic {
         self.partitions.grow(count, &make);
     }
 
-    /// This node's own log, once it has begun.
+    /// Returns this node's origin log, once its first epoch has started.
     pub(crate) fn own_log(&self) -> Option<Arc<Replica>> {
         self.replica(self.gossip.own()?)
     }
 
-    /// From now on this node writes its log.
+    /// Records that this node's origin log is ready for appends.
     pub(crate) fn begin(&self, own: PartitionIndex) {
         self.gossip.own.get_or_init(|| own);
     }
 
-    /// Records the times in batches of other nodes. A clock far ahead of this one is not believed.
-    pub(crate) fn hear_times(&self, batches: &[Batch], now: Timestamp) {
+    /// Records the timestamps of batches from other nodes, ignoring those too far in the future.
+    pub(crate) fn observe_timestamps(&self, batches: &[Batch], now: Timestamp) {
         let times = batches.iter().map(|batch| batch.header().max_timestamp);
-        let newest = times.filter(|time| *time <= now.after(CLOCKS_DIFFER_MAX));
+        let newest = times.filter(|time| *time <= now.after(CLOCK_SKEW_MAX));
         if let Some(newest) = newest.max() {
             self.gossip
-                .heard
+                .newest_received
                 .fetch_max(newest.as_millis(), Ordering::Relaxed);
         }
     }
 
-    /// The time of a record that is published now: later than all that was heard, so that an answer has a later time
-    /// than what it answers, as long as the clocks of their nodes differ by less than a second.
+    /// Returns the timestamp for a new record, which is later than all received ones (a hybrid logical clock). A reply
+    /// therefore sorts after the message it answers, as long as the clock skew is below a second.
     pub(crate) fn time_of_next(&self, now: Timestamp) -> Timestamp {
-        let heard = self.gossip.heard.load(Ordering::Relaxed);
-        let next = Timestamp::from_millis(heard.saturating_add(1));
+        let newest_received = self.gossip.newest_received.load(Ordering::Relaxed);
+        let next = Timestamp::from_millis(newest_received.saturating_add(1));
         next.map_or(now, |next| next.max(now))
     }
 }

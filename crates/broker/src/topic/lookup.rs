@@ -1,4 +1,4 @@
-//! Finds single records in a local partition: the last one, the last one with a key, the first one of a time.
+//! Finds single records in a local partition: the last one, the last one with a key, or the first one at a timestamp.
 //!
 //! All of these functions may block.
 
@@ -16,22 +16,22 @@ use crate::replica::Replica;
 
 /// A read of this size returns exactly one batch.
 const ONE_BATCH: usize = 1;
-/// How many bytes one turn reads before others have theirs.
-const TURN_BYTES: usize = 32 * 1024 * 1024;
-/// How many bytes are in memory at once while a key is looked for.
+/// The bytes that one round of a search reads before it yields to other reads.
+const ROUND_BYTES: usize = 32 * 1024 * 1024;
+/// The size of each read during a key search.
 const READ_BYTES: usize = 1024 * 1024;
-/// How many records the first step looks at; each further step looks at twice as many.
+/// The number of records in the first step of a backward search. Each further step doubles it.
 const FIRST_RECORDS: u64 = 64;
 
-/// What one turn of looking back for a key has found.
+/// The result of one round of a backward search.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Sought {
+pub(crate) struct SearchResult {
     pub(crate) found: Option<Delivered>,
-    /// Before which offset to go on, while nothing is found and there is more.
+    /// The offset before which to continue, if nothing was found and records remain.
     pub(crate) before: Option<Offset>,
 }
 
-/// The last record of a partition; `None` while it is empty.
+/// Returns the last record of a partition, or `None` if it is empty.
 pub(crate) fn last_of(
     store: &dyn Store,
     topic: &Topic,
@@ -43,7 +43,7 @@ pub(crate) fn last_of(
         let Some(last) = last.filter(|last| *last >= replica.start()) else {
             return Ok(None);
         };
-        let kept = replica.cache.fresh.from(last);
+        let kept = replica.cache.tail.from(last);
         let batches = match kept.first() {
             Some(kept) => vec![kept.batch().clone()],
             None => store
@@ -69,7 +69,7 @@ pub(crate) fn last_of(
     }
 }
 
-/// The last record before an offset whose record was compacted away.
+/// Returns the last record before an offset whose record was compacted away.
 fn last_before(
     store: &dyn Store,
     topic: &Topic,
@@ -85,22 +85,22 @@ fn last_before(
     }
 }
 
-/// Reads backwards in steps, each twice as long as the one before, for a record with a key or for any.
+/// Searches backwards in doubling steps for a record with `key`, or for any record if `key` is `None`.
 pub(crate) fn look_back(
     store: &dyn Store,
     topic: &Topic,
     replica: &Replica,
     key: Option<&Bytes>,
     before: Offset,
-) -> Result<Sought, FetchError> {
+) -> Result<SearchResult, FetchError> {
     let start = replica.start();
     let (mut end, mut records, mut bytes) = (before.min(replica.end()), FIRST_RECORDS, 0);
-    while end > start && bytes < TURN_BYTES {
+    while end > start && bytes < ROUND_BYTES {
         let from = Offset::new(end.get().saturating_sub(records));
         let from = from.unwrap_or(start).max(start);
         let looked = look_through(store, topic, replica, key, from..end)?;
         if looked.found.is_some() {
-            return Ok(Sought {
+            return Ok(SearchResult {
                 found: looked.found,
                 before: None,
             });
@@ -108,16 +108,16 @@ pub(crate) fn look_back(
         (end, bytes) = (looked.first, bytes + looked.bytes);
         records = records.saturating_mul(2);
     }
-    Ok(Sought {
+    Ok(SearchResult {
         found: None,
         before: (end > start).then_some(end),
     })
 }
 
-/// What a part of a partition holds of what is looked for.
-struct Looked {
+/// The result of searching one range of offsets.
+struct RangeSearch {
     found: Option<Delivered>,
-    /// Where to go on before: batches come whole.
+    /// The lowest offset covered, which may precede the range because batches are read whole.
     first: Offset,
     bytes: usize,
 }
@@ -128,9 +128,9 @@ fn look_through(
     replica: &Replica,
     key: Option<&Bytes>,
     range: Range<Offset>,
-) -> Result<Looked, FetchError> {
+) -> Result<RangeSearch, FetchError> {
     let (start, index) = (replica.start(), replica.id.index);
-    let mut looked = Looked {
+    let mut looked = RangeSearch {
         found: None,
         first: range.start,
         bytes: 0,
@@ -152,7 +152,7 @@ fn look_through(
             looked.bytes += header.size;
             if header.is_control {
                 if let Some(epoch) = EpochStart::read(&batch) {
-                    // No record has an offset between the epochs.
+                    // Skip the unused offsets between two epochs.
                     looked.first = looked.first.min(epoch.previous_end).max(start);
                 }
                 continue;
@@ -167,7 +167,7 @@ fn look_through(
     Ok(looked)
 }
 
-/// The last record of a batch that matches.
+/// Returns the last matching record of a batch.
 fn last_match(
     batch: &Batch,
     partition: PartitionIndex,
@@ -189,7 +189,7 @@ fn last_match(
     Ok(found)
 }
 
-/// The offset of the first record at or after `time`; the end when there is none.
+/// Returns the offset of the first record at or after `time`, or the end offset if there is none.
 pub(crate) fn find_time(
     store: &dyn Store,
     topic: &Topic,
@@ -203,7 +203,7 @@ pub(crate) fn find_time(
     let base = base.max(replica.start());
     let batches = match store.read(replica.id, base, ONE_BATCH) {
         Ok(batches) => batches,
-        // Reading will tell of it.
+        // The read that follows reports the damage.
         Err(ReadError::Damaged { .. }) => return Ok(base),
         Err(error) => return Err(failed(error)),
     };
@@ -215,7 +215,7 @@ pub(crate) fn find_time(
     Ok(first.map_or(base, |(offset, _)| offset))
 }
 
-/// A failed read as the caller is told of it.
+/// Converts a store error into the error for a client.
 pub(crate) fn read_failed(error: ReadError, topic: &Topic, replica: &Replica) -> FetchError {
     let partition = replica.id.index;
     match error {

@@ -1,6 +1,6 @@
-//! What a topic's mode means. It is decided once, when the topic is opened.
+//! The behaviour that depends on a topic's mode, which is fixed when the topic is opened.
 //!
-//! A service either asks one of the questions below, or gets a [`GossipedTopic`] for work that only gossip needs.
+//! Services either call one of these predicates, or get a [`GossipedTopic`] for gossip-only work.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::partition::Partition;
 pub(crate) enum Kind {
     /// A fixed number of partitions, each with a leader.
     Led,
-    /// One log for each node that publishes. Every node reads its own copies.
+    /// One origin log per publishing node. Every node reads its local replicas.
     Gossiped(Arc<GossipState>),
 }
 
@@ -39,44 +39,45 @@ impl Topic {
         }
     }
 
-    /// The only way to a topic that the gossip service takes.
+    /// Returns the topic as a [`GossipedTopic`], if it is in gossip mode.
     pub(crate) fn gossiped(self: &Arc<Self>) -> Option<GossipedTopic> {
         let state = Arc::clone(self.gossip_state()?);
         Some(GossipedTopic::new(Arc::clone(self), state))
     }
 
-    /// Whether a partition is read from its leader, and is unavailable without one.
+    /// Returns true if partitions are read from their leader, and are unavailable without one.
     pub(crate) const fn needs_leaders(&self) -> bool {
         matches!(self.kind, Kind::Led)
     }
 
-    /// Whether partitions are added while it lives. Readers take all that such a partition has.
+    /// Returns true if partitions can be added to this topic. Readers read an added partition from its start.
     pub(crate) const fn gains_partitions(&self) -> bool {
         matches!(self.kind, Kind::Gossiped(_))
     }
 
-    /// Whether a key decides the partition. Otherwise its records may be in any log.
+    /// Returns true if a key determines its partition. Otherwise its records may be in any log.
     pub(crate) const fn places_keys(&self) -> bool {
         matches!(self.kind, Kind::Led)
     }
 
-    /// The batches that stand in two of its logs, if there can be any.
+    /// Returns the duplicates table of a gossip topic.
     pub(crate) fn duplicates(&self) -> Option<&Arc<Duplicates>> {
         self.gossip_state().map(|state| &state.duplicates)
     }
 
-    /// Whether this node reads the partition by itself. A gossiped log that is not here yet counts as empty.
+    /// Returns true if this node reads the partition without a remote call. An origin log that has not arrived yet
+    /// counts as empty.
     pub(crate) fn is_local(&self, index: PartitionIndex) -> bool {
         !self.needs_leaders() || self.led(index).is_some()
     }
 
-    /// How far a gossiped log is known to reach on any node. A led partition has to ask its leader.
+    /// Returns an origin log's highest end offset known on any node; `None` in leader mode.
     pub(crate) fn known_end(&self, index: PartitionIndex) -> Option<Offset> {
         self.gossip_state()?;
         self.partition(index).map(Partition::known_end)
     }
 
-    /// How many partitions this node leads. Of a gossiped topic, it leads the log that it writes.
+    /// Returns the number of partitions that this node leads. In a gossip topic, only its own origin log counts.
     pub(crate) fn led_count(&self) -> usize {
         match &self.kind {
             Kind::Led => self.partitions.iter().filter_map(Partition::led).count(),
@@ -84,25 +85,25 @@ impl Topic {
         }
     }
 
-    /// The partitions that a description lists.
+    /// Returns the partitions to list in a description.
     pub(crate) fn known_partitions(&self) -> impl Iterator<Item = &Partition> {
         let is_known = |it: &&Partition| !self.gains_partitions() || it.replica().is_some();
         self.partitions.iter().filter(is_known)
     }
 
-    /// How many copies must be in sync. An origin log waits for none, whatever the topic had set when it was led.
+    /// Returns the configured minimum ISR size. A gossip topic ignores a value left over from leader mode.
     pub(crate) fn in_sync_min(&self) -> Option<u16> {
         self.copies().in_sync_min.filter(|_| self.needs_leaders())
     }
 
-    /// Whether other nodes have copies of it, or may take records for it.
+    /// Returns true if other nodes may hold replicas of the topic, or accept records for it.
     pub(crate) fn has_copies(&self) -> bool {
         let agreed = self.config.agreed.read();
         let first = agreed.partitions.first();
         !self.needs_leaders() || first.is_none_or(|state| state.replicas != [self.me])
     }
 
-    /// The largest batch that the topic takes, in bytes. It must still be readable with its signature.
+    /// Returns the maximum batch size. A signed topic leaves room for the signature.
     pub(crate) fn max_message_bytes(&self) -> usize {
         let set = self.effective().max_message_bytes;
         match self.gossip_state().is_some_and(|state| state.is_signed) {

@@ -1,4 +1,4 @@
-//! Reading a part of a log again, for what the broker keeps in memory about it.
+//! Replays part of a log, to rebuild in-memory state.
 
 use std::ops::Range;
 
@@ -6,10 +6,9 @@ use model::{Offset, PartitionId};
 use seglog::{ReadError, Store};
 use wire::Batch;
 
-/// How much is read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// Hands over each batch with these offsets. Damaged ones are passed over.
+/// Passes each batch in `offsets` to `take`, skipping damaged ones.
 pub(crate) fn replay(
     store: &dyn Store,
     id: PartitionId,

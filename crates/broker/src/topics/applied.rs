@@ -1,4 +1,4 @@
-//! How far this node has applied the catalog, and which replicas its store holds.
+//! Tracks the catalog revision that this node has applied, and the replicas in its store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,42 +10,42 @@ use super::Topics;
 use super::replicas::Failure;
 use crate::error::{Corruption, OpenError, TopicError};
 use crate::metadata::{SavedProducers, TopicRow};
-use crate::revision::{News, Revision};
+use crate::revision::{Revision, RevisionWatcher};
 use crate::topic::Topic;
 
-/// A revision that no catalog reaches: nobody reconciles any more.
+/// A revision that no catalog reaches. Set at shutdown to release all waiters.
 const NEVER_AGAIN: u64 = u64::MAX;
 
-/// How far this node is what the catalog says.
+/// The progress of applying the catalog on this node.
 #[derive(Debug)]
-pub(crate) struct Applied {
-    /// Held while anything is made or dropped.
+pub(crate) struct AppliedCatalog {
+    /// Locked while replicas are created or dropped.
     pub(crate) inventory: tokio::sync::Mutex<Inventory>,
-    /// The revision that this node's topics are of.
+    /// The catalog revision that this node has applied.
     pub(crate) done: Revision,
-    /// Grows when a topic has changed of which this node copies something from another one.
+    /// Advanced when a topic changes in which this node is a follower.
     pub(crate) copies: Revision,
-    /// Topics whose part here is not made, and why.
+    /// Topics whose local replicas could not be opened, with the cause.
     pub(crate) failures: Mutex<BTreeMap<TopicId, Failure>>,
 }
 
-/// What is in the store, as `hark.db` says.
+/// The contents of the store according to `hark.db`.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) rows: BTreeMap<TopicId, TopicRow>,
-    /// Of partitions that were not opened yet.
+    /// The producer snapshots of partitions that are not open yet.
     pub(crate) saved_producers: BTreeMap<PartitionId, SavedProducers>,
-    /// Whether topics that were made before there was a cluster have yet to be told to it.
+    /// True while topics from this node's standalone time have yet to be imported into the catalog.
     pub(crate) is_import_due: bool,
-    /// Deleted topics of which something is left here, because `hark.db` did not take the change.
+    /// Deleted topics whose local data remains, because updating `hark.db` failed.
     pub(crate) undropped: BTreeSet<TopicId>,
-    /// For how many nodes the gossiped topics have a partition.
+    /// The number of origin logs that gossip topics have partitions for.
     pub(crate) slots: u32,
 }
 
 impl Topics {
-    /// Drops replicas that the catalog has moved to other nodes. Call it once this start is registered: an older
-    /// catalog may not know yet what belongs here.
+    /// Drops replicas that the catalog has moved to other nodes. Call it only once this boot is registered, because a
+    /// stale catalog may miss assignments to this node.
     pub(crate) async fn drop_moved(&self) {
         let mut inventory = self.applied.inventory.lock().await;
         let (catalog, me) = (self.node.catalog(), self.node.id());
@@ -61,7 +61,7 @@ impl Topics {
         }
     }
 
-    /// Removes replicas from `hark.db`, then from the store. The next start drops what a failure leaves.
+    /// Removes replicas from `hark.db`, then from the store. After a failure, the next start drops the leftovers.
     pub(crate) async fn drop_replicas(
         &self,
         topic: &Topic,
@@ -70,7 +70,7 @@ impl Topics {
     ) {
         for id in ids.iter() {
             row.held.remove(&id.index);
-            topic.partition(id.index).inspect(|it| it.drop_copy());
+            topic.partition(id.index).inspect(|it| it.drop_replica());
         }
         let (released, partitions) = (Arc::clone(&ids), ids.len());
         let dropped = async {
@@ -90,7 +90,7 @@ impl Topics {
     }
 }
 
-impl Applied {
+impl AppliedCatalog {
     pub(crate) fn new(inventory: Inventory) -> Self {
         Self {
             inventory: tokio::sync::Mutex::new(inventory),
@@ -100,39 +100,39 @@ impl Applied {
         }
     }
 
-    /// Waits until this node's topics are at least as new as this revision of the catalog, or nobody
-    /// sees to it any more.
+    /// Waits until this node has applied `revision`, or is shutting down.
     pub(crate) async fn reached(&self, revision: u64) {
         self.done.reached(revision).await;
     }
 
-    /// Signals whenever this node's topics have changed.
-    pub(crate) fn news(&self) -> News {
-        self.done.news()
+    /// Returns a watcher for the applied revision.
+    pub(crate) fn watcher(&self) -> RevisionWatcher {
+        self.done.watcher()
     }
 
-    /// Signals when this node may have to copy something else than before: to find out costs a look at all topics.
-    pub(crate) fn news_of_copies(&self) -> News {
-        self.copies.news()
+    /// Returns a watcher for changes to the partitions that this node follows, which spares a scan of all topics on
+    /// other changes.
+    pub(crate) fn replica_watcher(&self) -> RevisionWatcher {
+        self.copies.watcher()
     }
 
-    /// The revision that this node's topics are of.
+    /// Returns the catalog revision that this node has applied.
     pub(crate) fn revision(&self) -> u64 {
         self.done.get()
     }
 
-    /// Why this node's part of a topic is not made, if it is not.
+    /// Returns the error that kept a topic's local replicas from opening, if any.
     pub(crate) fn failure(&self, topic: TopicId) -> Option<TopicError> {
         let failures = self.failures.lock();
         failures.get(&topic).cloned().map(TopicError::from)
     }
 
-    /// Ends all waits.
+    /// Releases all current and future waiters.
     pub(crate) fn stop(&self) {
         self.done.raise(NEVER_AGAIN);
     }
 
-    /// What stopped a broker that was just opened from serving what it has.
+    /// Fails if any stored partition was unreadable at startup.
     pub(crate) fn check(&self) -> Result<(), OpenError> {
         let failures = self.failures.lock();
         let mut unreadable = failures.values().filter_map(|failure| match failure {

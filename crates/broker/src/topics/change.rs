@@ -1,6 +1,6 @@
-//! Creates, changes and deletes topics: asks the cluster to agree, and waits until this node has followed.
+//! Creates, changes and deletes topics: proposes a command, and waits until this node has applied it.
 //!
-//! Each change takes the client's [`Permit`]. The node undoes a half-finished creation with its own.
+//! Each change takes the client's [`Permit`]. The node rolls back a half-finished creation with its own permit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use tokio::time::{Instant, timeout_at};
 use super::Topics;
 use crate::access::Permit;
 use crate::api::{NewTopic, TopicChanges, TopicDescription, settings};
+use crate::environment::ProposeError;
 use crate::error::{InvalidSetting, Limit, Outage, StoreFailure, TopicError, TopicRef};
 use crate::remote::version::{
-    VERSION_OF_COMPACTION, VERSION_OF_COPY_SETTINGS, VERSION_OF_GOSSIP, VERSION_OF_SIGNING,
+    VERSION_OF_COMPACTION, VERSION_OF_GOSSIP, VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING,
 };
-use crate::seams::ProposeError;
 use crate::topic::Topic;
 
-/// How long this node may take to make what was agreed on: a topic of very many partitions on a slow disk.
-const FOLLOW_PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for applying a committed change locally. Allows for a topic with very many partitions on a slow disk.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Topics {
-    /// A topic to publish to, made now if the node makes topics by itself.
+    /// Returns a topic to publish to, creating it if auto-creation is enabled.
     pub(crate) async fn topic_to_publish(
         &self,
         name: &TopicName,
@@ -32,7 +32,7 @@ impl Topics {
         Ok(self.topic_found_or_created(name, permit).await?.0)
     }
 
-    /// The same, and whether this call has made it.
+    /// Returns a topic to publish to, and whether this call created it.
     pub(crate) async fn topic_found_or_created(
         &self,
         name: &TopicName,
@@ -45,7 +45,7 @@ impl Topics {
         }
     }
 
-    /// Of several publishers that meet here, on whatever nodes, one makes the topic and all use it.
+    /// Finds or creates a topic. If publishers race, on any nodes, one creates the topic and all use it.
     async fn find_or_create(
         &self,
         name: &TopicName,
@@ -70,7 +70,7 @@ impl Topics {
         self.create_topic_as(self.new_topic_id(), new, permit).await
     }
 
-    /// The same with an identity that was given to no topic yet.
+    /// Creates a topic with the given unused id.
     pub(crate) async fn create_topic_as(
         &self,
         id: TopicId,
@@ -83,12 +83,14 @@ impl Topics {
         let in_sync_min = new.in_sync_min;
         if let Some(min) = in_sync_min {
             self.check_in_sync_min(min, copies)?;
-            self.remote.know_version(VERSION_OF_COPY_SETTINGS).await?;
+            self.remote
+                .require_version(VERSION_OF_REPLICA_SETTINGS)
+                .await?;
         }
         let created = self.node.time();
         let places = match new.mode {
             Mode::Gossip => {
-                self.remote.know_version(VERSION_OF_GOSSIP).await?;
+                self.remote.require_version(VERSION_OF_GOSSIP).await?;
                 copies.map_or(Ok(()), |copies| self.check_copies(copies))?;
                 self.create_subscriptions_topic().await?;
                 Some(Vec::new())
@@ -107,7 +109,7 @@ impl Topics {
             failure = self.agree(&name, command, permit).await.err();
         }
         if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
-            // The caller is told that there is no topic, so there should be none.
+            // Roll back, so that a failed creation leaves no topic.
             let taken_back = self
                 .agree(&name, Command::DeleteTopic { id }, Permit::Node)
                 .await;
@@ -115,7 +117,7 @@ impl Topics {
             return Err(error);
         }
         let topic = self.by_id(id);
-        // Deleted again already, by somebody who saw it.
+        // Another client may already have deleted the topic.
         let topic = topic.ok_or(TopicError::Unknown(TopicRef::Name(name)))?;
         Ok(self.described(&topic))
     }
@@ -163,14 +165,16 @@ impl Topics {
             let copies = changes.copies.unwrap_or_else(|| topic.copies().copies);
             self.check_in_sync_min(min, copies)?;
         }
-        self.remote.know_version(VERSION_OF_COPY_SETTINGS).await?;
+        self.remote
+            .require_version(VERSION_OF_REPLICA_SETTINGS)
+            .await?;
         let id = topic.id;
         self.agree(name, Command::ConfigureCopies { id, changes }, permit)
             .await?;
         Ok(self.described(&topic))
     }
 
-    /// Lets the cluster agree on a change of this topic, and waits until this node has followed.
+    /// Proposes a change to a topic, and waits until this node has applied it.
     pub(crate) async fn agree(
         &self,
         name: &TopicName,
@@ -180,7 +184,7 @@ impl Topics {
         self.node.registration.check()?;
         let outcome = permit.propose(&self.node, command).await?;
         let outcome = outcome.map_err(|error| refused(error, name))?;
-        let until = Instant::now() + FOLLOW_PATIENCE;
+        let until = Instant::now() + APPLY_TIMEOUT;
         let followed = self.applied.reached(self.node.catalog().revision());
         if timeout_at(until, followed).await.is_err() {
             return Err(TopicError::Unavailable(Outage::ChangeNotApplied));
@@ -191,7 +195,6 @@ impl Topics {
         Ok(outcome)
     }
 
-    /// A new identity.
     pub(crate) fn new_topic_id(&self) -> TopicId {
         let mut bytes = [0; 16];
         self.node.entropy.fill(&mut bytes);
@@ -203,18 +206,18 @@ impl Topics {
         new: NewTopic,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
-        self.remote.know_version(VERSION_OF_COMPACTION).await?;
+        self.remote.require_version(VERSION_OF_COMPACTION).await?;
         let name = self.create_topic(new, permit).await?.name;
         let compacted = self.set_compaction(&name, true, permit).await;
         if let Err(error) = &compacted {
-            // The caller is told that there is no topic, so there should be none.
+            // Roll back, so that a failed creation leaves no topic.
             let taken_back = self.delete_topic(&name, Permit::Node).await;
             tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
         }
         compacted
     }
 
-    /// Lets a topic keep only the newest record of each key, or all from now on.
+    /// Turns compaction on or off.
     pub(crate) async fn set_compaction(
         &self,
         name: &TopicName,
@@ -223,7 +226,7 @@ impl Topics {
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         if is_on {
-            self.remote.know_version(VERSION_OF_COMPACTION).await?;
+            self.remote.require_version(VERSION_OF_COMPACTION).await?;
         }
         if self.node.catalog().is_compacted(topic.id) != is_on {
             let command = Command::Compact {
@@ -235,7 +238,7 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    /// Creates a gossiped topic whose batches are signed.
+    /// Creates a gossip topic whose batches are signed.
     pub(crate) async fn create_signed(
         &self,
         new: NewTopic,
@@ -244,20 +247,20 @@ impl Topics {
         if new.mode != Mode::Gossip {
             return Err(TopicError::Setting(InvalidSetting::SignedWithoutGossip));
         }
-        self.remote.know_version(VERSION_OF_SIGNING).await?;
+        self.remote.require_version(VERSION_OF_SIGNING).await?;
         let (id, name) = (self.new_topic_id(), new.name.clone());
         let sign = |is_on| Command::Sign { id, is_on };
         self.agree(&name, sign(true), permit).await?;
         let made = self.create_topic_as(id, new, permit).await;
         if made.is_err() {
-            // Nothing depends on it.
+            // Best effort: a leftover flag for an unused id is harmless.
             let _ = self.agree(&name, sign(false), Permit::Node).await;
         }
         made
     }
 }
 
-/// A refusal of a change of this topic.
+/// Converts a failed proposal for the topic `name` into a topic error.
 fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
         ProposeError::Refused(refusal) if refusal.is_of_too_many_topics() => {
@@ -279,8 +282,8 @@ fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     }
 }
 
-/// The command that creates a topic on these nodes. Without nodes each partition has one copy, which all releases
-/// understand.
+/// Returns the command that creates a topic with the replica assignment `places`. Without an assignment, returns the
+/// single-replica command that all releases support.
 pub(crate) fn creation(
     id: TopicId,
     new: NewTopic,

@@ -1,8 +1,8 @@
-//! Readers that come before their topic.
+//! Lets readers wait for a topic that does not exist yet.
 //!
-//! To a reader, a topic that a publish would create is one without records: the reader waits, and gets all of them from the
-//! first one on, whatever it wanted to begin with. The same holds when a topic is deleted and made again. Reading makes no
-//! topic, and nothing is remembered but the names that somebody waits for at this moment.
+//! To a reader, a topic that a publish would create looks empty. The reader waits, and then gets all records from the
+//! first, regardless of its start position. The same applies when a topic is deleted and recreated. Reading never
+//! creates a topic, and only the names with waiting readers are kept in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,32 +18,32 @@ use crate::waiters::{Waiter, Waiters};
 
 /// The names of topics that readers wait for, each with the number of those readers.
 #[derive(Debug, Default)]
-pub(crate) struct Expected(Mutex<BTreeMap<TopicName, (usize, Arc<Waiters>)>>);
+pub(crate) struct AwaitedTopics(Mutex<BTreeMap<TopicName, (usize, Arc<Waiters>)>>);
 
 /// A reader that waits for a topic. The name is forgotten with its last reader.
-pub(crate) struct Expecting<'a> {
-    expected: &'a Expected,
+pub(crate) struct TopicWaiter<'a> {
+    expected: &'a AwaitedTopics,
     name: &'a TopicName,
     pub(crate) waiter: Waiter,
 }
 
-impl Expected {
+impl AwaitedTopics {
     pub(crate) fn expect<'a>(
         &'a self,
         name: &'a TopicName,
         new: impl FnOnce() -> Arc<Waiters>,
-    ) -> Expecting<'a> {
+    ) -> TopicWaiter<'a> {
         let mut names = self.0.lock();
         let (count, waiters) = names.entry(name.clone()).or_insert_with(|| (0, new()));
         *count += 1;
-        Expecting {
+        TopicWaiter {
             expected: self,
             name,
             waiter: waiters.wait_for([]),
         }
     }
 
-    /// The topic exists now.
+    /// Wakes the readers of a topic that now exists.
     pub(crate) fn notify(&self, name: &TopicName) {
         if let Some((_, waiters)) = self.0.lock().get(name) {
             waiters.notify_all();
@@ -55,7 +55,7 @@ impl Expected {
     }
 }
 
-impl Drop for Expecting<'_> {
+impl Drop for TopicWaiter<'_> {
     fn drop(&mut self) {
         let mut names = self.expected.0.lock();
         match names.get_mut(self.name) {
@@ -66,13 +66,13 @@ impl Drop for Expecting<'_> {
 }
 
 impl Topics {
-    /// Whether a publish through this node would make a topic of this name.
+    /// Returns true if a publish through this node would create a topic with this name.
     pub(crate) fn would_create(&self, name: &TopicName) -> bool {
         self.node.options.auto_create_topics && !name.is_internal()
     }
 
-    /// Whether a cursor is of a topic that was deleted, or never of any.
-    pub(crate) fn is_of_none(&self, cursor: &Cursor) -> bool {
+    /// Returns true if a cursor belongs to a deleted topic, or was issued before its topic existed.
+    pub(crate) fn has_no_topic(&self, cursor: &Cursor) -> bool {
         let is_gone = |id: TopicId| self.by_id(id).is_none() && self.node.catalog().is_deleted(id);
         cursor.awaits_topic() || is_gone(cursor.topic())
     }
@@ -85,7 +85,7 @@ impl Topics {
         }
     }
 
-    /// A topic to read from; `None` if there is none and a publish would create it.
+    /// Returns a topic to read from, or `None` if it does not exist and a publish would create it.
     pub(crate) async fn find_expected(
         &self,
         name: &TopicName,

@@ -1,4 +1,4 @@
-//! Hark's own topics. Each has the same id in every cluster, so two nodes that create it at once create one.
+//! Hark's internal topics. Their ids are fixed, so concurrent creations by two nodes yield one topic.
 
 use catalog::{Command, Refusal};
 use model::limits::GROUPS_LOG_SEGMENT_BYTES;
@@ -6,11 +6,11 @@ use model::{Mode, TopicId, TopicName};
 
 use super::Topics;
 use crate::api::{BrokerOptions, TopicSettings};
+use crate::environment::ProposeError;
 use crate::error::{Outage, TopicError, TopicRef};
-use crate::seams::ProposeError;
 
 pub(crate) const SUBSCRIPTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__subscribe");
-/// Only the last record of each log counts.
+/// Retention is small, because only the last record of each log matters.
 const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
     retention: None,
     retention_bytes: Some(4 << 20),
@@ -22,7 +22,7 @@ pub(crate) const PROGRESS_ID: TopicId = TopicId::from_bytes(*b"hark-__progress-"
 pub(crate) const GROUPS_ID: TopicId = TopicId::from_bytes(*b"hark-__groups-at");
 
 impl Topics {
-    /// Creates a gossiped topic that every node keeps. Idempotent.
+    /// Creates a gossip topic that every node replicates. Idempotent.
     pub(crate) async fn create_internal_topic(
         &self,
         id: TopicId,
@@ -43,21 +43,21 @@ impl Topics {
             created: self.node.time(),
         });
         match made.await {
-            // Another node may have made it a moment ago.
+            // Another node may have just created the topic.
             Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
             Err(ProposeError::Unavailable(_)) => Err(TopicError::Unavailable(Outage::NoMajority)),
             Err(error) => Err(TopicError::Unavailable(error.into())),
         }
     }
 
-    /// Creates `__subscriptions`, if there is none.
+    /// Creates `__subscriptions` if it does not exist.
     pub(crate) async fn create_subscriptions_topic(&self) -> Result<(), TopicError> {
         self.create_internal_topic(SUBSCRIPTIONS_ID, "__subscriptions", SUBSCRIPTIONS_SETTINGS)
             .await
     }
 }
 
-/// What holds for a topic where it sets nothing. Internal topics keep their records permanently, in small segments.
+/// Returns the default settings for a topic. Internal topics have unlimited retention and small segments.
 pub(crate) fn defaults_of(topic: &TopicName, options: &BrokerOptions) -> TopicSettings {
     match topic.is_internal() {
         true => TopicSettings {

@@ -1,5 +1,5 @@
-//! Which nodes keep copies. The controller's broker chooses them and writes them into the command, so no
-//! node that replays it depends on how they were chosen.
+//! Assigns replicas to nodes. The proposing broker writes the assignment into the command, so applying it does not
+//! depend on the placement algorithm.
 
 mod plan;
 
@@ -11,23 +11,22 @@ use model::{NodeId, TopicId};
 
 use super::Topics;
 use crate::error::{InvalidSetting, Limit, TopicError};
-use crate::remote::version::VERSION_OF_COPIES;
-use crate::revision::{News, every};
+use crate::remote::version::VERSION_OF_REPLICATION;
+use crate::revision::{RevisionWatcher, every};
 use crate::topic::Topic;
 
-/// How often the controller looks whether copies lie where they should.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a command may take before the next look.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The interval at which the controller checks the placement.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The timeout for proposing a reassignment.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Most partitions that one command changes, or that are handed over together.
-pub(crate) const CHANGED_AT_ONCE: usize = 500;
+/// The maximum number of partitions in one command or leadership transfer.
+pub(crate) const CHANGES_PER_COMMAND_MAX: usize = 500;
 
 impl Topics {
-    /// Sees to it that all partitions have their copies, and that these are spread evenly, while this node is the
-    /// controller and until it is stopped.
-    pub(crate) async fn balance_replicas(self: Arc<Self>, mut stopped: News) {
-        let mut ticks = every(LOOK_INTERVAL);
+    /// Keeps all partitions fully replicated and evenly spread, while this node is the controller. Runs until shutdown.
+    pub(crate) async fn balance_replicas(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut ticks = every(CHECK_INTERVAL);
         let mut seen = None;
         while stopped.unless_changed(ticks.tick()).await.is_some() {
             let revision = self.node.catalog().revision();
@@ -44,19 +43,24 @@ impl Topics {
         }
     }
 
-    /// False when there may be more to do.
+    /// Proposes the next reassignments. Returns true if there was nothing to do.
     async fn place_copies(&self) -> bool {
         let changes = plan::next_changes(&self.node.catalog(), self.default_copies());
         if changes.is_empty() {
             return true;
         }
-        if self.remote.know_version(VERSION_OF_COPIES).await.is_err() {
+        if self
+            .remote
+            .require_version(VERSION_OF_REPLICATION)
+            .await
+            .is_err()
+        {
             return false;
         }
-        for changes in changes.chunks(CHANGED_AT_ONCE) {
+        for changes in changes.chunks(CHANGES_PER_COMMAND_MAX) {
             let (changes, count) = (changes.to_vec(), changes.len());
             let command = Command::ChangePartitions { changes };
-            match self.node.propose_within(PATIENCE, command).await {
+            match self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
                 Ok(()) => tracing::debug!(partitions = count, "reassigned copies"),
                 Err(error) => tracing::debug!(%error, "could not reassign copies yet"),
             }
@@ -68,19 +72,19 @@ impl Topics {
         usize::from(self.node.options.default_copies)
     }
 
-    /// How many copies each partition of a topic is to have.
-    pub(crate) fn wanted_copies(&self, topic: TopicId) -> usize {
+    /// Returns the target replication factor of a topic.
+    pub(crate) fn target_replicas(&self, topic: TopicId) -> usize {
         let catalog = self.node.catalog();
-        // While a node runs a release without copies, there are none.
-        let has_copies = catalog.version() >= VERSION_OF_COPIES;
+        // No replication while any node runs a release without it.
+        let has_copies = catalog.version() >= VERSION_OF_REPLICATION;
         let topic = catalog.topic_by_id(topic).filter(|_| has_copies);
         topic.map_or(1, |topic| {
             plan::wanted(&catalog, topic, self.default_copies())
         })
     }
 
-    /// How a new topic is to be made: with these copies, or with as many as the node gives to topics that do
-    /// not say.
+    /// Returns the replica assignment for a new topic, with `copies` replicas or the node's default. `None` means that
+    /// the topic starts with a single replica, for compatibility with older releases.
     pub(crate) async fn places(
         &self,
         topic: TopicId,
@@ -88,7 +92,7 @@ impl Topics {
         copies: Option<u16>,
     ) -> Result<Option<Vec<Vec<NodeId>>>, TopicError> {
         let catalog = self.node.catalog();
-        let there = willing(&catalog);
+        let there = available_nodes(&catalog);
         let wanted = match copies {
             Some(copies) => {
                 self.check_copies(copies)?;
@@ -100,13 +104,13 @@ impl Topics {
                 .default_copies
                 .min(u16::try_from(there).unwrap_or(u16::MAX)),
         };
-        let is_said = copies.is_some();
-        if wanted <= 1 && !is_said && catalog.version() < VERSION_OF_COPIES {
+        let is_explicit = copies.is_some();
+        if wanted <= 1 && !is_explicit && catalog.version() < VERSION_OF_REPLICATION {
             return Ok(None);
         }
-        let known = self.remote.know_version(VERSION_OF_COPIES).await;
-        if known.is_err() && (wanted <= 1 || !is_said) {
-            // They come later.
+        let known = self.remote.require_version(VERSION_OF_REPLICATION).await;
+        if known.is_err() && (wanted <= 1 || !is_explicit) {
+            // The balancer adds the replicas later.
             return Ok(None);
         }
         known?;
@@ -120,16 +124,16 @@ impl Topics {
         })
     }
 
-    /// Checks that there are enough nodes for this many copies.
+    /// Checks that there are enough nodes for this replication factor.
     pub(crate) fn check_copies(&self, copies: u16) -> Result<(), TopicError> {
-        let there = willing(&self.node.catalog());
+        let there = available_nodes(&self.node.catalog());
         match usize::from(copies) > there.max(1) {
             true => Err(TopicError::Replication(copies)),
             false => Ok(()),
         }
     }
 
-    /// Checks that a topic with this number of copies (the node's default if none is given) can have `min` of them in sync.
+    /// Checks that a topic with `copies` replicas (or the node's default) can reach an ISR of size `min`.
     pub(crate) fn check_in_sync_min(
         &self,
         min: u16,
@@ -147,7 +151,7 @@ impl Topics {
         }
     }
 
-    /// The nodes that keep a topic whether or not anybody is subscribed there.
+    /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.
     pub(crate) fn homes(&self, topic: &Topic) -> Vec<NodeId> {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().filter(|node| !node.awaits_disk);
@@ -155,12 +159,12 @@ impl Topics {
             nodes.partition(|node| node.state == NodeState::Active);
         let nodes = if active.is_empty() { others } else { active };
         let nodes = nodes.into_iter().map(|node| node.id);
-        overlay::homes(topic.id, nodes, self.wanted_copies(topic.id))
+        overlay::homes(topic.id, nodes, self.target_replicas(topic.id))
     }
 }
 
-/// How many nodes take copies now.
-fn willing(catalog: &Catalog) -> usize {
+/// Returns the number of nodes that can accept new replicas.
+fn available_nodes(catalog: &Catalog) -> usize {
     let nodes = catalog.nodes();
     nodes
         .filter(|node| node.state == NodeState::Active && !node.fenced && !node.awaits_disk)

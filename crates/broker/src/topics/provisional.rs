@@ -1,7 +1,7 @@
-//! Creates the gossiped topic for a first publish, with or without a majority.
+//! Creates a gossip topic on its first publish, with or without a majority.
 //!
-//! Its id is derived from its name. Nodes that cannot reach each other therefore create the same topic, and their origin
-//! logs converge as those of any gossiped topic do. Without a majority the topic is provisional until `adoption` has
+//! The id is derived from the name. Nodes that cannot reach each other therefore create the same topic, and their
+//! origin logs converge as in any gossip topic. Without a majority the topic is provisional until `adoption` has
 //! resolved it.
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::error::{Outage, TopicError};
 use crate::metadata::provisional::{Entry, Stage};
 use crate::topic::Topic;
 
-/// The time that the cluster has to agree on a topic before it is created provisionally.
+/// The time that the cluster has to commit a topic before it is created provisionally.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that this node has to open a topic that is in its view of the catalog.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ impl Topics {
             && !redact::contains_credential(name.as_str())
     }
 
-    /// Returns true if only this node's view has the topic, and not the agreed catalog.
+    /// Returns true if the topic exists only in this node's view, and not in the committed catalog.
     pub(crate) fn is_provisional(&self, id: TopicId) -> bool {
         self.node.provisional.contains(id)
             && !self.node.cluster.catalog().is_id_used(id)
@@ -88,7 +88,7 @@ impl Topics {
         id: TopicId,
         name: &TopicName,
     ) -> Result<bool, TopicError> {
-        self.node.registration.check_alone()?;
+        self.node.registration.check_not_replaced()?;
         // Serializes creations, and keeps the reconciler out.
         let _inventory = self.applied.inventory.lock().await;
         let view = self.node.catalog();

@@ -1,4 +1,4 @@
-//! Makes this node's part of one topic.
+//! Creates and opens the local replicas of a topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,66 +19,65 @@ use crate::error::{StoreFailure, TopicError};
 use crate::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
 use crate::node::Node;
 use crate::node::counts::Counts;
-use crate::replica::fresh::Fresh;
-use crate::replica::origin::Grown;
+use crate::replica::origin::GrownLogs;
+use crate::replica::partial::{NodeBatchCache, PartialBatchCache};
 use crate::replica::producers::ProducerTable;
-use crate::replica::unfinished::{Kept, Unfinished};
-use crate::replica::{Cache, Context, Held, LeftOut, Replica};
+use crate::replica::tail::TailCache;
+use crate::replica::{Cache, Context, RecoveredState, Replica, SkippedOffsets};
 use crate::topic::Topic;
 use crate::topic::duplicates::Duplicates;
 use crate::waiters::Waiters;
 
-/// Writes the first records of new replicas that this node leads in these epochs. Also gets the number of partitions
-/// and the time.
+/// A hook that writes the first records of new replicas. Receives the partitions that this node leads with their
+/// epochs, the topic's partition count, and the time.
 pub(crate) type Prefill =
     fn(&dyn Store, &[(PartitionId, LeaderEpoch)], u32, Timestamp) -> Result<(), StoreError>;
 
-/// What all topics and replicas of the node share.
+/// The state shared by all topics and replicas of the node.
 #[derive(Debug, Clone)]
-pub(crate) struct Shared {
+pub(crate) struct ReplicaResources {
     pub(crate) counts: Arc<Counts>,
-    /// Notified when there is more for those who copy from this node.
-    pub(crate) copying: Arc<Notify>,
-    pub(crate) grown: Arc<Grown>,
+    /// Notified when followers have new batches to fetch.
+    pub(crate) replication: Arc<Notify>,
+    pub(crate) grown: Arc<GrownLogs>,
     fresh_bytes: Arc<AtomicUsize>,
-    unfinished: Arc<Mutex<Kept>>,
+    partial: Arc<Mutex<NodeBatchCache>>,
     runtime: Handle,
 }
 
-/// Why this node's part of a topic is not made.
+/// A failure to create or open a topic's local replicas.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The store or `hark.db` did not take it.
+    /// A write to the store or to `hark.db` failed.
     #[error("{0}")]
     Topic(TopicError),
-    /// What is in the store cannot be read.
+    /// The stored data cannot be read.
     #[error("{0}")]
     Unreadable(String),
 }
 
-/// What is to be done for one topic, off the async workers.
-struct Work {
-    /// With everything that is to be held.
+/// The blocking work that opens one topic's replicas.
+struct OpenPlan {
+    /// The topic's new row, which lists all its local replicas.
     row: TopicRow,
     settings: PartitionSettings,
-    /// What is known of batches in two logs, if the topic is gossiped.
+    /// Set for a gossip topic.
     duplicates: Option<Arc<Duplicates>>,
-    /// Whether the store and `hark.db` have to be told of any of it.
-    is_news: bool,
-    /// Whether the settings are others than `hark.db` knows.
+    /// True if any replica is new to the store and to `hark.db`.
+    has_new_replicas: bool,
+    /// True if the settings differ from those in `hark.db`.
     is_configured: bool,
-    /// Partitions that begin again after all their records were lost, and where.
+    /// New partitions that must start above offset 0, with their start offsets.
     restarted: Vec<(PartitionId, Offset)>,
-    /// Partitions that are new here and led by this node, and since when.
+    /// New partitions that this node leads, with their leader epochs.
     led: Vec<(PartitionId, LeaderEpoch)>,
     now: Timestamp,
-    /// Partitions to open, with what is known of their producers.
+    /// The partitions to open, with their producer snapshots.
     open: Vec<(PartitionId, Option<SavedProducers>)>,
 }
 
 impl Topics {
-    /// Makes and opens the partitions that are to be here and are not, and tells the store of settings
-    /// that are new.
+    /// Creates and opens the replicas `mine`, and passes changed settings to the store.
     pub(crate) async fn open_replicas(
         &self,
         topic: &Topic,
@@ -106,14 +105,14 @@ impl Topics {
         Ok(())
     }
 
-    /// What has to be done, if anything.
+    /// Plans the work for a topic. Returns `None` if there is nothing to do.
     fn work(
         &self,
         topic: &Topic,
         agreed: &catalog::Topic,
         mine: &[PartitionIndex],
         inventory: &Inventory,
-    ) -> Option<Work> {
+    ) -> Option<OpenPlan> {
         let before = inventory.rows.get(&topic.id);
         let is_configured = before.is_some_and(|row| row.settings != agreed.settings);
         if mine.is_empty() && !is_configured {
@@ -140,7 +139,7 @@ impl Topics {
                 .is_led_by(self.node.id())
                 .then_some((id, agreed.leader_epoch))
         });
-        Some(Work {
+        Some(OpenPlan {
             restarted: restarted.collect(),
             led: led.collect(),
             now,
@@ -156,20 +155,21 @@ impl Topics {
             },
             settings: topic.effective().of_store(),
             duplicates: topic.duplicates().cloned(),
-            is_news: !new.is_empty(),
+            has_new_replicas: !new.is_empty(),
             is_configured,
         })
     }
 
-    /// Where the partitions of a topic begin whose name another one had before: behind all offsets that it can have given, so
-    /// that a partition and an offset always mean the same record.
+    /// Returns the start offset of a successor topic's partitions. It lies above every offset of the predecessors, so
+    /// that a partition and an offset always identify the same record.
     fn begins_after_others(&self, topic: &Topic) -> Option<Offset> {
         let has_others = || !self.node.catalog().before(topic.id).is_empty();
         let first = OriginEpoch::after(Offset::ZERO, topic.created).first_offset();
         (topic.needs_leaders() && has_others()).then_some(first)
     }
 
-    /// Whether this node leads a partition that others have led and it has never held: what they had is lost.
+    /// Returns true if this node leads a new local replica in a later epoch, which means that the earlier leaders'
+    /// records are lost.
     fn leads_after_loss(&self, topic: &Topic, index: PartitionIndex) -> bool {
         let Some(agreed) = topic.partition(index).map(|partition| partition.agreed()) else {
             return false;
@@ -178,7 +178,7 @@ impl Topics {
         is_later && agreed.leader == Some(self.node.id()) && !topic.name.is_internal()
     }
 
-    fn open_replica(&self, topic: &Topic, id: PartitionId, mut held: Held) {
+    fn open_replica(&self, topic: &Topic, id: PartitionId, mut held: RecoveredState) {
         held.marks = self.ages.of(id, held.bounds);
         let shared = &self.shared;
         let is_own = !topic.needs_leaders() && self.node.own_slot() == Some(id.index);
@@ -187,18 +187,18 @@ impl Topics {
             mode: topic.mode(),
             waiters: Arc::clone(&topic.waiters),
             counts: match topic.name.is_internal() {
-                // Not among what users published.
+                // Internal topics do not count towards the publish metrics.
                 true => Arc::default(),
                 false => Arc::clone(&shared.counts),
             },
-            copying: Arc::clone(&shared.copying),
+            replication: Arc::clone(&shared.replication),
             grown: is_own.then(|| Arc::clone(&shared.grown)),
-            closed: Arc::clone(&topic.state.former),
+            closed: Arc::clone(&topic.state.superseded),
             follows_others: self.begins_after_others(topic).is_some(),
         };
         let cache = Cache {
-            fresh: Fresh::new(Arc::clone(&shared.fresh_bytes)),
-            unfinished: Unfinished::new(Arc::clone(&shared.unfinished)),
+            tail: TailCache::new(Arc::clone(&shared.fresh_bytes)),
+            partial: PartialBatchCache::new(Arc::clone(&shared.partial)),
         };
         let replica = Arc::new(Replica::new(id, held, cache, context));
         if replica.snapshot.has_producers.load(Ordering::Relaxed) {
@@ -214,21 +214,21 @@ impl Topics {
     }
 }
 
-impl Work {
-    /// Runs off the async workers: it reads and may write.
+impl OpenPlan {
+    /// Blocks on disk I/O.
     fn carry_out(
         self,
         store: &dyn Store,
         metadata: &Metadata,
         prefill: Option<Prefill>,
-    ) -> Result<BTreeMap<PartitionIndex, Held>, Failure> {
+    ) -> Result<BTreeMap<PartitionIndex, RecoveredState>, Failure> {
         let noted = |error: rusqlite::Error| Failure::from(MetadataError::from(error));
         if self.is_configured {
             metadata
                 .configure_topic(self.row.id, &self.row.settings)
                 .map_err(noted)?;
         }
-        if self.is_news || self.is_configured {
+        if self.has_new_replicas || self.is_configured {
             store.create_partitions(&self.row.held_ids(), self.settings)?;
         }
         for (id, at) in self.restarted {
@@ -240,7 +240,7 @@ impl Work {
         if let Some(prefill) = prefill {
             prefill(store, &self.led, self.row.partitions, self.now)?;
         }
-        if self.is_news {
+        if self.has_new_replicas {
             metadata.hold(&self.row).map_err(noted)?;
         }
         if self.is_configured {
@@ -257,64 +257,64 @@ impl Work {
     }
 }
 
-/// Where a partition begins after all its records were lost: behind every offset that it can have given,
-/// so that a reader who comes back is told of the gap and misses nothing new. Up to four million records a
-/// second fit below, and for sixty years it is a number that JSON carries exactly.
+/// Returns the start offset of a partition that lost all its records. It lies above every offset that the partition can
+/// have assigned, so a returning reader sees a gap and misses no new record. This allows for four million records a
+/// second, and stays exact in a JSON number for sixty years.
 fn restart_offset(created: Timestamp, now: Timestamp) -> Offset {
     let age = now.as_millis().saturating_sub(created.as_millis());
     let minutes = u64::try_from(age / 60_000).unwrap_or(0) + 1;
     Offset::new(minutes << 28).unwrap_or(Offset::MAX)
 }
 
-/// What a partition holds.
+/// Recovers a partition's state from the store.
 fn find(
     store: &dyn Store,
     id: PartitionId,
     saved: Option<SavedProducers>,
     duplicates: Option<&Duplicates>,
-) -> Result<Held, Failure> {
+) -> Result<RecoveredState, Failure> {
     let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
     let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
     let producers = match saved {
         Some(saved) => Some(replay(store, bounds, &saved)?),
         None => None,
     };
-    let left_out = match duplicates {
+    let skipped = match duplicates {
         Some(duplicates) => {
             let replayed = duplicates.replay(store, id, bounds);
             replayed.map_err(|error| unreadable(id, &error))?;
-            LeftOut::find(store, id, bounds)
+            SkippedOffsets::find(store, id, bounds)
         }
-        None => LeftOut::default(),
+        None => SkippedOffsets::default(),
     };
-    Ok(Held {
+    Ok(RecoveredState {
         bounds,
         bytes,
         producers,
-        left_out,
+        skipped,
         marks: Marks::default(),
     })
 }
 
-/// What producers had written by the end of the log: the snapshot, and the batches behind it.
+/// Rebuilds the producer table from the snapshot and the batches after it.
 fn replay(
     store: &dyn Store,
     bounds: Bounds,
     saved: &SavedProducers,
 ) -> Result<ProducerTable, Failure> {
     let id = saved.partition;
-    // A snapshot of more than there is was taken of another log: a restored backup, perhaps.
+    // A snapshot beyond the log's end belongs to another log, for example after a backup was restored.
     let table = (saved.up_to <= bounds.end).then(|| ProducerTable::decode(&saved.table));
     let Some(mut table) = table.flatten() else {
-        tracing::warn!(partition = %id, "what producers had written is not known; retries from before this start may be appended twice");
+        tracing::warn!(partition = %id, "the producer snapshot is unusable; retries from before this start may be appended twice");
         return Ok(ProducerTable::lacking());
     };
     if saved.up_to < bounds.start {
-        // Records were deleted that the snapshot does not know. Who wrote them may go on with any number.
+        // Batches after the snapshot were deleted, so their producers may continue at any sequence number.
         table = ProducerTable::lacking();
     }
     let behind = saved.up_to.max(bounds.start)..bounds.end;
-    // They may be taken back.
+    // Treat the batches as uncommitted, because they may still be truncated.
     let note = |batch: &Batch| table.record(&batch.header(), saved.up_to);
     crate::topic::replay::replay(store, id, behind, note)
         .map_err(|error| unreadable(id, &error))?;
@@ -352,15 +352,15 @@ impl From<Failure> for TopicError {
     }
 }
 
-impl Shared {
-    /// To be called on the runtime that the broker lives on.
+impl ReplicaResources {
+    /// Must be called on the broker's runtime.
     pub(crate) fn new(node: &Node) -> Self {
         Self {
             counts: Arc::clone(&node.counts),
             grown: Arc::default(),
-            copying: Arc::default(),
+            replication: Arc::default(),
             fresh_bytes: Arc::default(),
-            unfinished: Arc::default(),
+            partial: Arc::default(),
             runtime: Handle::current(),
         }
     }

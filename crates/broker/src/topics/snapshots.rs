@@ -1,4 +1,4 @@
-//! Saves what idempotent producers wrote, so that a restart need not read it from the logs.
+//! Saves snapshots of the producer tables, so that a restart need not replay whole logs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -16,29 +16,28 @@ use crate::error::PublishError;
 use crate::metadata::SavedProducers;
 use crate::replica::Replica;
 use crate::replica::producers::ProducerTable;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::duplicates::duplicates_id;
 
-/// How often producers are saved while they write.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What is not saved yet.
+/// The producer state that awaits the next snapshot.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     /// The replicas that idempotent producers write to.
     pub(super) replicas: Mutex<Vec<Weak<Replica>>>,
-    /// Bytes that a restart would read to learn what producers wrote.
+    /// The bytes that a restart would have to replay.
     unsaved_bytes: AtomicU64,
     save_now: Notify,
 }
 
 impl Topics {
-    pub(crate) async fn save_regularly(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn save_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                // A restart now would have much to read.
+                // The replay limit was reached.
                 () = self.snapshots.save_now.notified() => {}
                 () = sleep(SAVE_INTERVAL) => {}
             }
@@ -46,7 +45,8 @@ impl Topics {
         }
     }
 
-    /// Makes sure that a restart will look for this partition's producers, and not too far back.
+    /// Prepares for a batch of an idempotent producer. Ensures that the partition has a snapshot to replay from, and
+    /// triggers a new one at the replay limit.
     pub(crate) async fn note_producer(
         &self,
         replica: &Arc<Replica>,
@@ -75,15 +75,14 @@ impl Topics {
         Ok(())
     }
 
-    /// From now on what its producers write is saved now and then.
+    /// Registers a replica for periodic producer snapshots.
     pub(crate) fn has_producers(&self, replica: &Arc<Replica>) {
         if !replica.snapshot.has_producers.swap(true, Ordering::AcqRel) {
             self.snapshots.replicas.lock().push(Arc::downgrade(replica));
         }
     }
 
-    /// Saves what idempotent producers have written since the last time, so that a restart need not
-    /// read it. Whether all of it is saved.
+    /// Saves the producer tables that changed since the last snapshot. Returns false if the write failed.
     pub(crate) async fn save_producers(&self) -> bool {
         self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
         let mut partitions = Vec::new();
@@ -110,8 +109,8 @@ impl Topics {
             .run(move |db| db.save_producers(&saved))
             .await;
         if let Err(error) = written {
-            tracing::warn!(%error, "producers were not saved; a restart reads more");
-            // Dirty as before.
+            tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
+            // Mark the replicas as dirty again.
             for replica in partitions {
                 replica
                     .snapshot
@@ -123,10 +122,10 @@ impl Topics {
         true
     }
 
-    /// What is known of batches in two logs, of the topics in which that has changed.
+    /// Returns the duplicates tables that have changed.
     fn changed_duplicates(&self) -> Vec<SavedProducers> {
         let changed = self.gossiped().into_iter().filter_map(|topic| {
-            // Before the rest: what comes now is read again.
+            // Read the ends before encoding, so that a concurrent append is replayed rather than missed.
             let ends: Vec<_> = topic
                 .replicas()
                 .map(|log| (log.id.index, log.synced_end()))
@@ -134,7 +133,10 @@ impl Topics {
             Some(SavedProducers {
                 partition: duplicates_id(topic.id),
                 up_to: Offset::ZERO,
-                table: topic.gossip.duplicates.encode_news(ends.into_iter())?,
+                table: topic
+                    .gossip
+                    .duplicates
+                    .encode_if_changed(ends.into_iter())?,
             })
         });
         changed.collect()

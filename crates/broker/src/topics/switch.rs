@@ -1,4 +1,5 @@
-//! Changes the mode of a topic, or its number of partitions: a successor takes its name. `switching` closes the old topic.
+//! Changes a topic's mode or partition count by creating a successor that takes over its name. `switching` closes the
+//! predecessor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,19 +11,20 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Topics;
 use crate::access::Permit;
-use crate::api::{Start, TopicDescription, is_to_come};
+use crate::api::{Start, TopicDescription, is_unresolved};
 use crate::error::{InvalidSetting, Outage, PublishError, TopicError};
 use crate::remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
 use crate::topic::{GossipedTopic, Topic};
 
-/// How long this node has to learn of the change.
-const LEARN_PATIENCE: Duration = Duration::from_secs(5);
-const LEARN_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a topic takes nothing while the one before it is not complete. A node that is down then tells later where its part ends.
-const OPEN_PATIENCE: Duration = Duration::from_secs(3);
+/// The time that this node has to learn of a topic's successor.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The maximum time that a successor holds back appends while its predecessor is closing. A node that is down reports
+/// its end offsets later.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Topics {
-    /// Lets a topic go on in another mode.
+    /// Replaces a topic by a successor with this mode and partition count, unless it already has them.
     pub(crate) async fn switch_mode(
         &self,
         name: &TopicName,
@@ -46,7 +48,7 @@ impl Topics {
                 return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
             }
             Mode::Gossip => {
-                self.remote.know_version(version).await?;
+                self.remote.require_version(version).await?;
                 self.create_subscriptions_topic().await?;
                 Vec::new()
             }
@@ -55,7 +57,7 @@ impl Topics {
                 if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
                     return Err(TopicError::Partitions(partitions));
                 }
-                self.remote.know_version(version).await?;
+                self.remote.require_version(version).await?;
                 let places = self.places(next, partitions, topic.copies().copies).await?;
                 places.ok_or(TopicError::NoPlace)?
             }
@@ -69,12 +71,12 @@ impl Topics {
         };
         self.agree(name, command, permit).await?;
         let next = self.topic(name)?;
-        // From then on all nodes publish to it.
+        // Once the successor is open, all nodes publish to it.
         self.until_open(&next).await;
         Ok(self.described(&next))
     }
 
-    /// Lets a led topic go on with another number of partitions. Readers finish the old ones first, so each key keeps
+    /// Changes the partition count of a leader-mode topic. Readers finish the old partitions first, so each key keeps
     /// its order.
     pub(crate) async fn repartition(
         &self,
@@ -86,7 +88,7 @@ impl Topics {
         self.switch_mode(name, mode, Some(partitions), permit).await
     }
 
-    /// How many partitions a topic had when nodes led it last.
+    /// Returns the partition count of the topic's latest leader-mode predecessor, or the node's default.
     fn partitions_before(&self, topic: TopicId) -> u32 {
         let catalog = self.node.catalog();
         let before = catalog.before(topic).into_iter().rev();
@@ -98,7 +100,7 @@ impl Topics {
         })
     }
 
-    /// What came after a topic.
+    /// Returns the succession record of a superseded topic.
     pub(crate) fn succession(&self, topic: &Topic) -> Option<Arc<Succession>> {
         if !topic.is_former() {
             return None;
@@ -106,17 +108,16 @@ impl Topics {
         self.node.catalog().succession(topic.id).cloned()
     }
 
-    /// From which offset on the logs of a gossiped topic have what came after the change of its mode.
+    /// Returns the offset from which a superseded gossip topic's logs hold records written after the change of mode.
     pub(crate) fn late_limit(&self, topic: &GossipedTopic) -> Option<Offset> {
         let after = self.succession(topic)?;
         Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
     }
 
-    /// Waits until the topic that had this name before takes nothing more on any node, and this node has merged its provisional
-    /// topic of that name. So what is published now comes after
-    /// everything that was acknowledged before, also for readers.
+    /// Waits until the topic's predecessor is closed on all nodes, and this node has merged its provisional topic of
+    /// that name. New records then follow all acknowledged ones, for readers too. Gives up after [`OPEN_TIMEOUT`].
     pub(crate) async fn until_open(&self, topic: &Topic) {
-        let until = Instant::now() + OPEN_PATIENCE;
+        let until = Instant::now() + OPEN_TIMEOUT;
         while !topic.is_open() {
             let catalog = self.node.catalog();
             let before = catalog.before(topic.id).last().copied();
@@ -129,13 +130,13 @@ impl Topics {
             }
             let mut changes = self.node.cluster.changes();
             changes.mark_unchanged();
-            let _ = timeout(LEARN_INTERVAL, changes.changed()).await;
+            let _ = timeout(POLL_INTERVAL, changes.changed()).await;
         }
     }
 
-    /// The topic that came after this one. Its leader knows that there is another; this node may not yet.
+    /// Returns a topic's successor. Waits if a remote leader has reported the change before this node learned of it.
     pub(crate) async fn successor_of(&self, topic: &Topic) -> Result<Arc<Topic>, PublishError> {
-        let until = Instant::now() + LEARN_PATIENCE;
+        let until = Instant::now() + SUCCESSOR_TIMEOUT;
         loop {
             if self.is_merged(topic.id).await {
                 return Ok(self.topic_to_publish(&topic.name, Permit::Node).await?);
@@ -148,15 +149,15 @@ impl Topics {
                 return Err(TopicError::Unavailable(Outage::SuccessorUnknown).into());
             }
             if self.refresh().await.is_err() {
-                sleep(LEARN_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
 
-    /// The topic in which reading begins, if it is not the one that has the name now.
-    pub(crate) fn topic_before(&self, topic: &Topic, start: &Start) -> Option<Arc<Topic>> {
+    /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself.
+    pub(crate) fn predecessor_at(&self, topic: &Topic, start: &Start) -> Option<Arc<Topic>> {
         let catalog = self.node.catalog();
-        // Most clusters have none.
+        // Most clusters have no successions.
         catalog.successions().next()?;
         let mut before = catalog.before(topic.id).into_iter();
         let id = match start {
@@ -166,7 +167,7 @@ impl Topics {
                 let after = catalog.succession(*id);
                 after.is_some_and(|after| after.since > *time)
             }),
-            // Offsets go on at higher numbers.
+            // A successor's offsets are higher than its predecessor's.
             Start::Offset(at) => before.find(|id| {
                 let after = catalog.succession(*id);
                 after.is_some_and(|after| after.ends.iter().any(|(_, end)| at < end))
@@ -176,14 +177,14 @@ impl Topics {
         self.by_id(id?)
     }
 
-    /// The topics that had this one's name before, the newest first.
-    pub(crate) fn topics_before(&self, topic: &Topic) -> Vec<Arc<Topic>> {
+    /// Returns a topic's predecessors, newest first.
+    pub(crate) fn predecessors_of(&self, topic: &Topic) -> Vec<Arc<Topic>> {
         let before = self.node.catalog().before(topic.id);
         let before = before.into_iter().rev();
         before.filter_map(|id| self.by_id(id)).collect()
     }
 
-    /// Where to go on, for a reader at these positions that has read all that there will ever be.
+    /// Returns the successor's id if a reader at `positions` has finished a closed topic.
     pub(crate) fn next_after(
         &self,
         topic: &Topic,
@@ -192,14 +193,14 @@ impl Topics {
         let after = self.succession(topic).filter(|after| after.is_complete())?;
         let is_at_end = |(index, at): &(PartitionIndex, Offset)| match after.end_of(*index) {
             None | Some(Offset::ZERO) => true,
-            Some(end) => !is_to_come(*at) && *at >= end,
+            Some(end) => !is_unresolved(*at) && *at >= end,
         };
         positions.iter().all(is_at_end).then_some(after.next)
     }
 }
 
-/// When the next topic begins. Offsets follow from that second, and those of one that a node has begun now must be
-/// lower.
+/// Returns the creation time of a successor. Its start offsets derive from that second, and must exceed those of any
+/// origin epoch that starts now.
 fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
     let second = Duration::from_secs(1);
     now.after(second).max(before.after(2 * second))

@@ -73,14 +73,14 @@ mod tests {
     use crate::error::{FetchError, PublishError, TopicError};
     use crate::remote::Response;
 
-    /// Returns an `Appended` response with one failed batch, laid out as the released nodes do.
+    /// Returns an `AppendOutcome` response with one failed batch, laid out as the released nodes do.
     fn released(tags: &[u8], text: &str) -> Vec<u8> {
         let length = u32::try_from(text.len()).unwrap().to_be_bytes();
         [&[1, 3, 0, 0, 0, 1, 1], tags, &length, text.as_bytes()].concat()
     }
 
     fn failed(error: PublishError) -> Response {
-        Response::Appended(vec![Err(error)])
+        Response::AppendOutcome(vec![Err(error)])
     }
 
     #[test]
@@ -121,7 +121,7 @@ mod tests {
         for (error, tags, text) in rows {
             let bytes = released(tags, text);
             assert_eq!(failed(error.clone()).encode(), bytes, "{error}");
-            let Ok(Response::Appended(read)) = Response::decode(bytes.into()) else {
+            let Ok(Response::AppendOutcome(read)) = Response::decode(bytes.into()) else {
                 panic!("{error} was not decoded");
             };
             let read = read[0].as_ref().unwrap_err();

@@ -1,4 +1,4 @@
-//! Errors. Each comes out at the other end as what it was, with its code and its message.
+//! The encoding of errors, which preserves their code and message. [`compat`](super::compat) encodes their causes.
 
 use wire::BatchError;
 use wire::batch::RecordFault;

@@ -1,4 +1,4 @@
-//! What is said about one group.
+//! The messages between a group's coordinator and the nodes that its clients connect to.
 
 use std::time::Duration;
 
@@ -13,61 +13,56 @@ use crate::api::{
 use crate::error::{GroupError, Outage};
 use crate::remote::codec::Rpc;
 
-/// What a node has heard of one consumer.
+/// The recent activity of one consumer on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Visit {
-    /// Its name; empty for commits to a group without members.
+    /// Empty for commits to a group without members.
     pub(crate) consumer: String,
-    /// Where its connection comes from.
+    /// The client's address.
     pub(crate) client: Option<String>,
-    /// When it was last heard.
+    /// The time of the last request.
     pub(crate) heard: Timestamp,
-    /// When it last committed something.
+    /// The time of the last commit.
     pub(crate) committed: Option<Timestamp>,
 }
 
-/// What is asked of a group's coordinator: the calls of the API, whole.
+/// A group operation of the API, forwarded to the coordinator.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum GroupAsk {
-    /// 1
+pub(crate) enum GroupRequest {
     Subscribe(GroupSubscribe),
-    /// 2
-    Unsubscribe { group: String, consumer: String },
-    /// 3
+    Unsubscribe {
+        group: String,
+        consumer: String,
+    },
     Poll(GroupPoll),
-    /// 4
     Commit(Commit),
-    /// 5
-    Describe { group: String },
-    /// 6
+    Describe {
+        group: String,
+    },
     Reset {
         group: String,
         topic: TopicName,
         start: Start,
     },
-    /// 7
-    Delete { group: String },
-    /// 8: a poll that reads on after this place instead of the group's commits, where the member still holds the
-    /// partition.
+    Delete {
+        group: String,
+    },
+    /// A poll that continues after this cursor instead of the group's commits, in the partitions that the member still
+    /// owns.
     PollAfter(GroupPoll, Cursor),
-    /// 9, from version 10 on: a poll with options that the other two cannot carry.
+    /// A poll with options that the other two forms cannot carry. Supported from version 10 on.
     PollWith(GroupPoll, MemberOptions),
 }
 
-/// What a coordinator answers.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum GroupAnswer {
-    /// 1
+pub(crate) enum GroupResponse {
     Done,
-    /// 2
     Assigned(Assignment),
-    /// 3
     Polled(GroupPolled),
-    /// 4
     Described(GroupDescription),
 }
 
-impl GroupAsk {
+impl GroupRequest {
     /// Returns the oldest form of a poll that carries these options.
     pub(crate) fn poll(poll: GroupPoll, options: MemberOptions) -> Self {
         match options {
@@ -84,7 +79,6 @@ impl GroupAsk {
         }
     }
 
-    /// The group that is spoken of.
     pub(crate) fn group(&self) -> &str {
         match self {
             Self::Subscribe(subscribe) => &subscribe.group,
@@ -97,23 +91,23 @@ impl GroupAsk {
         }
     }
 
-    /// Whether it may make the group.
-    pub(crate) const fn makes_group(&self) -> bool {
+    /// Returns true if the request may create the group.
+    pub(crate) const fn may_create_group(&self) -> bool {
         match self {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
-            // A member has made it before.
+            // A member's commit implies that the group exists.
             Self::Commit(commit) => commit.consumer.is_none(),
             _ => false,
         }
     }
 
-    /// Whether it ends something, so that a second try finds nothing more to do.
-    pub(crate) const fn ends_something(&self) -> bool {
+    /// Returns true if the request removes a member or group, so that "not found" on a retry means success.
+    pub(crate) const fn is_removal(&self) -> bool {
         matches!(self, Self::Unsubscribe { .. } | Self::Delete { .. })
     }
 
-    /// The answer while there is no group at all.
-    pub(crate) fn of_no_group(&self) -> GroupError {
+    /// Returns the error for this request in a cluster that has no groups yet.
+    pub(crate) fn error_without_groups(&self) -> GroupError {
         match self {
             Self::Unsubscribe { consumer, .. } => GroupError::NotMember {
                 consumer: consumer.clone(),
@@ -129,55 +123,55 @@ impl GroupAsk {
         }
     }
 
-    /// How long the answer may take by its nature.
+    /// Returns the time that the coordinator may legitimately hold the request.
     pub(crate) fn wait(&self) -> Duration {
         match self {
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
                 poll.wait.min(POLL_TIMEOUT_MAX)
             }
-            // The other members have as long to join again.
+            // The other members have this long to rejoin.
             Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
             _ => Duration::ZERO,
         }
     }
 }
 
-impl GroupAnswer {
+impl GroupResponse {
     pub(crate) fn done(self) -> Result<(), GroupError> {
         match self {
             Self::Done => Ok(()),
-            _ => Err(wrong_answer()),
+            _ => Err(wrong_response()),
         }
     }
 
     pub(crate) fn assigned(self) -> Result<Assignment, GroupError> {
         match self {
             Self::Assigned(assignment) => Ok(assignment),
-            _ => Err(wrong_answer()),
+            _ => Err(wrong_response()),
         }
     }
 
     pub(crate) fn polled(self) -> Result<GroupPolled, GroupError> {
         match self {
             Self::Polled(polled) => Ok(polled),
-            _ => Err(wrong_answer()),
+            _ => Err(wrong_response()),
         }
     }
 
     pub(crate) fn described(self) -> Result<GroupDescription, GroupError> {
         match self {
             Self::Described(description) => Ok(description),
-            _ => Err(wrong_answer()),
+            _ => Err(wrong_response()),
         }
     }
 }
 
-const fn wrong_answer() -> GroupError {
+const fn wrong_response() -> GroupError {
     GroupError::CoordinatorUnavailable(Outage::UnexpectedGroupResponse)
 }
 
 wire::coded! { Rpc:
-    enum GroupAsk {
+    enum GroupRequest {
         1 => Subscribe(subscribe),
         2 => Unsubscribe { group, consumer },
         3 => Poll(poll),
@@ -188,7 +182,7 @@ wire::coded! { Rpc:
         8 => PollAfter(poll, after),
         9 => PollWith(poll, options),
     }
-    enum GroupAnswer {
+    enum GroupResponse {
         1 => Done,
         2 => Assigned(assignment),
         3 => Polled(polled),

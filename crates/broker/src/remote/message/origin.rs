@@ -1,4 +1,4 @@
-//! Origin logs, as nodes tell each other of them.
+//! The messages that describe and push origin logs.
 
 use std::ops::Range;
 
@@ -8,41 +8,41 @@ use wire::Batch;
 use crate::api::Extent;
 use crate::remote::codec::Rpc;
 
-/// A log as a node has it.
+/// One node's replica of an origin log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LogExtent {
     pub(crate) index: PartitionIndex,
     pub(crate) extent: Extent,
-    /// Offsets that hold no message, each range from its first to one past its last.
-    pub(crate) left_out: Vec<(Offset, Offset)>,
+    /// Half-open ranges of offsets that have no message.
+    pub(crate) skipped: Vec<(Offset, Offset)>,
 }
 
 impl LogExtent {
-    /// How many messages there are between two offsets.
+    /// Returns the number of readable messages in a range of offsets.
     pub(crate) fn records(&self, offsets: Range<Offset>) -> u64 {
-        // What was deleted nobody can read any more.
+        // Deleted messages do not count.
         let offsets = offsets.start.max(self.extent.start)..offsets.end;
-        let shared = self.left_out.iter().map(|(start, end)| {
+        let shared = self.skipped.iter().map(|(start, end)| {
             let (start, end) = ((*start).max(offsets.start), (*end).min(offsets.end));
             end.since(start)
         });
-        let left_out: u64 = shared.sum();
-        offsets.end.since(offsets.start).saturating_sub(left_out)
+        let skipped: u64 = shared.sum();
+        offsets.end.since(offsets.start).saturating_sub(skipped)
     }
 }
 
-/// What comes next of an origin log.
+/// The next batches of an origin log.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Pushed {
     pub(crate) log: PartitionId,
-    /// Up to which level of the cube the receiver hands it on.
+    /// The hypercube level up to which the receiver forwards the batches.
     pub(crate) scope: u8,
-    /// The first offset that the sender keeps.
+    /// The sender's first retained offset.
     pub(crate) start: Offset,
     pub(crate) batches: Vec<Batch>,
 }
 
 wire::coded! { Rpc:
-    struct LogExtent { index, extent, left_out }
+    struct LogExtent { index, extent, skipped }
     struct Pushed { log, scope, start, batches }
 }

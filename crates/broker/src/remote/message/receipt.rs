@@ -1,4 +1,4 @@
-//! A receipt between nodes.
+//! The form of a receipt in messages between nodes.
 
 use model::{LeaderEpoch, Mode, Offset, PartitionIndex, Timestamp};
 
@@ -8,11 +8,11 @@ use crate::api::Receipt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PeerReceipt {
     pub(crate) offset: Offset,
-    /// The leader epoch under which it was accepted; of a batch that was there before, the present one.
+    /// The leader epoch in which the batch was accepted; for a duplicate, the current epoch.
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) timestamp: Timestamp,
     pub(crate) duplicate: bool,
-    /// On how many disks it is.
+    /// The number of disks that have the batch.
     pub(crate) copies: u16,
 }
 

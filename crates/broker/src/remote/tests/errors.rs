@@ -1,10 +1,10 @@
-//! Anything that may go wrong.
+//! Proptest strategies for errors.
 
 use proptest::prelude::*;
 use wire::BatchError;
 use wire::batch::RecordFault;
 
-use super::words::{index, offset, text};
+use super::strategies::{index, offset, text};
 use crate::error::{
     FetchError, GroupError, InvalidSetting, Limit, NotRegistered, Outage, PublishError,
     StoreFailure, TopicError, TopicRef,

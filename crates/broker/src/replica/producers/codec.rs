@@ -1,6 +1,6 @@
-//! A producer table as bytes, for the snapshot in `hark.db`.
+//! The encoding of a producer table, for the snapshot in `hark.db`.
 //!
-//! All integers big-endian. One version byte (1), then for each producer, longest silent first:
+//! Integers are big-endian. A version byte (1) is followed by each producer, least recently used first:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -18,7 +18,6 @@ use super::{Entry, ProducerTable, Remembered};
 
 const VERSION: u8 = 1;
 
-/// The format above.
 #[derive(Debug)]
 struct Saved;
 
@@ -30,7 +29,7 @@ type Reader<'a> = wire::codec::Reader<'a, Saved>;
 type Writer = wire::codec::Writer<Saved>;
 
 impl ProducerTable {
-    /// What is committed of the table: batches below `committed_end`, the last few of each producer.
+    /// Encodes the committed state: each producer's last few batches below `committed_end`.
     pub(crate) fn encode(&self, committed_end: Offset) -> Vec<u8> {
         let mut out = Writer::default();
         out.u8(VERSION);
@@ -42,7 +41,7 @@ impl ProducerTable {
         out.finish()
     }
 
-    /// Reads what [`ProducerTable::encode`] wrote; `None` when it is anything else.
+    /// Decodes the output of [`ProducerTable::encode`]. Returns `None` for invalid input.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut from = Reader::new(bytes).version(VERSION).ok()?;
         let mut table = Self::default();
@@ -63,7 +62,7 @@ impl ProducerTable {
 }
 
 impl Entry {
-    /// Without the batches that may still fail, the next sequence is that of the first of them.
+    /// Omits uncommitted batches, so the encoded next sequence is that of the first omitted batch.
     fn encode(&self, id: ProducerId, committed_end: Offset, out: &mut Writer) {
         let durable = self
             .batches
@@ -74,7 +73,7 @@ impl Entry {
         let next = next.map_or(self.next, |batch| batch.base_sequence);
         let skipped = durable.saturating_sub(PRODUCER_BATCHES_REMEMBERED);
         out.put(&id).put(&self.epoch).put(&next);
-        // At most five, because the others are skipped.
+        // At most five, because older batches are skipped.
         out.u8((durable - skipped) as u8);
         out.items(self.batches.iter().take(durable).skip(skipped));
     }

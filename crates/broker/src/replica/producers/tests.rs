@@ -23,7 +23,7 @@ fn batch(producer: Producer, count: u32, base: u64) -> Batch {
     batch.placed_at(Offset::new(base).unwrap(), LeaderEpoch(0))
 }
 
-/// A log of one partition: what was appended, in order, and how much of it is durable.
+/// A model of one partition's log, with its end and its durable end.
 #[derive(Default)]
 struct Log {
     table: ProducerTable,
@@ -67,10 +67,10 @@ fn word(verdict: Verdict) -> String {
 
 /// Rows of (epoch, base sequence, records, verdict) of one producer.
 #[test]
-fn what_becomes_of_a_batch() {
+fn batches_are_checked_by_epoch_and_sequence() {
     let mut log = Log::default();
     let rows: &[(u16, i32, u32, &str)] = &[
-        // An unknown producer begins where it likes.
+        // An unknown producer may start at any sequence number.
         (3, 7, 2, "append"),
         (3, 9, 1, "append"),
         (3, 7, 2, "duplicate of 0"),
@@ -87,7 +87,7 @@ fn what_becomes_of_a_batch() {
         (4, 4, 1, "append"),
         (4, 5, 1, "append"),
         (4, 6, 1, "append"),
-        // Further back than is remembered.
+        // Older than the remembered batches.
         (4, 0, 1, "0 is not 7"),
         (4, 1, 1, "duplicate of 4"),
     ];
@@ -110,7 +110,7 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn what_is_lost_may_come_again_and_what_is_durable_stays_known() {
+fn lost_batches_can_be_resent_and_durable_ones_stay_known() {
     let mut log = Log::default();
     assert_eq!(log.offer(1, 0, 0, 1), Verdict::Append);
     log.sync();
@@ -124,7 +124,7 @@ fn what_is_lost_may_come_again_and_what_is_durable_stays_known() {
 }
 
 #[test]
-fn the_longest_silent_is_forgotten_first() {
+fn the_least_recently_used_producer_is_evicted() {
     let mut log = Log::default();
     for id in 0..PRODUCERS_PER_PARTITION_MAX as u64 {
         assert_eq!(log.offer(id, 0, 0, 1), Verdict::Append);
@@ -159,7 +159,7 @@ fn nothing_but_a_snapshot_decodes() {
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// A producer sends its next batch, or one of its last few again.
+    /// A producer sends its next batch, or retries a recent one.
     Send {
         id: u64,
         back: usize,
@@ -180,18 +180,16 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 0..80)
 }
 
-/// What a well-behaved client knows: the batches it sent, in order, with the sequence of each.
+/// A well-behaved client, with the base sequence and length of each batch that it sent.
 #[derive(Default)]
 struct Client {
     sent: Vec<(i32, u32)>,
-    /// How many of them were acknowledged, by offset.
+    /// The offsets of the acknowledged batches.
     acknowledged: Vec<u64>,
 }
 
 proptest! {
-    /// Clients that retry what was not acknowledged, and sometimes what was, have each batch in the
-    /// log exactly once and in order, whatever is lost in between and however often the table is
-    /// rebuilt from a snapshot.
+    /// Each batch is stored exactly once and in order, despite retries, failed writes and restarts from a snapshot.
     #[test]
     fn each_batch_once(steps in steps()) {
         let mut log = Log::default();
@@ -223,7 +221,7 @@ proptest! {
                             Verdict::Duplicate(found) => {
                                 prop_assert_eq!(found.base_offset.get(), original);
                             }
-                            // Pushed out by batches on their way: never appended again.
+                            // Evicted by batches in flight, but still never appended twice.
                             Verdict::OutOfOrder { .. } => prop_assert!(in_flight > 0),
                             other => prop_assert!(false, "{:?}", other),
                         }

@@ -1,4 +1,4 @@
-//! What producers have written, told by the leader: a copy cannot read it where records are gone from the log.
+//! Fetches the leader's producer table, which a follower cannot rebuild from a log with deleted or compacted records.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::replica::producers::ProducerTable;
 use crate::replicate::Replication;
 
 impl Replication {
-    /// Learns what producers have written, if these batches may not tell all of it.
+    /// Fetches the producer table if `batches` may not be enough to rebuild it.
     pub(super) async fn learn_before_copying(
         &self,
         (leader, epoch): (NodeId, LeaderEpoch),
@@ -25,26 +25,27 @@ impl Replication {
         let up_to = last.header().last_offset.saturating_add(1);
         if replica.lacks_producers(up_to, catches_up) {
             let at = replica.end();
-            let told = self.ask_producers(leader, epoch, replica, at).await?;
-            replica.learn_producers(told, up_to);
+            let from_leader = self.fetch_producers(leader, epoch, replica, at).await?;
+            replica.learn_producers(from_leader, up_to);
         }
         Ok(())
     }
 
-    /// Asks the leader, and notes its answer for a start of this node with a log that is committed up to `at`. `None`
-    /// if the leader is of a version that does not tell.
-    pub(super) async fn ask_producers(
+    /// Fetches the leader's table, and saves it as the snapshot for offset `at`. Returns `None` if the leader's release
+    /// does not support the request.
+    pub(super) async fn fetch_producers(
         &self,
         leader: NodeId,
         epoch: LeaderEpoch,
         replica: &Arc<Replica>,
         at: Offset,
     ) -> Result<Option<ProducerTable>, String> {
-        let told = self.remote.producers(leader, replica.id, epoch).await?;
-        let Some((table, up_to)) = told else {
+        let from_leader = self.remote.producers(leader, replica.id, epoch).await?;
+        let Some((table, up_to)) = from_leader else {
             return Ok(None);
         };
-        let read = ProducerTable::decode(&table).ok_or("the leader's table of producers is odd")?;
+        let read =
+            ProducerTable::decode(&table).ok_or("the leader sent an invalid producer table")?;
         if !read.is_empty() {
             let saved = SavedProducers {
                 partition: replica.id,
@@ -58,6 +59,6 @@ impl Replication {
             saved.await.map_err(|error| format!("{error:?}"))?;
             self.topics.has_producers(replica);
         }
-        Ok(Some(read.told(up_to)))
+        Ok(Some(read.complete_before(up_to)))
     }
 }

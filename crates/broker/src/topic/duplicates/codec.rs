@@ -1,10 +1,10 @@
-//! What is known of batches in two logs as bytes, for `hark.db`.
+//! The encoding of the duplicates table in `hark.db`.
 //!
-//! Numbers are big-endian. A version byte (1), then three lists, each with its count (u32) before it:
+//! Integers are big-endian. A version byte (1) is followed by three lists, each prefixed with its length (u32):
 //!
-//! | each | bytes |
+//! | item | bytes |
 //! |---|---|
-//! | how far a log was read | log 4, offset 8 |
+//! | a log's end | log 4, offset 8 |
 //! | a run | producer id 8, epoch 2, log 4, first sequence 4, one past the last 4 |
 //! | a pair | log 4, offset 8, log 4, offset 8 |
 
@@ -13,11 +13,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use wire::codec::Format;
 
-use super::{Duplicates, Known, Run, Spot};
+use super::{DuplicateTable, Duplicates, Run, Spot};
 
 const VERSION: u8 = 1;
 
-/// The format above.
 #[derive(Debug)]
 struct Saved;
 
@@ -29,13 +28,13 @@ type Reader<'a> = wire::codec::Reader<'a, Saved>;
 type Writer = wire::codec::Writer<Saved>;
 
 impl Duplicates {
-    /// Its bytes, if anything has changed since the last time.
-    pub(crate) fn encode_news(&self, ends: impl Iterator<Item = Spot>) -> Option<Vec<u8>> {
+    /// Encodes the table if it has changed since the last call.
+    pub(crate) fn encode_if_changed(&self, ends: impl Iterator<Item = Spot>) -> Option<Vec<u8>> {
         let is_changed = self.is_changed.swap(false, Ordering::Relaxed);
         is_changed.then(|| self.encode(ends))
     }
 
-    /// Its bytes, for logs that end there.
+    /// Encodes the table, with the log ends that it covers.
     pub(crate) fn encode(&self, ends: impl Iterator<Item = Spot>) -> Vec<u8> {
         let ends: Vec<Spot> = ends.collect();
         let known = self.known.lock();
@@ -56,10 +55,10 @@ impl Duplicates {
         to.finish()
     }
 
-    /// Reads them back; `None` when they are anything else.
+    /// Decodes a table. Returns `None` for invalid input.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut from = Reader::new(bytes).version(VERSION).ok()?;
-        let mut known = Known::default();
+        let mut known = DuplicateTable::default();
         known.ends.extend(from.get::<Vec<Spot>>().ok()?);
         for (producer, run) in from.get::<Vec<_>>().ok()? {
             known.runs.entry(producer).or_default().push(run);

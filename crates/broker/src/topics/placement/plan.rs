@@ -1,7 +1,7 @@
-//! The next changes on the way to where copies should lie.
+//! Plans the next reassignments towards the target placement.
 //!
-//! A copy moves in two steps: the node that is to have it is added, and once that one has everything, the
-//! one that is to lose it is taken out. So there are never fewer copies than before.
+//! A replica moves in two steps: the new node is added, and the old one is removed once the new one is in sync. So the
+//! number of replicas never drops during a move.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use catalog::{Catalog, Node, NodeState, PartitionChange, PartitionState};
 use model::{NodeId, PartitionId, PartitionIndex};
 use overlay::placement::{Member, plan};
 
-/// Most partitions that are on the move at a time, besides those that lack copies.
+/// The maximum number of concurrent moves. Repairs of under-replicated partitions do not count.
 const MOVING_MAX: usize = 32;
 
-/// The copies of internal topics, as far as there are nodes.
-const INTERNAL_COPIES: usize = 3;
+/// The replication factor of internal topics, capped by the number of nodes.
+const INTERNAL_REPLICAS: usize = 3;
 
-/// How many copies each partition of a topic is to have where there are nodes enough.
+/// Returns a topic's replication factor, given enough nodes.
 pub(crate) fn wanted(catalog: &Catalog, topic: &catalog::Topic, default_copies: usize) -> usize {
     if !topic.name.is_of_users() {
-        return INTERNAL_COPIES;
+        return INTERNAL_REPLICAS;
     }
     let copies = catalog.copies_of(topic.id).copies;
     copies.map_or(default_copies, usize::from)
 }
 
-/// What is to be changed now; nothing once all copies lie where they should, or are on their way.
+/// Returns the changes to propose now. Empty if all replicas are in place or already moving.
 pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<PartitionChange> {
     let members = catalog.nodes().filter(|node| may_hold(node));
     let members: Vec<Member<'_>> = members
@@ -37,7 +37,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
     if members.is_empty() {
         return Vec::new();
     }
-    // What has work to do is spread by itself: internal partitions are many, and mostly idle.
+    // Balance user partitions separately, because internal partitions are numerous and mostly idle.
     let mut by_copies: BTreeMap<_, Vec<(PartitionId, &Arc<PartitionState>)>> = BTreeMap::new();
     for topic in catalog.topics() {
         let copies = wanted(catalog, topic, default_copies).min(members.len());
@@ -78,7 +78,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
     changes
 }
 
-/// The next step of one partition towards `target`, if it can be taken now.
+/// Returns a partition's next step towards `target`, if one is possible now.
 fn step(
     catalog: &Catalog,
     partition: PartitionId,
@@ -91,14 +91,14 @@ fn step(
         .filter(|id| state.is_held_by(**id) || is_up(id));
     let mut replicas: Vec<NodeId> = reachable.copied().collect();
     let has_arrived = target.iter().all(|id| state.isr.contains(id));
-    // It hands over to the next home first, so that nothing is refused.
+    // A leader is removed only after it has transferred leadership, so that no append fails.
     let leader_leaves = state.leader.is_some_and(|leader| !target.contains(&leader));
     if !has_arrived || leader_leaves {
         let leaving = state.replicas.iter().filter(|id| !target.contains(id));
         replicas.extend(leaving);
     }
     let down = state.replicas.iter().filter(|id| !is_up(id)).count();
-    leave_out_those_too_many(&mut replicas, state, down);
+    postpone_excess_replicas(&mut replicas, state, down);
     let isr = state.isr.iter().filter(|id| replicas.contains(id));
     let change = PartitionChange {
         partition,
@@ -110,9 +110,9 @@ fn step(
     (change.replicas != state.replicas).then_some(change)
 }
 
-/// Leaves out new copies that must wait. Nothing is taken unless half of the copies are in sync, so a partition never
-/// has more than twice as many; those that are down (`down`) do not count.
-fn leave_out_those_too_many(replicas: &mut Vec<NodeId>, state: &PartitionState, down: usize) {
+/// Postpones new replicas that would block appends. Appends need half of the replicas in sync, so the list is capped at
+/// twice the ISR size, plus the `down` replicas.
+fn postpone_excess_replicas(replicas: &mut Vec<NodeId>, state: &PartitionState, down: usize) {
     let most = state.replicas.len().max(2 * state.isr.len() + down);
     while replicas.len() > most
         && let Some(last) = replicas.iter().rposition(|id| !state.is_held_by(*id))
@@ -121,7 +121,7 @@ fn leave_out_those_too_many(replicas: &mut Vec<NodeId>, state: &PartitionState, 
     }
 }
 
-/// A node that is down keeps what it has: it may be back soon.
+/// Returns true if a node may hold replicas. A node that is down keeps its replicas, because it may return soon.
 fn may_hold(node: &Node) -> bool {
     node.state == NodeState::Active && !node.awaits_disk
 }
@@ -133,8 +133,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_come_as_fast_as_nothing_is_refused_for_it() {
-        // Where the copies are, which of them are in sync, how many are down, where they should be, where they go now.
+    fn replicas_are_added_only_while_appends_stay_possible() {
+        // Columns: current replicas, ISR, replicas down, target, expected next step.
         type Ids = &'static [u16];
         let cases: [(Ids, Ids, usize, Ids, Ids); 7] = [
             (&[0], &[0], 0, &[0, 1, 2], &[0, 1]),
@@ -155,7 +155,7 @@ mod tests {
                 isr: ids(isr),
             };
             let mut next = ids(wanted);
-            leave_out_those_too_many(&mut next, &state, down);
+            postpone_excess_replicas(&mut next, &state, down);
             assert_eq!(next, ids(expected), "{replicas:?} to {wanted:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Offsets of an origin log that hold no message: those between two epochs, and the starts of epochs themselves.
+//! The offsets of an origin log that have no message: the gaps between epochs, and the epoch markers.
 
 use std::ops::Range;
 
@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use seglog::{Bounds, Store};
 use wire::{Batch, EpochStart};
 
-/// One range for each epoch.
+/// One range per epoch.
 #[derive(Debug, Default)]
-pub(crate) struct LeftOut(Mutex<Vec<Range<Offset>>>);
+pub(crate) struct SkippedOffsets(Mutex<Vec<Range<Offset>>>);
 
-impl LeftOut {
-    /// What a log on this disk leaves out. Reads one batch of each epoch.
+impl SkippedOffsets {
+    /// Recovers the ranges from a stored log. Reads one batch per epoch.
     pub(crate) fn find(store: &dyn Store, log: PartitionId, bounds: Bounds) -> Self {
         let mut ranges = Vec::new();
         let mut end = bounds.end;
@@ -21,27 +21,27 @@ impl LeftOut {
             let read = store.read(log, base.max(bounds.start), 1);
             let first = read.ok().and_then(|batches| batches.into_iter().next());
             let range = first.as_ref().and_then(range_of);
-            // An epoch with many messages goes on in the ranges behind its own.
+            // A large epoch overflows into the offset blocks after its own, which then have no marker.
             end = range.as_ref().map_or(base, |range| range.start.min(base));
             ranges.extend(range);
         }
         Self(Mutex::new(ranges))
     }
 
-    /// Another batch comes into the log.
+    /// Records the range of an appended batch, if it is an epoch marker.
     pub(super) fn note(&self, batch: &Batch) {
         let mut ranges = self.0.lock();
-        // One that the disk did not take comes again.
+        // A batch is appended again after a failed write.
         let range = range_of(batch).filter(|range| !ranges.contains(range));
         ranges.extend(range);
     }
 
-    /// The log ends here now.
-    pub(super) fn cut(&self, end: Offset) {
+    /// Drops the ranges beyond `end`.
+    pub(super) fn truncate(&self, end: Offset) {
         self.0.lock().retain(|range| range.end <= end);
     }
 
-    /// From the first to one past the last.
+    /// Returns the half-open ranges.
     pub(crate) fn ranges(&self) -> Vec<(Offset, Offset)> {
         let ranges = self.0.lock();
         ranges
@@ -50,7 +50,7 @@ impl LeftOut {
             .collect()
     }
 
-    /// How many of these offsets hold nothing.
+    /// Returns the number of skipped offsets within `offsets`.
     pub(crate) fn within(&self, offsets: &Range<Offset>) -> u64 {
         let ranges = self.0.lock();
         let shared = ranges.iter().map(|range| {

@@ -1,8 +1,8 @@
-//! The newest batches of a partition, kept while readers wait at its end.
+//! A cache of a partition's newest batches, for readers and followers that tail it.
 //!
-//! When thousands wait for the same record, the first decodes it and all others share it: without
-//! this each of them would read, check and decompress the same bytes. Nothing is kept while nobody
-//! waits, and all partitions together keep at most [`FRESH_BYTES_MAX`].
+//! When thousands of readers wait for the same record, the first one decodes it and the rest share the result. Nothing
+//! is cached for an unreplicated partition without waiting readers. All partitions together hold at most
+//! [`FRESH_BYTES_MAX`].
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,17 +15,17 @@ use parking_lot::Mutex;
 use wire::batch::Records;
 use wire::{Batch, Compression};
 
-/// A batch, and its records once somebody has decompressed them.
+/// A batch with its lazily decompressed records.
 #[derive(Debug)]
-pub(crate) struct Decoded {
+pub(crate) struct DecodedBatch {
     batch: Batch,
     records: OnceLock<Records>,
-    /// What keeping it costs, for one that is kept.
+    /// The memory accounting of a cached batch.
     charge: Option<Charge>,
 }
 
-impl Decoded {
-    /// A batch for one reader.
+impl DecodedBatch {
+    /// Wraps a batch for a single reader, without caching its records.
     pub(crate) const fn once(batch: Batch) -> Self {
         Self {
             batch,
@@ -34,7 +34,7 @@ impl Decoded {
         }
     }
 
-    /// A batch for many readers; `None` when the node keeps enough already.
+    /// Wraps a batch for the cache. Returns `None` if the node's cache is full.
     fn shared(batch: Batch, node_bytes: &Arc<AtomicUsize>) -> Option<Self> {
         let charge = Charge::new(node_bytes, batch.bytes().len())?;
         Some(Self {
@@ -47,7 +47,7 @@ impl Decoded {
         &self.batch
     }
 
-    /// The records, from the first; or why they cannot be had. May block, unless [`Self::is_soon_ready`].
+    /// Returns the batch's records. May block unless [`Self::is_ready`] returned true.
     pub(crate) fn records(&self) -> Result<Records, String> {
         if let Some(records) = self.records.get() {
             return Ok(records.clone());
@@ -57,8 +57,8 @@ impl Decoded {
         Ok(records)
     }
 
-    /// Whether the records can be had without waiting for memory.
-    pub(crate) fn is_soon_ready(&self) -> bool {
+    /// Returns true if the records are available without waiting for memory.
+    pub(crate) fn is_ready(&self) -> bool {
         if self.records.get().is_some() || self.batch.header().compression == Compression::None {
             return true;
         }
@@ -69,19 +69,19 @@ impl Decoded {
         records.is_some()
     }
 
-    /// Keeps the records for others who read the batch, unless the node keeps enough already.
+    /// Caches the records for other readers, unless the node's cache is full.
     fn keep(&self, records: &Records) {
         let beside = self.bytes_beside(records);
         if let Some(charge) = &self.charge
             && charge.add(beside)
             && self.records.set(records.clone()).is_err()
         {
-            // Somebody else was quicker and has kept the same.
+            // Another thread cached the same records first.
             charge.take_back(beside);
         }
     }
 
-    /// Bytes that the records take beside the batch; those of an uncompressed one lie in it.
+    /// Returns the memory of the decompressed records. Zero for an uncompressed batch, whose records point into it.
     pub(crate) fn bytes_beside(&self, records: &Records) -> usize {
         match self.batch.header().compression {
             Compression::None => 0,
@@ -90,7 +90,7 @@ impl Decoded {
     }
 }
 
-/// Bytes counted as kept by the node, until dropped.
+/// Bytes counted against the node's cache limit until dropped.
 #[derive(Debug)]
 struct Charge {
     node_bytes: Arc<AtomicUsize>,
@@ -106,7 +106,7 @@ impl Charge {
         charge.add(bytes).then_some(charge)
     }
 
-    /// Counts more, unless that would be too much for the node.
+    /// Adds bytes. Returns false if they would exceed the node's limit.
     fn add(&self, bytes: usize) -> bool {
         let before = self.node_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before + bytes > FRESH_BYTES_MAX.min(expanded().bytes_max() / 16) {
@@ -130,22 +130,22 @@ impl Drop for Charge {
     }
 }
 
-/// The kept batches of one partition: an unbroken run up to its end, or none.
+/// The cached batches of one partition: a contiguous run up to the log's end, or nothing.
 #[derive(Debug)]
-pub(crate) struct Fresh {
+pub(crate) struct TailCache {
     run: Mutex<Run>,
-    /// Bytes kept by all partitions of the node.
+    /// The bytes cached by all partitions of the node.
     node_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Debug, Default)]
 struct Run {
-    batches: VecDeque<Arc<Decoded>>,
-    /// Of the batches as they came.
+    batches: VecDeque<Arc<DecodedBatch>>,
+    /// The stored size of the batches, without decompressed records.
     bytes: usize,
 }
 
-impl Fresh {
+impl TailCache {
     pub(crate) fn new(node_bytes: Arc<AtomicUsize>) -> Self {
         Self {
             run: Mutex::default(),
@@ -153,36 +153,35 @@ impl Fresh {
         }
     }
 
-    /// Adds the batch that the partition now ends with.
+    /// Adds the batch that was just appended to the log.
     pub(crate) fn push(&self, batch: Batch) {
         let size = batch.bytes().len();
         let mut run = self.run.lock();
         if !run.ends_before(batch.header().base_offset) {
-            // Another node has led meanwhile, and what it wrote was not kept.
+            // Another node led in between, and its batches were not cached.
             *run = Run::default();
         }
         while run.bytes + size > FRESH_BYTES_PER_PARTITION_MAX && run.drop_first() {}
-        match Decoded::shared(batch, &self.node_bytes) {
+        match DecodedBatch::shared(batch, &self.node_bytes) {
             Some(decoded) => {
                 run.bytes += size;
                 run.batches.push_back(Arc::new(decoded));
             }
-            // The run would have a hole.
+            // Skipping the batch would leave a hole in the run.
             None => *run = Run::default(),
         }
     }
 
-    /// Forgets everything: nobody waits.
     pub(crate) fn clear(&self) {
         *self.run.lock() = Run::default();
     }
 
-    /// The kept batches from the one that holds `from`; none if that one is not kept.
-    pub(crate) fn from(&self, from: Offset) -> Vec<Arc<Decoded>> {
+    /// Returns the cached batches from the one that contains `from`. Empty if that batch is not cached.
+    pub(crate) fn from(&self, from: Offset) -> Vec<Arc<DecodedBatch>> {
         let run = self.run.lock();
-        let passed = |kept: &Arc<Decoded>| kept.batch.header().last_offset < from;
+        let passed = |kept: &Arc<DecodedBatch>| kept.batch.header().last_offset < from;
         let first = run.batches.partition_point(passed);
-        let holds = |kept: &Arc<Decoded>| kept.batch.header().base_offset <= from;
+        let holds = |kept: &Arc<DecodedBatch>| kept.batch.header().base_offset <= from;
         if run.batches.get(first).is_some_and(holds) {
             run.batches.iter().skip(first).cloned().collect()
         } else {
@@ -190,7 +189,7 @@ impl Fresh {
         }
     }
 
-    /// The same as stored, for another node: up to `bytes_max`, but at least one.
+    /// Returns cached batches for another node: up to `bytes_max`, but at least one. Returns `None` on a cache miss.
     pub(crate) fn batches(&self, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
         let (kept, mut bytes) = (self.from(from), 0);
         let fits = |batch: &Batch| {
@@ -204,7 +203,7 @@ impl Fresh {
 }
 
 impl Run {
-    /// Whether a batch at this offset comes right after the last one.
+    /// Returns true if the run is empty or ends directly before `next`.
     fn ends_before(&self, next: Offset) -> bool {
         let last = self.batches.back().map(|last| last.batch.header());
         last.is_none_or(|last| last.last_offset.saturating_add(1) == next)
@@ -240,8 +239,8 @@ mod tests {
         batch.placed_at(Offset::new(base).unwrap(), LeaderEpoch(0))
     }
 
-    fn bases(fresh: &Fresh, from: u64) -> Vec<u64> {
-        let kept = fresh.from(Offset::new(from).unwrap());
+    fn bases(tail: &TailCache, from: u64) -> Vec<u64> {
+        let kept = tail.from(Offset::new(from).unwrap());
         kept.iter()
             .map(|kept| kept.batch().header().base_offset.get())
             .collect()
@@ -249,9 +248,9 @@ mod tests {
 
     #[test]
     fn gives_the_run_that_holds_an_offset() {
-        let fresh = Fresh::new(Arc::default());
-        fresh.push(batch(10, 5, 1));
-        fresh.push(batch(15, 2, 1));
+        let tail = TailCache::new(Arc::default());
+        tail.push(batch(10, 5, 1));
+        tail.push(batch(15, 2, 1));
         let rows: &[(u64, &[u64])] = &[
             (9, &[]),
             (10, &[10, 15]),
@@ -261,36 +260,36 @@ mod tests {
             (17, &[]),
         ];
         for (from, expected) in rows {
-            assert_eq!(bases(&fresh, *from), *expected, "from {from}");
+            assert_eq!(bases(&tail, *from), *expected, "from {from}");
         }
     }
 
     #[test]
     fn a_run_has_no_hole() {
-        let fresh = Fresh::new(Arc::default());
-        fresh.push(batch(10, 5, 1));
-        fresh.push(batch(17, 1, 1));
-        fresh.push(batch(18, 1, 1));
-        assert_eq!(bases(&fresh, 12), [] as [u64; 0]);
-        assert_eq!(bases(&fresh, 17), [17, 18]);
+        let tail = TailCache::new(Arc::default());
+        tail.push(batch(10, 5, 1));
+        tail.push(batch(17, 1, 1));
+        tail.push(batch(18, 1, 1));
+        assert_eq!(bases(&tail, 12), [] as [u64; 0]);
+        assert_eq!(bases(&tail, 17), [17, 18]);
     }
 
     #[test]
     fn keeps_no_more_than_its_share() {
         let node = Arc::new(AtomicUsize::new(0));
-        let fresh = Fresh::new(Arc::clone(&node));
+        let tail = TailCache::new(Arc::clone(&node));
         for base in 0..5 {
-            fresh.push(batch(base, 1, FRESH_BYTES_PER_PARTITION_MAX / 2 - 100));
+            tail.push(batch(base, 1, FRESH_BYTES_PER_PARTITION_MAX / 2 - 100));
         }
-        assert_eq!(bases(&fresh, 3), [3, 4]);
-        assert_eq!(bases(&fresh, 2), [] as [u64; 0]);
+        assert_eq!(bases(&tail, 3), [3, 4]);
+        assert_eq!(bases(&tail, 2), [] as [u64; 0]);
         assert!(node.load(Ordering::Relaxed) <= FRESH_BYTES_PER_PARTITION_MAX);
-        drop(fresh);
+        drop(tail);
         assert_eq!(node.load(Ordering::Relaxed), 0);
     }
 
     #[test]
-    fn what_many_decode_at_once_is_counted_once() {
+    fn concurrent_decodes_are_counted_once() {
         let mut builder = BatchBuilder::new(Timestamp::default());
         let value = Some(vec![0; 100_000].into());
         let record = Record {
@@ -302,7 +301,7 @@ mod tests {
         let batch = compress::build(builder, Compression::Zstd).unwrap();
         for _ in 0..50 {
             let node = Arc::new(AtomicUsize::new(0));
-            let decoded = Decoded::shared(batch.clone(), &node).unwrap();
+            let decoded = DecodedBatch::shared(batch.clone(), &node).unwrap();
             let start = std::sync::Barrier::new(4);
             std::thread::scope(|scope| {
                 for _ in 0..4 {
@@ -322,9 +321,9 @@ mod tests {
     #[test]
     fn a_full_node_keeps_nothing_more() {
         let node = Arc::new(AtomicUsize::new(FRESH_BYTES_MAX));
-        let fresh = Fresh::new(Arc::clone(&node));
-        fresh.push(batch(0, 1, 1));
-        assert_eq!(bases(&fresh, 0), [] as [u64; 0]);
+        let tail = TailCache::new(Arc::clone(&node));
+        tail.push(batch(0, 1, 1));
+        assert_eq!(bases(&tail, 0), [] as [u64; 0]);
         assert_eq!(node.load(Ordering::Relaxed), FRESH_BYTES_MAX);
     }
 }

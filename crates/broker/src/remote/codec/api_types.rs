@@ -1,4 +1,4 @@
-//! The nouns of the API.
+//! The encoding of the API's types.
 
 use std::time::Duration;
 
@@ -52,16 +52,16 @@ coded! { Rpc:
     struct Header { name, value }
     struct Record { key, value, headers, timestamp }
 
-    // The number of copies travels beside it, in `Response::Published`.
+    // The number of copies is sent separately, in `Response::Published`.
     struct PeerReceipt { offset, leader_epoch, timestamp, duplicate; copies: 1 }
 
-    // The node that the client asked fills in the rest of these.
+    // The node that serves the client fills in the skipped fields.
     struct Polled { records, gaps, cursor; unavailable: Vec::new() }
     struct GroupMember { member_id, consumer, partitions; client: None, heard: None, is_shared: false }
     struct GroupCommit { topic, partition, offset, lag; end: None, reason: None }
 }
 
-/// The states of a group, by their numbers on the wire.
+/// The states of a group, indexed by their tags.
 const STATES: [&str; 4] = [
     "empty",
     "preparing_rebalance",
@@ -94,7 +94,7 @@ impl Coded<Rpc> for GroupDescription {
     }
 }
 
-/// Microseconds.
+/// Encoded as microseconds.
 impl Coded<Rpc> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&u64::try_from(self.as_micros()).unwrap_or(u64::MAX));
@@ -105,7 +105,7 @@ impl Coded<Rpc> for Duration {
     }
 }
 
-/// Its bytes, as on disk; checked again when they are read.
+/// Encoded as on disk, and validated again when decoded.
 impl Coded<Rpc> for Batch {
     fn write(&self, to: &mut Writer) {
         to.sized(self.bytes());
@@ -116,7 +116,7 @@ impl Coded<Rpc> for Batch {
     }
 }
 
-/// The topic, and the positions by ascending partition.
+/// Encoded as the topic id and the positions, sorted by partition.
 impl Coded<Rpc> for Cursor {
     fn write(&self, to: &mut Writer) {
         to.put(&self.topic()).list(self.positions().iter());

@@ -1,23 +1,23 @@
-//! Partitions that can confirm nothing at the moment.
+//! Fails publishes early when a partition cannot commit them.
 //!
-//! A message counts once all copies in sync have it. When one of them is down, the controller agrees with a majority of the
-//! voters that it is no longer in sync, and the others go on. Without a majority nobody can, and the leader must not
-//! decide it alone: the copy that is down may lead elsewhere by then.
+//! A record is committed once all in-sync replicas have it. Removing a failed replica from the ISR takes a majority of
+//! the voters. Without a majority the leader must not shrink the ISR on its own, because the unreachable replica may
+//! have become the leader on the other side of a network partition.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::Publishing;
-use super::check::Asked;
+use super::PublishService;
+use super::check::AppendOptions;
 use crate::api::Acks;
 use crate::error::{Outage, PublishError};
-use crate::replica::{Appended, Replica};
+use crate::replica::{AppendOutcome, Replica};
 
-/// How often to check whether a batch can still be confirmed.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval for checking whether a pending batch can still be committed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Publishing {
+impl PublishService {
     /// Refuses a batch that the leader could not commit.
     pub(super) fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         self.node.registration.check()?;
@@ -28,11 +28,11 @@ impl Publishing {
         self.check_can_confirm(replica, acks)
     }
 
-    /// Refuses what could not be confirmed before the nodes that are down are back. So publishers hear it at once, and
-    /// that nothing was written.
+    /// Rejects a batch that cannot be committed until failed nodes return. The publisher learns immediately that
+    /// nothing was written.
     fn check_can_confirm(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         let is_confirmed = matches!(acks, Acks::All | Acks::Usual);
-        if !is_confirmed || !replica.is_copied() {
+        if !is_confirmed || !replica.is_replicated() {
             return Ok(());
         }
         let (me, catalog) = (self.node.id(), self.node.catalog());
@@ -49,16 +49,16 @@ impl Publishing {
         )))
     }
 
-    /// Waits for the outcome of a batch that is on this disk, for as long as the other copies may yet have it.
+    /// Waits for the outcome of a locally written batch, until the deadline or until it can no longer be committed.
     pub(super) async fn confirmed(
         &self,
         replica: &Replica,
-        Asked { acks, until }: Asked,
-        outcome: impl Future<Output = Appended>,
-    ) -> Appended {
+        AppendOptions { acks, until }: AppendOptions,
+        outcome: impl Future<Output = AppendOutcome>,
+    ) -> AppendOutcome {
         let mut outcome = std::pin::pin!(outcome);
         loop {
-            let look = until.min(Instant::now() + LOOK_INTERVAL);
+            let look = until.min(Instant::now() + CHECK_INTERVAL);
             if let Ok(outcome) = timeout_at(look, &mut outcome).await {
                 return outcome;
             }
@@ -68,7 +68,8 @@ impl Publishing {
         }
     }
 
-    /// The refusal of a batch by a partition that this node leads, or thinks it does.
+    /// Confirms this node's leadership before returning a rejection based on producer state, which is stale on a
+    /// deposed leader.
     pub(crate) async fn confirm_refusal(
         &self,
         replica: &Replica,
@@ -79,7 +80,7 @@ impl Publishing {
             PublishError::Fenced | PublishError::OutOfOrder { .. }
         );
         if !is_by_content
-            || !replica.is_copied()
+            || !replica.is_replicated()
             || self
                 .node
                 .is_epoch_now(replica.id, replica.leader_epoch())

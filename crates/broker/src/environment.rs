@@ -1,4 +1,4 @@
-//! What the broker takes from the world, so that a test or the simulator can give it another.
+//! The traits through which the broker reaches the outside world, which tests and the simulator replace.
 
 mod cluster;
 

@@ -1,4 +1,4 @@
-//! A copy of a partition that another node leads: takes the leader's batches as they are.
+//! Replication within a replica: the follower appends and truncates, and the leader tracks its followers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,18 +13,18 @@ use wire::Batch;
 use super::producers::ProducerTable;
 use super::{Log, Replica};
 
-/// Tells whether everything that was taken together is on disk.
-pub(crate) type Copied = oneshot::Receiver<bool>;
+/// A receiver that yields true once all batches of one call are durable.
+pub(crate) type WriteCompletion = oneshot::Receiver<bool>;
 
 impl Replica {
-    /// Takes batches of the leader of this epoch behind what is there, as many as fit on. `None` when none
-    /// did: another node leads by now, or the store takes nothing.
-    pub(crate) fn copy(
+    /// Appends batches from the leader of `epoch`, for as long as they are contiguous with the log. Returns `None` if
+    /// none was appended, for example because the epoch changed or the store rejects appends.
+    pub(crate) fn append_replicated(
         self: &Arc<Self>,
         store: &dyn Store,
         epoch: LeaderEpoch,
         batches: Vec<Batch>,
-    ) -> Option<Copied> {
+    ) -> Option<WriteCompletion> {
         let mut log = self.log.lock();
         if log.leads || self.leader_epoch() != epoch {
             return None;
@@ -42,32 +42,32 @@ impl Replica {
         last
     }
 
-    /// Hands over a batch of another node. `None` if the store takes nothing.
+    /// Passes a batch from another node to the store. Returns `None` if the store rejects it.
     pub(super) fn copy_one(
         self: &Arc<Self>,
         log: &mut Log,
         store: &dyn Store,
         batch: Batch,
         attempt: u64,
-    ) -> Option<Copied> {
+    ) -> Option<WriteCompletion> {
         let header = batch.header();
 
-        let (answer, receiver) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         let this = Arc::clone(self);
-        // Readers and other nodes may want a gossiped batch in a moment.
+        // Cache batches of an origin log, because readers and other nodes will want them soon.
         let kept = self.is_origin_log().then(|| batch.clone());
-        kept.iter().for_each(|it| self.origin.left_out.note(it));
+        kept.iter().for_each(|it| self.origin.skipped.note(it));
         let is_visible = kept.is_some();
         let done = Box::new(move |result: Result<(), seglog::AppendError>| {
             if let Some(kept) = kept.filter(|_| result.is_ok()) {
-                this.cache.fresh.push(kept);
+                this.cache.tail.push(kept);
             }
             this.copied(attempt, &header, &result);
             if is_visible {
                 this.context.waiters.notify(this.id.index);
             }
-            // They come in order: the last tells of all.
-            let _ = answer.send(result.is_ok());
+            // Completions arrive in order, so the caller waits only for the last one.
+            let _ = reply.send(result.is_ok());
         });
         store.append(self.id, batch, done).ok()?;
         log.next = header.last_offset.saturating_add(1);
@@ -76,8 +76,8 @@ impl Replica {
         Some(receiver)
     }
 
-    /// The leader of this epoch says that everything up to here is committed. To be told only if the log fits the
-    /// leader's: what a deposed leader took alone is not among that.
+    /// Advances the high watermark to that of the leader of `epoch`. Call it only if the log matches the leader's:
+    /// otherwise it could commit records that only a deposed leader wrote.
     pub(crate) fn heard_committed(&self, epoch: LeaderEpoch, committed: Offset) {
         let mut outcomes = self.outcomes.lock();
         if self.leader_epoch() != epoch {
@@ -87,21 +87,21 @@ impl Replica {
         outcomes.replica.heard_committed(committed);
         let due = self.commit(&mut outcomes);
         drop(outcomes);
-        due.tell();
+        due.send();
         if self.end() > before {
-            // Some read from this copy.
+            // Some clients read from followers.
             self.context.waiters.notify(self.id.index);
         }
     }
 
-    /// Whether everything that was taken is on the disk, or lost.
+    /// Returns true if no write is in flight.
     pub(crate) fn is_written(&self) -> bool {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
         log.next == self.synced_end()
     }
 
-    /// How the log ends on this disk, if that is known without reading it and nothing is on its way there.
+    /// Returns the log's end offset and last epoch, if they are cached and no write is in flight.
     pub(crate) fn known_tip(&self) -> Option<Tip> {
         let log = self.log.lock();
         let end = self.synced_end();
@@ -110,14 +110,14 @@ impl Replica {
         (is_known && log.next == end).then_some(Tip { end, epoch })
     }
 
-    /// How the log ends on this disk. May read it.
+    /// Returns the durable log's end offset and last epoch. May block.
     pub(crate) fn tip(&self, store: &dyn Store) -> Result<Tip, ReadError> {
         let mut log = self.log.lock();
         let end = self.synced_end();
-        let history = Stored::of(self, store)?;
+        let history = StoredHistory::of(self, store)?;
         let is_empty = end <= history.start;
         if is_empty || log.next != end {
-            // What is on its way belongs to the end as soon as it is there.
+            // Do not cache the epoch, because a write in flight may change it.
             let epoch = (!is_empty).then(|| history.epoch_before(end)).transpose()?;
             return Ok(Tip { end, epoch });
         }
@@ -130,22 +130,22 @@ impl Replica {
         Ok(Tip { end, epoch })
     }
 
-    /// Lets the copy end where it can fit the leader's log, which parts from it at `end`, behind a record of
-    /// this epoch.
-    pub(crate) fn cut(
+    /// Truncates the log where it diverges from the leader's. `end` and `epoch` are the leader's divergence point and
+    /// the epoch of its preceding record.
+    pub(crate) fn truncate_diverged(
         &self,
         store: &dyn Store,
         end: Offset,
         epoch: LeaderEpoch,
     ) -> Result<(), StoreError> {
         let unreadable = |error: ReadError| StoreError::Damaged(error.to_string());
-        let history = Stored::of(self, store).map_err(unreadable)?;
+        let history = StoredHistory::of(self, store).map_err(unreadable)?;
         let end = cut_at(&history, end, epoch).map_err(unreadable)?;
-        self.cut_before(store, end)
+        self.truncate_before(store, end)
     }
 
-    /// Lets the copy end at `end`, unless it is known that more is committed.
-    pub(crate) fn cut_before(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
+    /// Truncates the log at `end`. Fails if that would drop committed records.
+    pub(crate) fn truncate_before(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
         if end < self.end() {
             let message = format!(
                 "the leader lacks committed records from {end} on, and this copy keeps them"
@@ -155,7 +155,7 @@ impl Replica {
         self.end_at(store, end)
     }
 
-    /// Lets the copy begin again where the leader's log does, without any record.
+    /// Discards all records, and restarts the log at the leader's start offset.
     pub(crate) fn begin_at(&self, store: &dyn Store, start: Offset) -> Result<(), StoreError> {
         self.end_at(store, start)?;
         if self.start() < start {
@@ -165,10 +165,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Takes back what an origin log has from `end` on, which stands elsewhere by now.
+    /// Truncates an origin log at `end`, after the later records were republished elsewhere.
     pub(crate) fn take_back(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
         self.end_at(store, end)?;
-        self.origin.left_out.cut(end);
+        self.origin.skipped.truncate(end);
         Ok(())
     }
 
@@ -179,18 +179,19 @@ impl Replica {
         }
         self.apply_losses(&mut log);
         let bounds = store.set_end(self.id, end);
-        // Also after an error, which does not say how far it came.
-        self.cache.unfinished.forget();
+        // Invalidate even after an error, because the truncation may have been partial.
+        self.cache.partial.forget();
         let bounds = bounds?;
         log.next = bounds.end;
         log.last_epoch = None;
         if bounds.start == bounds.end {
-            // What this copy remembers may be what it took alone. Who wrote here may go on with any number.
+            // The table may hold batches that only this replica had. Without it, producers may continue at any sequence
+            // number.
             log.producers = ProducerTable::lacking();
         } else {
             log.producers.roll_back(bounds.end);
         }
-        self.cache.fresh.clear();
+        self.cache.tail.clear();
         self.marks.lock().cut(bounds.end);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.cut(bounds.end);
@@ -206,29 +207,29 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether the leader has to be asked what producers wrote, before batches up to here are copied.
+    /// Returns true if the follower must fetch the leader's producer table before it replicates up to `up_to`.
     pub(crate) fn lacks_producers(&self, up_to: Offset, catches_up: bool) -> bool {
         self.log.lock().producers.is_lacking(up_to, catches_up)
     }
 
-    /// Records what the leader has told of producers, or could not tell, for batches up to here.
-    pub(crate) fn learn_producers(&self, told: Option<ProducerTable>, up_to: Offset) {
+    /// Installs the leader's producer table. With `None`, keeps the local table and treats it as complete up to
+    /// `up_to`.
+    pub(crate) fn learn_producers(&self, from_leader: Option<ProducerTable>, up_to: Offset) {
         let mut log = self.log.lock();
         if !log.leads {
-            log.producers = told.unwrap_or_else(|| std::mem::take(&mut log.producers).told(up_to));
+            log.producers = from_leader
+                .unwrap_or_else(|| std::mem::take(&mut log.producers).complete_before(up_to));
         }
     }
 
-    // -- the leader's side ------------------------------------------------------------
-
-    /// What producers have written, as [`ProducerTable::encode`] gives it, and up to where.
-    pub(crate) fn told_producers(&self) -> (Vec<u8>, Offset) {
+    /// Returns the producer table for a follower, encoded by [`ProducerTable::encode`], and the offset that it covers.
+    pub(crate) fn producers_for_follower(&self) -> (Vec<u8>, Offset) {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
         (log.producers.encode(Offset::MAX), log.next)
     }
 
-    /// How a follower's log goes with this one. Reads only for one that is not known.
+    /// Compares a follower's log with this one. Reads the disk only if the follower's position is not already known.
     pub(crate) fn joint(
         &self,
         store: &dyn Store,
@@ -238,32 +239,31 @@ impl Replica {
         if self.knows(follower, tip) {
             return Ok(Joint::Fits);
         }
-        compare(&Stored::of(self, store)?, tip)
+        compare(&StoredHistory::of(self, store)?, tip)
     }
 
-    /// Whether a follower whose log ends like this can go on without a look at this one.
+    /// Returns true if a follower's log is known to match this one, without reading the disk.
     pub(crate) fn knows(&self, follower: NodeId, tip: Tip) -> bool {
         let start = self.start();
         self.outcomes.lock().replica.knows(follower, tip, start)
     }
 
-    /// Whether no copy in sync keeps anything before this offset.
+    /// Returns true if no in-sync replica retains records before `start`.
     pub(crate) fn is_deleted_before(&self, start: Offset) -> bool {
-        !self.is_copied() || self.outcomes.lock().replica.is_deleted_before(start)
+        !self.is_replicated() || self.outcomes.lock().replica.is_deleted_before(start)
     }
 
-    /// How far the followers are behind.
     pub(crate) fn lags(&self, now: Instant) -> Vec<Lag> {
         let start = self.start();
         self.outcomes.lock().replica.lags(now, start)
     }
 
-    /// How long this node has led with the same ISR.
+    /// Returns the time for which this node has led with an unchanged ISR.
     pub(crate) fn steady_for(&self, now: Instant) -> Duration {
         self.outcomes.lock().replica.steady_for(now)
     }
 
-    /// Another ISR to ask the cluster for, if there should be one.
+    /// Returns the ISR to propose, if it should change.
     pub(crate) fn next_isr(
         &self,
         now: Instant,
@@ -282,18 +282,18 @@ impl Replica {
         self.update(replica::Replica::isr_request_unanswered);
     }
 
-    /// Followers in sync that were not heard for so long.
+    /// Returns the in-sync followers that have not fetched for `since`.
     pub(crate) fn silent_followers(&self, now: Instant, since: Duration) -> Vec<NodeId> {
-        if self.is_copied() {
+        if self.is_replicated() {
             self.outcomes.lock().replica.silent(now, since)
         } else {
             Vec::new()
         }
     }
 
-    /// How many copies are in sync and how many must be, if there are too few to commit anything.
+    /// Returns the actual and the required ISR size, if the ISR is too small to commit.
     pub(crate) fn lacks_copies(&self) -> Option<(usize, usize)> {
-        if self.is_copied() {
+        if self.is_replicated() {
             self.outcomes.lock().replica.lacks_copies()
         } else {
             None
@@ -301,15 +301,15 @@ impl Replica {
     }
 }
 
-/// A log in the store, as far as epochs tell. Only what is on disk is in it.
-struct Stored<'a> {
+/// The leader epoch history of the durable log, read from the store.
+struct StoredHistory<'a> {
     replica: &'a Replica,
     store: &'a dyn Store,
     start: Offset,
     end: Offset,
 }
 
-impl<'a> Stored<'a> {
+impl<'a> StoredHistory<'a> {
     fn of(replica: &'a Replica, store: &'a dyn Store) -> Result<Self, ReadError> {
         let bounds = store.bounds(replica.id)?;
         let mut log = Self {
@@ -319,13 +319,13 @@ impl<'a> Stored<'a> {
             end: bounds.end,
         };
         if log.start < log.end {
-            // Deleted records may be in the same batch, which is copied whole.
+            // The start offset may lie inside a batch, and batches are replicated whole.
             log.start = log.batch(log.start)?.header().base_offset;
         }
         Ok(log)
     }
 
-    /// The batch that holds this offset.
+    /// Reads the batch that contains this offset.
     fn batch(&self, at: Offset) -> Result<Batch, ReadError> {
         let batches = self.store.read(self.replica.id, at, 1)?;
         let first = batches.into_iter().next();
@@ -333,7 +333,7 @@ impl<'a> Stored<'a> {
     }
 }
 
-impl History for Stored<'_> {
+impl History for StoredHistory<'_> {
     type Error = ReadError;
 
     fn bounds(&self) -> (Offset, Offset) {
@@ -345,7 +345,7 @@ impl History for Stored<'_> {
         Ok(self.batch(last)?.header().leader_epoch)
     }
 
-    /// Epochs never go down, so halving finds it with a few reads.
+    /// Uses binary search, since epochs never decrease.
     fn end_of(&self, epoch: LeaderEpoch) -> Result<Offset, ReadError> {
         let (mut low, mut high) = (self.start, self.end);
         while low < high {

@@ -1,17 +1,19 @@
-//! Who leads a partition while its home cannot: what a node has led is shared by those that have copies in sync.
+//! Chooses interim leaders, spreading the partitions of an unavailable preferred leader over their in-sync replicas.
 
 use std::collections::BTreeMap;
 
 use catalog::{Catalog, Node, NodeState, PartitionState};
 use model::{NodeId, PartitionId, TopicId};
 
-/// The places of the partitions of one topic among those with the same home. Made for one catalog, when they are needed.
+/// Each partition's rank among its topic's partitions with the same preferred leader. Computed lazily, and valid for
+/// one catalog.
 #[derive(Debug, Default)]
-pub(super) struct Deputies(BTreeMap<TopicId, Vec<usize>>);
+pub(super) struct InterimLeaders(BTreeMap<TopicId, Vec<usize>>);
 
-impl Deputies {
-    /// The node that is to lead a partition, of those that have a copy in sync and are not `except`: the home, or else one
-    /// that depends on nothing but this partition's copies, so that the others stay where they are when they change.
+impl InterimLeaders {
+    /// Chooses a partition's leader among the in-sync replicas other than `except`. The preferred leader wins.
+    /// Otherwise the choice depends only on this partition's rank and ISR, so changes to other partitions do not move
+    /// it.
     pub(super) fn leader(
         &mut self,
         catalog: &Catalog,
@@ -27,7 +29,7 @@ impl Deputies {
         if let Some(home) = in_sync.iter().find(|node| Some(node.id) == agreed.home()) {
             return Some(home.id);
         }
-        // One that is to lose its copies leads only if there is no other.
+        // A draining node leads only if no active node can.
         if in_sync.iter().any(|node| node.state == NodeState::Active) {
             in_sync.retain(|node| node.state == NodeState::Active);
         }

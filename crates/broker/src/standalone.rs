@@ -1,4 +1,4 @@
-//! A cluster of one without a consensus: for tests, and for brokers that run inside another program.
+//! A single-node cluster without Raft, for tests and for brokers embedded in another program.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,42 +13,37 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::blocking::unblock;
-use crate::bond::{ALONE, bind};
-use crate::error::{Corruption, OpenError};
-use crate::seams::{
+use crate::environment::{
     CallError, Clock, Cluster, ClusterError, ClusterOverview, Entropy, Liveness, NodeOverview,
     ProposeError, Role,
 };
+use crate::error::{Corruption, OpenError};
+use crate::storage_identity::{STANDALONE_CLUSTER, bind};
 
-/// The number of a node that stands alone.
 const ME: NodeId = NodeId(0);
-/// The catalog's file, in the data directory.
 const FILE: &str = "alone.catalog";
 
-/// The node is its whole cluster, and what it decides holds at once. The catalog is the file
-/// `alone.catalog` in the data directory: the bytes of [`Catalog::encode`], replaced as a whole and
-/// synced before a command is answered.
+/// A [`Cluster`] of one node, which applies commands immediately. The catalog is stored in `alone.catalog` in the data
+/// directory, as the bytes of [`Catalog::encode`]. The file is replaced atomically and synced before a command returns.
 #[derive(Debug)]
-pub struct Alone {
+pub struct StandaloneCluster {
     since: Timestamp,
-    agreed: Arc<Agreed>,
+    agreed: Arc<CatalogFile>,
 }
 
-/// What was decided so far.
 #[derive(Debug)]
-struct Agreed {
+struct CatalogFile {
     data: PathBuf,
     newest: watch::Sender<Arc<Catalog>>,
-    /// Held while a command is carried out.
-    turn: Mutex<()>,
+    /// Serializes commands.
+    apply_lock: Mutex<()>,
 }
 
-impl Alone {
-    /// The name of every cluster that is not one: a node that later joins a real cluster brings the
-    /// topics along that it made alone.
-    pub const CLUSTER: ClusterId = ALONE;
+impl StandaloneCluster {
+    /// The cluster id of every standalone node. A node that later joins a real cluster imports its topics there.
+    pub const CLUSTER: ClusterId = STANDALONE_CLUSTER;
 
-    /// Opens the catalog in `data`, or begins one, and [binds](bind) the `hark.db` beside it.
+    /// Opens or creates the catalog in `data`, and [binds](bind) the `hark.db` in the same directory.
     pub async fn open(
         data: &Path,
         clock: Arc<dyn Clock>,
@@ -61,12 +56,12 @@ impl Alone {
                     bind(&data, &claim(&catalog)?)?;
                     catalog
                 }
-                None => found(&data, &*entropy, clock.wall())?,
+                None => bootstrap(&data, &*entropy, clock.wall())?,
             };
-            let agreed = Agreed {
+            let agreed = CatalogFile {
                 data,
                 newest: watch::Sender::new(Arc::new(catalog)),
-                turn: Mutex::new(()),
+                apply_lock: Mutex::new(()),
             };
             Ok(Arc::new(Self {
                 since: clock.wall(),
@@ -80,10 +75,10 @@ impl Alone {
     }
 }
 
-impl Agreed {
-    /// Runs off the async workers, and to its end even if the caller has gone away.
-    fn carry_out(&self, command: &Command) -> Result<Outcome, ProposeError> {
-        let _turn = self.turn.lock();
+impl CatalogFile {
+    /// Applies and persists a command. Blocks, and runs to completion even if the caller is cancelled.
+    fn apply(&self, command: &Command) -> Result<Outcome, ProposeError> {
+        let _turn = self.apply_lock.lock();
         let mut catalog = Catalog::clone(&self.newest.borrow());
         let outcome = catalog.apply(command)?;
         let written = files::durable::replace(&self.data.join(FILE), &catalog.encode(), 0o600);
@@ -93,7 +88,7 @@ impl Agreed {
     }
 }
 
-impl Cluster for Alone {
+impl Cluster for StandaloneCluster {
     fn me(&self) -> NodeId {
         ME
     }
@@ -113,7 +108,7 @@ impl Cluster for Alone {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         let agreed = Arc::clone(&self.agreed);
         Box::pin(async move {
-            let done = unblock(move || agreed.carry_out(&command)).await;
+            let done = unblock(move || agreed.apply(&command)).await;
             let stopping = || ProposeError::Unavailable("the node is stopping".to_owned());
             done.map_err(|_| stopping())?
         })
@@ -151,8 +146,8 @@ impl Cluster for Alone {
     }
 }
 
-/// Begins a catalog that holds this node and nothing else.
-fn found(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, OpenError> {
+/// Creates a catalog that contains only this node.
+fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, OpenError> {
     let mut catalog = Catalog::default();
     let (mut storage, mut boot) = ([0; 16], [0; 16]);
     entropy.fill(&mut storage);
@@ -170,7 +165,7 @@ fn found(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, O
     };
     let commands = [
         Command::Found {
-            cluster: Alone::CLUSTER,
+            cluster: StandaloneCluster::CLUSTER,
         },
         Command::Register(registration),
     ];
@@ -186,7 +181,7 @@ fn found(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, O
     Ok(catalog)
 }
 
-/// What a node that stands alone says of itself: all of its starts are one.
+/// Returns the identity of a standalone node, which keeps the same boot id across restarts.
 fn claim(catalog: &Catalog) -> Result<Claim, OpenError> {
     let me = catalog.node(ME);
     let me = me.ok_or_else(|| corrupt("it does not hold its own node"))?;

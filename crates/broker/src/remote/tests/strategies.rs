@@ -1,4 +1,4 @@
-//! Anything that a broker may say.
+//! Proptest strategies for requests and responses.
 
 use std::time::Duration;
 
@@ -21,10 +21,12 @@ use crate::metadata::provisional::Stage;
 use crate::remote::message::groups::Visit;
 use crate::remote::message::profile::Profile;
 use crate::remote::message::receipt::PeerReceipt;
-use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Pushed, Request, Response};
+use crate::remote::message::{
+    GroupRequest, GroupResponse, PartitionEpoch, Pushed, Request, RequestKind, Response,
+};
 
 pub(super) fn request() -> impl Strategy<Value = Request> {
-    (any::<u64>(), ask()).prop_map(|(revision, ask)| Request { revision, ask })
+    (any::<u64>(), request_kind()).prop_map(|(revision, kind)| Request { revision, kind })
 }
 
 pub(super) fn response() -> impl Strategy<Value = Response> {
@@ -33,7 +35,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         any::<u64>().prop_map(|revision| Response::Behind { revision }),
         (of(node()), any::<u64>())
             .prop_map(|(leader, revision)| Response::NotLeader { leader, revision }),
-        vec(either(place(), publish_error()), 0..4).prop_map(Response::Appended),
+        vec(either(place(), publish_error()), 0..4).prop_map(Response::AppendOutcome),
         vec(fetched(), 0..4).prop_map(Response::Fetched),
         vec((index(), either(offset(), fetch_error())), 0..4).prop_map(Response::Resolved),
         vec((index(), extent()), 0..4).prop_map(Response::Extents),
@@ -41,7 +43,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         offset().prop_map(Response::Further),
         extent().prop_map(Response::Deleted),
         fetch_error().prop_map(Response::FetchFailed),
-        group_answer().prop_map(|answer| Response::Group(Box::new(answer))),
+        group_response().prop_map(|answer| Response::Group(Box::new(answer))),
         vec(visit(), 0..3).prop_map(Response::Visits),
         time().prop_map(Response::Time),
         vec(publisher(), 0..3).prop_map(Response::Publishers),
@@ -91,21 +93,16 @@ fn profile() -> impl Strategy<Value = Profile> {
     })
 }
 
-fn ask() -> impl Strategy<Value = Ask> {
+fn request_kind() -> impl Strategy<Value = RequestKind> {
     prop_oneof![
-        health().prop_map(Ask::Health),
-        vec(profile(), 0..3).prop_map(|profiles| Ask::Profiles { profiles }),
-        (node(), vec(topic_name(), 0..3), any::<bool>()).prop_map(|(node, topics, is_on)| {
-            Ask::ChangeSubscriptions {
-                node,
-                topics,
-                is_on,
+        health().prop_map(RequestKind::Health),
+        vec(profile(), 0..3).prop_map(|profiles| RequestKind::Profiles { profiles }),
+        (topic(), led(), vec(batch(), 0..3)).prop_map(|(topic, partition, batches)| {
+            RequestKind::Append {
+                topic,
+                partition,
+                batches,
             }
-        }),
-        (topic(), led(), vec(batch(), 0..3)).prop_map(|(topic, partition, batches)| Ask::Append {
-            topic,
-            partition,
-            batches
         }),
         (
             topic(),
@@ -114,65 +111,84 @@ fn ask() -> impl Strategy<Value = Ask> {
             of(any::<u32>()),
             duration()
         )
-            .prop_map(
-                |(topic, positions, max_bytes, max_records, wait)| Ask::Fetch {
+            .prop_map(|(topic, positions, max_bytes, max_records, wait)| {
+                RequestKind::Fetch {
                     topic,
                     positions,
                     max_bytes,
                     max_records,
-                    wait
+                    wait,
                 }
-            ),
-        (topic(), vec(led(), 0..4), start()).prop_map(|(topic, partitions, start)| Ask::Resolve {
-            topic,
-            partitions,
-            start
+            }),
+        (topic(), vec(led(), 0..4), start()).prop_map(|(topic, partitions, start)| {
+            RequestKind::Resolve {
+                topic,
+                partitions,
+                start,
+            }
         }),
         (topic(), vec(led(), 0..4))
-            .prop_map(|(topic, partitions)| Ask::Extents { topic, partitions }),
-        (topic(), vec(led(), 0..4)).prop_map(|(topic, partitions)| Ask::Last { topic, partitions }),
-        (topic(), led(), offset()).prop_map(|(topic, partition, before)| Ask::DeleteRecords {
-            topic,
-            partition,
-            before
+            .prop_map(|(topic, partitions)| RequestKind::Extents { topic, partitions }),
+        (topic(), vec(led(), 0..4))
+            .prop_map(|(topic, partitions)| RequestKind::Last { topic, partitions }),
+        (topic(), led(), offset()).prop_map(|(topic, partition, before)| {
+            RequestKind::DeleteRecords {
+                topic,
+                partition,
+                before,
+            }
         }),
         (topic(), led(), bytes(), offset()).prop_map(|(topic, partition, key, before)| {
-            Ask::Seek {
+            RequestKind::Seek {
                 topic,
                 partition,
                 key,
                 before,
             }
         }),
-        (topic(), any::<bool>()).prop_map(|(topic, is_on)| Ask::Subscribe { topic, is_on }),
-        topic().prop_map(|topic| Ask::Logs { topic }),
-        (topic(), led()).prop_map(|(topic, partition)| Ask::Producers { topic, partition }),
-        text().prop_map(|group| Ask::Visits { group }),
-        (topic(), batch(), acks()).prop_map(|(topic, batch, acks)| Ask::Take {
+        (topic(), led()).prop_map(|(topic, partition)| RequestKind::Producers { topic, partition }),
+        text().prop_map(|group| RequestKind::Visits { group }),
+        Just(RequestKind::Time),
+        topic().prop_map(|topic| RequestKind::Publishers { topic }),
+        vec(log(), 0..3).prop_map(|logs| RequestKind::Ages { logs }),
+        (led(), group_request()).prop_map(|(coordinator, request)| RequestKind::Group {
+            coordinator,
+            request
+        }),
+        of(text()).prop_map(|after| RequestKind::Groups { after }),
+        gossip_request(),
+    ]
+}
+
+fn gossip_request() -> impl Strategy<Value = RequestKind> {
+    prop_oneof![
+        (topic(), any::<bool>()).prop_map(|(topic, is_on)| RequestKind::Subscribe { topic, is_on }),
+        topic().prop_map(|topic| RequestKind::Logs { topic }),
+        (topic(), batch(), acks()).prop_map(|(topic, batch, acks)| RequestKind::Take {
             topic,
             batch,
             acks
         }),
-        Just(Ask::Time),
-        topic().prop_map(|topic| Ask::Publishers { topic }),
-        vec(log(), 0..3).prop_map(|logs| Ask::Ages { logs }),
-        (led(), group_ask()).prop_map(|(coordinator, ask)| Ask::Group { coordinator, ask }),
-        of(text()).prop_map(|after| Ask::Groups { after }),
-        ask_of_gossip(),
-    ]
-}
-
-fn ask_of_gossip() -> impl Strategy<Value = Ask> {
-    prop_oneof![
-        vec(pushed(), 0..3).prop_map(|parts| Ask::Push { parts }),
-        (topic(), topic_name()).prop_map(|(topic, name)| Ask::Provisional { topic, name }),
-        (topic(), heads(), any::<bool>()).prop_map(|(topic, heads, is_all)| Ask::Tell {
+        (node(), vec(topic_name(), 0..3), any::<bool>()).prop_map(|(node, topics, is_on)| {
+            RequestKind::ChangeSubscriptions {
+                node,
+                topics,
+                is_on,
+            }
+        }),
+        vec(pushed(), 0..3).prop_map(|parts| RequestKind::Push { parts }),
+        (topic(), topic_name()).prop_map(|(topic, name)| RequestKind::Provisional { topic, name }),
+        (topic(), heads(), any::<bool>()).prop_map(|(topic, heads, is_all)| RequestKind::Tell {
             topic,
             heads,
             is_all
         }),
-        (log(), offset(), duration()).prop_map(|(log, end, wait)| Ask::Await { log, end, wait }),
-        (log(), offset(), any::<u32>()).prop_map(|(log, from, max_bytes)| Ask::Pull {
+        (log(), offset(), duration()).prop_map(|(log, end, wait)| RequestKind::Await {
+            log,
+            end,
+            wait
+        }),
+        (log(), offset(), any::<u32>()).prop_map(|(log, from, max_bytes)| RequestKind::Pull {
             log,
             from,
             max_bytes
@@ -207,19 +223,20 @@ fn heads() -> impl Strategy<Value = Vec<(PartitionIndex, Offset)>> {
     vec((index(), offset()), 0..4)
 }
 
-fn group_ask() -> impl Strategy<Value = GroupAsk> {
+fn group_request() -> impl Strategy<Value = GroupRequest> {
     prop_oneof![
         (text(), text(), vec(topic_name(), 0..3), duration()).prop_map(
-            |(group, consumer, topics, session_timeout)| GroupAsk::Subscribe(GroupSubscribe {
+            |(group, consumer, topics, session_timeout)| GroupRequest::Subscribe(GroupSubscribe {
                 group,
                 consumer,
                 topics,
                 session_timeout
             })
         ),
-        (text(), text()).prop_map(|(group, consumer)| GroupAsk::Unsubscribe { group, consumer }),
-        group_poll().prop_map(GroupAsk::Poll),
-        (group_poll(), cursor()).prop_map(|(poll, after)| GroupAsk::PollAfter(poll, after)),
+        (text(), text())
+            .prop_map(|(group, consumer)| GroupRequest::Unsubscribe { group, consumer }),
+        group_poll().prop_map(GroupRequest::Poll),
+        (group_poll(), cursor()).prop_map(|(poll, after)| GroupRequest::PollAfter(poll, after)),
         (
             group_poll(),
             of(cursor()),
@@ -227,7 +244,7 @@ fn group_ask() -> impl Strategy<Value = GroupAsk> {
         )
             .prop_map(|(poll, after, (prefer, never_commits, max_uncommitted))| {
                 let prefer = prefer.map(NodeId);
-                GroupAsk::PollWith(
+                GroupRequest::PollWith(
                     poll,
                     MemberOptions {
                         after,
@@ -237,20 +254,20 @@ fn group_ask() -> impl Strategy<Value = GroupAsk> {
                     },
                 )
             }),
-        (text(), of(text()), cursor()).prop_map(|(group, consumer, cursor)| GroupAsk::Commit(
+        (text(), of(text()), cursor()).prop_map(|(group, consumer, cursor)| GroupRequest::Commit(
             Commit {
                 group,
                 consumer,
                 cursor
             }
         )),
-        text().prop_map(|group| GroupAsk::Describe { group }),
-        (text(), topic_name(), start()).prop_map(|(group, topic, start)| GroupAsk::Reset {
+        text().prop_map(|group| GroupRequest::Describe { group }),
+        (text(), topic_name(), start()).prop_map(|(group, topic, start)| GroupRequest::Reset {
             group,
             topic,
             start
         }),
-        text().prop_map(|group| GroupAsk::Delete { group }),
+        text().prop_map(|group| GroupRequest::Delete { group }),
     ]
 }
 
@@ -270,14 +287,14 @@ fn group_poll() -> impl Strategy<Value = GroupPoll> {
     })
 }
 
-fn group_answer() -> impl Strategy<Value = GroupAnswer> {
+fn group_response() -> impl Strategy<Value = GroupResponse> {
     prop_oneof![
-        Just(GroupAnswer::Done),
-        assignment().prop_map(GroupAnswer::Assigned),
-        (polled(), assignment()).prop_map(|(polled, assignment)| GroupAnswer::Polled(
+        Just(GroupResponse::Done),
+        assignment().prop_map(GroupResponse::Assigned),
+        (polled(), assignment()).prop_map(|(polled, assignment)| GroupResponse::Polled(
             GroupPolled { polled, assignment }
         )),
-        group_description().prop_map(GroupAnswer::Described),
+        group_description().prop_map(GroupResponse::Described),
     ]
 }
 
@@ -408,7 +425,7 @@ fn batch() -> impl Strategy<Value = Batch> {
 
 fn record() -> impl Strategy<Value = Record> {
     let header = (bytes(), of(bytes())).prop_map(|(name, value)| Header { name, value });
-    // Times near each other: a batch counts from its first.
+    // Timestamps stay close together, because a batch stores them as deltas.
     let time = (0..1_000_000_i64).prop_map(|millis| Timestamp::from_millis(millis).unwrap());
     (of(bytes()), of(bytes()), vec(header, 0..3), of(time)).prop_map(
         |(key, value, headers, timestamp)| Record {
@@ -441,8 +458,8 @@ fn extent() -> impl Strategy<Value = Extent> {
     (offset(), offset(), any::<u64>()).prop_map(|(start, end, bytes)| Extent { start, end, bytes })
 }
 
-fn led() -> impl Strategy<Value = Led> {
-    (index(), any::<u32>()).prop_map(|(index, epoch)| Led {
+fn led() -> impl Strategy<Value = PartitionEpoch> {
+    (index(), any::<u32>()).prop_map(|(index, epoch)| PartitionEpoch {
         index,
         epoch: LeaderEpoch(epoch),
     })

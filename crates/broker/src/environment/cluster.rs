@@ -1,4 +1,4 @@
-//! What the broker sees of the cluster that it is a part of.
+//! The broker's interface to its cluster.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,165 +11,151 @@ use model::{ClusterId, NodeId, Timestamp};
 use thiserror::Error;
 use tokio::sync::watch;
 
-/// The cluster. A node that stands alone is a cluster of one.
+/// The replicated catalog, membership and calls to other nodes. A standalone node is a cluster of one.
 pub trait Cluster: fmt::Debug + Send + Sync + 'static {
-    /// This node.
     fn me(&self) -> NodeId;
-    /// The newest catalog that this node has applied.
+    /// Returns the newest catalog that this node has applied.
     fn catalog(&self) -> Arc<Catalog>;
-    /// The same, and a notification for the next.
+    /// Subscribes to changes of the catalog.
     fn changes(&self) -> watch::Receiver<Arc<Catalog>>;
-    /// A catalog at least as new as anything acknowledged before this call.
+    /// Performs a linearizable read: returns a catalog with every change acknowledged before this call.
     fn fresh(&self) -> BoxFuture<'_, Result<Arc<Catalog>, ClusterError>>;
-    /// Agrees on a command. When it is taken, [`catalog`](Self::catalog) of this node holds it.
+    /// Commits a command through Raft. On success, [`catalog`](Self::catalog) on this node includes it.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
-    /// Whether it is known that this node does not answer, so that asking it is in vain. By itself, what
-    /// the controller believes.
+    /// Returns true if a node is known to be down, so that calling it is pointless. By default, true for fenced nodes.
     fn is_down(&self, node: NodeId) -> bool {
         let catalog = self.catalog();
         catalog.node(node).is_some_and(|node| node.fenced)
     }
-    /// Whether the process of a node has ended: its machine answers, and nobody listens where it was. When in
-    /// doubt it has not.
+    /// Returns true if a node's process has certainly exited: its machine responds, but nothing listens on its port.
     fn has_ended(&self, node: NodeId) -> BoxFuture<'_, bool> {
         let _ = node;
         Box::pin(async { false })
     }
-    /// Whether a node gives a sign of life in time, however busy it is with records. When in doubt it does.
-    fn answers(&self, node: NodeId, patience: Duration) -> BoxFuture<'_, bool> {
-        let _ = (node, patience);
+    /// Pings a node, bypassing its data traffic. Returns false only if the node certainly missed the timeout.
+    fn answers(&self, node: NodeId, timeout: Duration) -> BoxFuture<'_, bool> {
+        let _ = (node, timeout);
         Box::pin(async { true })
     }
-    /// The process of a node has ended, as was seen. If it was the controller, there may be another one soon.
+    /// Reports that a node's process has exited. If it was the controller, this may speed up the election.
     fn heed_end(&self, node: NodeId) -> BoxFuture<'_, ()> {
         let _ = node;
         Box::pin(async {})
     }
-    /// Asks another node's broker.
+    /// Sends a request to another node's broker.
     fn call(
         &self,
         to: NodeId,
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>>;
-    /// How the cluster is, as this node sees it.
+    /// Returns this node's view of the cluster.
     fn overview(&self) -> ClusterOverview;
-    /// Whether a majority of the voters answers, as far as this node knows.
+    /// Returns true if a majority of the voters is believed to be reachable.
     fn has_majority(&self) -> bool {
         self.overview().has_majority
     }
-    /// What has to come before the cluster has registered this start of the node, as in "waiting for …";
-    /// none once it has. Until then nothing may be acknowledged.
+    /// Returns the step that this boot's registration waits for, phrased to follow "waiting for …". Nothing may be
+    /// acknowledged until this is `None`.
     fn waits_for(&self) -> Option<String> {
         None
     }
 }
 
-/// Why the cluster could not be asked.
+/// A failed read of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ClusterError {
-    /// No majority answers.
+    /// No majority responded. Carries the implementation's opaque reason.
     #[error("the cluster does not answer: {0}")]
     Unavailable(String),
 }
 
-/// Why a command was not agreed on.
+/// A failed proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// It was looked at and refused: nothing has changed.
+    /// The catalog rejected the command, and nothing changed.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// No answer in time. It may be agreed on nonetheless.
+    /// No response in time, so the command may still be committed. Carries the implementation's opaque reason.
     #[error("the cluster does not answer: {0}")]
     Unavailable(String),
 }
 
-/// Why another node's broker did not answer.
+/// A call to another broker that got no response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
     /// The request never left this node.
     #[error("it cannot be reached: {0}")]
     Unreachable(String),
-    /// No answer before the deadline.
     #[error("it did not answer in time")]
     TimedOut,
-    /// The connection broke while the answer was awaited.
     #[error("the connection broke: {0}")]
     Broken(String),
-    /// The link was cut while the answer was awaited. A retry takes another route, which works.
+    /// The link broke while the response was pending. A retry will use another, working route.
     #[error("the link was cut before the answer came")]
     Rerouted,
 }
 
 impl CallError {
-    /// Whether the other node may have got the request, and done what it asks.
+    /// Returns true if the other node may have received and executed the request.
     #[must_use]
     pub const fn may_have_arrived(&self) -> bool {
         !matches!(self, Self::Unreachable(_))
     }
 }
 
-/// How a cluster is, as one node sees it.
+/// One node's view of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterOverview {
-    /// Which cluster, once it is known.
     pub cluster: Option<ClusterId>,
-    /// Who looks.
     pub me: NodeId,
-    /// Who decides, if anybody is known to.
+    /// The Raft leader, if known.
     pub controller: Option<NodeId>,
-    /// The controller's term.
+    /// The Raft term.
     pub term: u64,
-    /// How far this node has applied the catalog.
+    /// The catalog revision that this node has applied.
     pub revision: u64,
-    /// Whether a change of the voters is under way, as far as this node knows. Until it is done, the
-    /// voters before it may be needed as well as those after it.
+    /// True during a change of voters (joint consensus), when majorities of both the old and the new voters may be
+    /// needed.
     pub voters_changing: bool,
-    /// Whether a majority of the voters answers, as far as this node knows. Without one nothing can be
-    /// agreed on: topics and nodes stay as they are.
+    /// True if a majority of the voters is believed to be reachable. Without one, the catalog cannot change.
     pub has_majority: bool,
-    /// Voters that do not answer, by id.
+    /// Unresponsive voters, sorted by id.
     pub silent_voters: Vec<NodeId>,
-    /// The registered nodes, by id.
+    /// The registered nodes, sorted by id.
     pub nodes: Vec<NodeOverview>,
 }
 
-/// One node of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeOverview {
-    /// Its number.
     pub id: NodeId,
-    /// What the catalog says of it.
+    /// The node's entry in the catalog.
     pub registered: Arc<catalog::Node>,
-    /// What gossip says of it.
     pub liveness: Liveness,
-    /// Since when gossip says so.
+    /// The time of the last change of `liveness`.
     pub since: Timestamp,
-    /// Time to it and back, where it was measured.
+    /// `None` until measured.
     pub round_trip: Option<Duration>,
-    /// The release that it runs, such as `0.2.0`; none where it did not say.
+    /// The node's release, such as `0.2.0`, if it has announced one.
     pub release: Option<String>,
-    /// Registered nodes whose number differs in one binary digit.
+    /// The hypercube neighbours: registered nodes whose id differs in one bit.
     pub neighbours: Vec<NodeId>,
-    /// Its part in the consensus.
     pub role: Role,
-    /// Whether it is the one that decides.
+    /// True for the Raft leader.
     pub is_controller: bool,
 }
 
-/// What gossip says of a node.
+/// A node's state in the gossip membership protocol (SWIM).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Liveness {
-    /// It answers.
     Alive,
-    /// It has not answered somebody, and may yet.
+    /// Missed a probe, and may still refute the suspicion.
     Suspect,
-    /// It does not answer anybody.
     Down,
 }
 
 impl Liveness {
-    /// The word for it in every API.
+    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -180,19 +166,17 @@ impl Liveness {
     }
 }
 
-/// A node's part in the consensus.
+/// A node's role in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It decides with others.
     Voter,
-    /// It hears what was decided.
     Learner,
-    /// The consensus does not count it yet, or not any more.
+    /// Not yet, or no longer, a member of the Raft group.
     None,
 }
 
 impl Role {
-    /// The word for it in every API.
+    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! Where producers began to write to a topic that has changed its mode.
+//! Tracks each producer's first sequence number in a topic that has a predecessor.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,13 @@ use model::{ProducerEpoch, ProducerId, Sequence};
 use wire::BatchHeader;
 use wire::batch::Producer;
 
-/// Most producers that are remembered.
 const PRODUCERS_MAX: usize = 10_000;
 
-/// The first batch of each producer since this start.
+/// The first batch of each producer since the replica was opened.
 #[derive(Debug, Default)]
-pub(super) struct Begun(BTreeMap<ProducerId, (ProducerEpoch, Sequence)>);
+pub(super) struct FirstSequences(BTreeMap<ProducerId, (ProducerEpoch, Sequence)>);
 
-impl Begun {
+impl FirstSequences {
     pub(super) fn note(&mut self, header: &BatchHeader) {
         let Some(producer) = header.producer else {
             return;
@@ -24,12 +23,12 @@ impl Begun {
             *known = first;
         }
         if self.0.len() > PRODUCERS_MAX {
-            // Ids grow: the oldest goes.
+            // Ids increase over time, so this evicts the oldest producer.
             self.0.pop_first();
         }
     }
 
-    /// Whether a batch comes before the first one that was taken here.
+    /// Returns true if a batch precedes its producer's first batch in this replica.
     pub(super) fn is_before(&self, producer: Producer) -> bool {
         let first = self.0.get(&producer.id);
         first.is_some_and(|(epoch, first)| {

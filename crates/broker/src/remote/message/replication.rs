@@ -1,0 +1,127 @@
+//! The messages of replication fetches.
+//!
+//! As in Kafka's incremental fetch sessions, a follower lists all its replicas when a session starts, and afterwards
+//! only the changed ones.
+
+use model::{LeaderEpoch, Offset, PartitionId, TopicId};
+use replica::{Joint, Tip};
+use wire::Batch;
+
+use crate::replica::bytes_of;
+
+use super::super::codec::Rpc;
+use super::PartitionEpoch;
+
+/// A sequence of incremental fetches. The leader keeps the latest session per follower and lane.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Session {
+    pub(crate) lane: Lane,
+    /// A random id.
+    pub(crate) number: u64,
+}
+
+/// A class of replicas with its own session, so that lagging replicas do not delay in-sync ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// Replicas in the ISR.
+    Live,
+    /// Replicas outside the ISR.
+    CatchUp,
+}
+
+/// A follower's replica of one partition, with its durable state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FollowedReplica {
+    pub(crate) topic: TopicId,
+    pub(crate) partition: PartitionEpoch,
+    pub(crate) extent: FollowerLog,
+}
+
+impl FollowedReplica {
+    pub(crate) const fn id(&self) -> PartitionId {
+        PartitionId {
+            topic: self.topic,
+            index: self.partition.index,
+        }
+    }
+}
+
+/// The bounds of a follower's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FollowerLog {
+    pub(crate) start: Offset,
+    /// One past its last record.
+    pub(crate) end: Offset,
+    /// The leader epoch of the last record.
+    pub(crate) last_epoch: Option<LeaderEpoch>,
+}
+
+/// A replica whose log has changed since the last request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ChangedReplica {
+    /// The replica's index in the session's initial list.
+    pub(crate) place: u32,
+    pub(crate) extent: FollowerLog,
+}
+
+/// The leader's update for one replica.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ReplicaUpdate {
+    /// The replica's index in the session's initial list.
+    pub(crate) place: u32,
+    /// The leader's first retained offset.
+    pub(crate) start: Offset,
+    /// The leader's high watermark.
+    pub(crate) committed: Offset,
+    pub(crate) next: NextStep,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum NextStep {
+    /// The next batches to append.
+    Batches(Vec<Batch>),
+    /// The logs diverge at or before `end`, where the leader's preceding record has this epoch.
+    Parts { end: Offset, epoch: LeaderEpoch },
+    /// The leader retains nothing that the follower has, so the follower restarts its log at `at`.
+    Begins { at: Offset },
+}
+
+impl FollowerLog {
+    pub(crate) const fn tip(&self) -> Tip {
+        Tip {
+            end: self.end,
+            epoch: self.last_epoch,
+        }
+    }
+}
+
+impl ReplicaUpdate {
+    /// Estimates the encoded size.
+    pub(crate) fn bytes(&self) -> usize {
+        match &self.next {
+            NextStep::Batches(batches) => bytes_of(batches),
+            _ => 0,
+        }
+    }
+}
+
+impl NextStep {
+    /// Returns the instruction for a follower whose log does not match the leader's.
+    pub(crate) const fn of(joint: Joint) -> Option<Self> {
+        match joint {
+            Joint::Fits => None,
+            Joint::Parts { end, epoch } => Some(Self::Parts { end, epoch }),
+            Joint::Begins(at) => Some(Self::Begins { at }),
+        }
+    }
+}
+
+wire::coded! { Rpc:
+    struct Session { lane, number }
+    enum Lane { 0 => Live, 1 => CatchUp }
+    struct FollowedReplica { topic, partition, extent }
+    struct FollowerLog { start, end, last_epoch }
+    struct ChangedReplica { place, extent }
+    struct ReplicaUpdate { place, start, committed, next }
+    enum NextStep { 0 => Batches(batches), 1 => Parts { end, epoch }, 2 => Begins { at } }
+}
