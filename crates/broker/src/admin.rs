@@ -17,8 +17,8 @@ use crate::gossip::Gossip;
 use crate::groups::Groups;
 use crate::node::Node;
 use crate::partition::extent;
-use crate::publish::Publishing;
-use crate::read::Reading;
+use crate::publish::PublishService;
+use crate::read::ReadService;
 use crate::remote::Remote;
 use crate::replica::Replica;
 use crate::topic::{Topic, partition_in};
@@ -40,8 +40,8 @@ pub(crate) struct Admin {
     pub(crate) topics: Arc<Topics>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) gossip: Arc<Gossip>,
-    pub(crate) publish: Arc<Publishing>,
-    pub(crate) read: Arc<Reading>,
+    pub(crate) publish: Arc<PublishService>,
+    pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) started: (Timestamp, model::Instant),
 }
@@ -87,7 +87,7 @@ impl Admin {
         before: Offset,
     ) -> Result<PartitionDescription, FetchError> {
         let topic = self.read.topic_to_read(name).await?;
-        for former in self.topics.topics_before(&topic).into_iter().rev() {
+        for former in self.topics.predecessors_of(&topic).into_iter().rev() {
             let end = self
                 .topics
                 .succession(&former)
@@ -163,7 +163,7 @@ impl Admin {
     /// Waits until the copies in sync have deleted the same, so that it cannot come back with another leader.
     async fn until_deleted(&self, replica: &Replica, before: Offset) -> Result<(), FetchError> {
         let until = Instant::now() + DELETE_PATIENCE;
-        self.topics.shared.copying.notify_waiters();
+        self.topics.shared.replication.notify_waiters();
         while !replica.is_deleted_before(before) {
             if Instant::now() >= until || self.node.is_closed() {
                 return Err(FetchError::Unavailable(Outage::DeletionNotReplicated));

@@ -19,14 +19,14 @@ use model::{PartitionId, TopicId};
 use tokio::time::{sleep, timeout};
 
 use crate::access::Permit;
+use crate::environment::ProposeError;
 use crate::error::{Outage, PublishError, TopicError};
 use crate::metadata::provisional::{Entry, Stage};
 use crate::node::Node;
-use crate::publish::Publishing;
+use crate::publish::PublishService;
 use crate::remote::Remote;
 use crate::remote::version::{VERSION_OF_GOSSIP, VERSION_OF_PROVISIONAL_TOPICS};
-use crate::revision::News;
-use crate::seams::ProposeError;
+use crate::revision::RevisionWatcher;
 use crate::topics::Topics;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,7 +39,7 @@ pub(crate) struct Adoption {
     pub(crate) node: Arc<Node>,
     pub(crate) remote: Remote,
     pub(crate) topics: Arc<Topics>,
-    pub(crate) publish: Arc<Publishing>,
+    pub(crate) publish: Arc<PublishService>,
 }
 
 /// State that spares later rounds repeated work and repeated warnings.
@@ -52,7 +52,7 @@ struct Progress {
 
 impl Adoption {
     /// Resolves provisional topics until it is stopped.
-    pub(crate) async fn resolve_topics(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn resolve_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();
         let mut progress = Progress::default();
         let work = async {
@@ -66,7 +66,7 @@ impl Adoption {
     }
 
     /// Waits until this node has a provisional topic.
-    async fn until_provisional(&self, changes: &mut News) {
+    async fn until_provisional(&self, changes: &mut RevisionWatcher) {
         while self.node.provisional.count() == 0 {
             changes.changed().await;
         }
@@ -121,11 +121,11 @@ impl Adoption {
     async fn propose(&self, topic: &ProvisionalTopic) -> Result<(), TopicError> {
         let command = if self.node.catalog().is_deleted(topic.id) {
             self.remote
-                .know_version(VERSION_OF_PROVISIONAL_TOPICS)
+                .require_version(VERSION_OF_PROVISIONAL_TOPICS)
                 .await?;
             Command::DiscardTopic { id: topic.id }
         } else {
-            self.remote.know_version(VERSION_OF_GOSSIP).await?;
+            self.remote.require_version(VERSION_OF_GOSSIP).await?;
             self.topics.create_subscriptions_topic().await?;
             topic.adoption()
         };

@@ -12,8 +12,8 @@ use model::{Mode, NodeId, TopicId};
 use parking_lot::Mutex;
 
 use self::partitions::PartitionChanges;
-use crate::revision::News;
-use crate::seams::Cluster;
+use crate::environment::Cluster;
+use crate::revision::RevisionWatcher;
 
 /// The most lines about topics, and about partitions, for one update of the catalog.
 const LINES_MAX: usize = 20;
@@ -38,7 +38,7 @@ impl ChangeLog {
         Arc::new(Self { cluster, logged })
     }
 
-    pub(crate) async fn run(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn run(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.cluster.changes();
         loop {
             self.log_up_to(&Arc::clone(&changes.borrow_and_update()));

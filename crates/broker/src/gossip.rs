@@ -39,8 +39,8 @@ use self::signing::Signing;
 use crate::directory::Directory;
 use crate::node::Node;
 use crate::remote::Remote;
-use crate::replica::origin::Grown;
-use crate::revision::News;
+use crate::replica::origin::GrownLogs;
+use crate::revision::RevisionWatcher;
 use crate::topic::GossipedTopic;
 use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
@@ -65,7 +65,7 @@ pub(crate) struct Gossip {
     topics: Arc<Topics>,
     directory: Arc<Directory>,
     machine: Mutex<Spread>,
-    grown: Arc<Grown>,
+    grown: Arc<GrownLogs>,
     /// The state from which the members of topics were last computed.
     seen: Mutex<Option<Seen>>,
     /// Until this time, in nanoseconds, this node takes messages although it is drained: all others run an older
@@ -111,7 +111,7 @@ impl Gossip {
     }
 
     /// Spreads what is new until it is stopped.
-    pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut tasks = JoinSet::new();
         loop {
             self.look_who_takes_part();

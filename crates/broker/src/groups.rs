@@ -44,7 +44,7 @@ pub(crate) use self::stand_in::STAND_IN;
 pub(crate) use self::visits::Visits;
 use crate::gossip::Gossip;
 use crate::node::Node;
-use crate::read::Reading;
+use crate::read::ReadService;
 use crate::remote::Remote;
 use crate::replicate::Replication;
 use crate::topics::Topics;
@@ -57,7 +57,7 @@ pub(crate) struct Groups {
     topics: Arc<Topics>,
     replication: Arc<Replication>,
     gossip: Arc<Gossip>,
-    read: Arc<Reading>,
+    read: Arc<ReadService>,
     pub(crate) coordinators: Coordinators,
     progress: Arc<Progress>,
     /// The consumers that call this node.
@@ -71,7 +71,7 @@ impl Groups {
         topics: Arc<Topics>,
         replication: Arc<Replication>,
         gossip: Arc<Gossip>,
-        read: Arc<Reading>,
+        read: Arc<ReadService>,
     ) -> Arc<Self> {
         Arc::new(Self {
             coordinators: Coordinators::default(),

@@ -26,7 +26,7 @@ use crate::error::{Corruption, OpenError, TopicError};
 use crate::gossip::Gossip;
 use crate::groups::{Groups, carry_over, old_log};
 use crate::node::Node;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::duplicates::{Duplicates, duplicates_id};
 use crate::topic::gossiped::GossipState;
 use crate::topic::mode::Kind;
@@ -52,7 +52,7 @@ pub(crate) struct Reconciler {
 
 impl Reconciler {
     /// Follows the catalog until it is stopped.
-    pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.cluster.changes();
         let mut provisional = self.node.provisional.changes();
         let mut has_told = false;
@@ -127,12 +127,12 @@ impl Reconciler {
     /// Whether this node copies a partition of one of these topics from another one.
     fn copies_any(&self, topics: &BTreeSet<TopicId>) -> bool {
         let me = self.node.id();
-        let is_copied = |topic: Arc<Topic>| {
+        let is_replicated = |topic: Arc<Topic>| {
             let mut states = topic.partitions.iter().map(|partition| partition.agreed());
             states.any(|state| state.is_held_by(me) && !state.is_led_by(me))
         };
         let mut topics = topics.iter().filter_map(|id| self.topics.any_by_id(*id));
-        topics.any(is_copied)
+        topics.any(is_replicated)
     }
 
     fn note(&self, agreed: &catalog::Topic, applied: Result<(), Failure>) {
@@ -268,7 +268,7 @@ impl Reconciler {
             .clone()
             .unwrap_or_else(|| self.new_topic(agreed, inventory));
         if agreed.name.is_former() && !topic.is_former() {
-            topic.state.former.store(true, Ordering::SeqCst);
+            topic.state.superseded.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
         // Before anything is made, so that no partition takes a batch under an old leader epoch.
@@ -276,7 +276,7 @@ impl Reconciler {
         let (me, now) = (self.node.id(), self.node.now());
         topic.agree(Arc::clone(agreed), copies, me, now);
         if known.is_some() {
-            self.topics.note_copies(&topic);
+            self.topics.index_replicas(&topic);
         }
         let gossiped = topic.gossiped();
         let mine = match &gossiped {
@@ -290,7 +290,7 @@ impl Reconciler {
             .await;
         if known.is_none() {
             self.topics.insert(&topic);
-            self.topics.note_copies(&topic);
+            self.topics.index_replicas(&topic);
             if let Some(topic) = &gossiped {
                 self.gossip.enter_topic(topic);
             }
@@ -379,7 +379,7 @@ impl Reconciler {
 
 /// Refuses further batches, and waits until the accepted ones are on disk or lost.
 async fn drain(topic: &Topic) {
-    topic.state.former.store(true, Ordering::SeqCst);
+    topic.state.superseded.store(true, Ordering::SeqCst);
     while !topic.replicas().all(|log| log.is_written()) {
         sleep(DRAIN_INTERVAL).await;
     }

@@ -13,10 +13,10 @@ use crate::ages::Moment;
 use crate::ages::lifetime::Seen;
 use crate::ages::marks::{Mark, Spacing, millis_of};
 use crate::blocking::unblock;
+use crate::environment::Uptime;
 use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::Replica;
-use crate::seams::Uptime;
 use crate::topic::Topic;
 use crate::topics::Topics;
 use crate::watchdog::Watchdog;
@@ -75,7 +75,7 @@ impl Retention {
                         replica.shrunk(&*this.node.store, bounds.start);
                     }
                     if !is_read {
-                        replica.cache.fresh.clear();
+                        replica.cache.tail.clear();
                     }
                 }
             }

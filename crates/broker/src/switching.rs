@@ -15,9 +15,9 @@ use tokio::time::sleep;
 
 use crate::gossip::Gossip;
 use crate::node::Node;
-use crate::publish::Publishing;
+use crate::publish::PublishService;
 use crate::replica::Replica;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::{GossipedTopic, Topic};
 use crate::topics::Topics;
 
@@ -34,7 +34,7 @@ pub(crate) struct Switching {
     pub(crate) node: Arc<Node>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) gossip: Arc<Gossip>,
-    pub(crate) publish: Arc<Publishing>,
+    pub(crate) publish: Arc<PublishService>,
 }
 
 /// Who has yet to tell where partitions end.
@@ -47,10 +47,10 @@ enum Awaited {
 
 impl Switching {
     /// Tells where partitions of succeeded topics end that this node leads, until it is stopped.
-    pub(crate) async fn close_former_topics(self: Arc<Self>, mut stopped: News) {
-        let mut news = self.topics.applied.news();
+    pub(crate) async fn close_former_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut watcher = self.topics.applied.watcher();
         loop {
-            news.mark_seen();
+            watcher.mark_seen();
             let again = match self.close_succeeded().await {
                 Awaited::Nobody => Duration::MAX,
                 Awaited::Others => OTHERS_INTERVAL,
@@ -59,7 +59,7 @@ impl Switching {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                () = news.changed() => {}
+                () = watcher.changed() => {}
                 () = sleep(again) => {}
             }
         }

@@ -22,7 +22,7 @@ use crate::api::{Condition, NodeHealth};
 use crate::blocking::unblock;
 use crate::node::Node;
 use crate::remote::Remote;
-use crate::revision::{News, every};
+use crate::revision::{RevisionWatcher, every};
 
 /// How often a node looks at its own disk.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -83,7 +83,7 @@ impl Watchdog {
     }
 
     /// Looks at the disk, and tells of it, until it is stopped.
-    pub(crate) async fn watch_disk(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn watch_disk(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(LOOK_INTERVAL);
         let mut teller = Teller::default();
         while stopped.unless_changed(ticks.tick()).await.is_some() {
@@ -164,7 +164,7 @@ impl Watchdog {
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
             Some(other) if other.incarnation == node.incarnation => {
                 other.health.is_some()
-                    && (mine.is_news_after(other.told) || now.since(other.at) >= every)
+                    && (mine.is_urgent_after(other.told) || now.since(other.at) >= every)
             }
             _ => true,
         };

@@ -8,10 +8,10 @@ use model::TopicName;
 
 use super::{Access, Principal};
 use crate::api::LoginOptions;
+use crate::environment::{ClusterError, ProposeError};
 use crate::error::Denied;
 use crate::node::Node;
 use crate::remote::version::VERSION_OF_GUARDS;
-use crate::seams::{ClusterError, ProposeError};
 
 /// The right that a change needs.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +121,7 @@ impl Claim<'_> {
         catalog.version() >= VERSION_OF_GUARDS
             || uses_logins
                 && catalog.all_understand(VERSION_OF_GUARDS)
-                && remote.know_version(VERSION_OF_GUARDS).await.is_ok()
+                && remote.require_version(VERSION_OF_GUARDS).await.is_ok()
     }
 
     /// Returns all that [`check`](Self::check) reads of the catalog.

@@ -11,9 +11,9 @@ use super::principal::account_of;
 use super::{Access, Permit};
 use crate::api::{TokenDescription, UserChanges, UserDescription};
 use crate::blocking::unblock;
+use crate::environment::ProposeError;
 use crate::error::{AccessError, Denied, Limit, Outage};
 use crate::remote::version::VERSION_OF_USERS;
-use crate::seams::ProposeError;
 
 impl Access {
     /// By name.
@@ -50,7 +50,7 @@ impl Access {
                 .is_none();
         if is_first {
             // Nodes of older releases must be up: after a restart they would not ask whether they missed the first user.
-            let agreed = self.remote.agree_on_version(VERSION_OF_USERS).await;
+            let agreed = self.remote.raise_version(VERSION_OF_USERS).await;
             agreed.map_err(unavailable)?;
         }
         let keys = match changes.password {
@@ -218,7 +218,7 @@ impl Access {
     /// reaches no client that has lost its right.
     async fn catalog_to_change(&self, permit: Permit<'_>) -> Result<Arc<Catalog>, AccessError> {
         self.node.registration.check()?;
-        let known = self.remote.know_version(VERSION_OF_USERS).await;
+        let known = self.remote.require_version(VERSION_OF_USERS).await;
         known.map_err(unavailable)?;
         let catalog = self.node.cluster.fresh().await.map_err(unavailable)?;
         permit.check()?;

@@ -45,7 +45,7 @@ impl Admin {
     }
 
     async fn detailed(&self, topic: Arc<Topic>) -> TopicDescription {
-        let predecessors = stream::iter(self.topics.topics_before(&topic).into_iter().rev());
+        let predecessors = stream::iter(self.topics.predecessors_of(&topic).into_iter().rev());
         let predecessors = predecessors.map(|it| self.describe_predecessor(it));
         let predecessors = predecessors.buffered(PREDECESSORS_AT_ONCE).collect();
         let (partitions, predecessors) =
@@ -112,7 +112,7 @@ impl Admin {
                 note: None,
                 held: Some(log.extent),
                 silence: None,
-                left_out: offsets.end.since(offsets.start) - records,
+                skipped: offsets.end.since(offsets.start) - records,
             }
         });
         described.collect()
@@ -128,7 +128,7 @@ impl Admin {
         if !elsewhere.is_empty() {
             lags.extend(self.remote.lags(topic.id, elsewhere).await);
         }
-        let (catalog, wanted) = (self.node.catalog(), self.topics.wanted_copies(topic.id));
+        let (catalog, wanted) = (self.node.catalog(), self.topics.target_replicas(topic.id));
         let names = self.directory.names();
         for partition in &mut described.partitions {
             partition.lags = lags.remove(&partition.index).unwrap_or_default();
@@ -190,7 +190,7 @@ impl Admin {
         let lacks = |topic: &Arc<catalog::Topic>| {
             let wanted = self
                 .topics
-                .wanted_copies(topic.id)
+                .target_replicas(topic.id)
                 .min(catalog.nodes().count());
             let states = topic.partitions.iter();
             states.filter(|state| state.isr.len() < wanted).count()

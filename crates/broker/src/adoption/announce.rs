@@ -12,14 +12,14 @@ use super::{Adoption, RETRY_INTERVAL};
 use crate::error::TopicError;
 use crate::metadata::provisional::Stage;
 use crate::remote::version::VERSION_OF_PROVISIONAL_TOPICS;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 
 /// The nodes that have answered the announcement of a topic.
 type Announced = BTreeSet<(NodeId, TopicId)>;
 
 impl Adoption {
     /// Announces each provisional topic once to each node, until it is stopped.
-    pub(crate) async fn announce_topics(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn announce_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();
         let mut announced = Announced::new();
         let work = async {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut};
 use model::{Instant, Timestamp};
 
-use crate::seams::Uptime;
+use crate::environment::Uptime;
 
 /// Most pauses that are kept apart.
 const PAUSES_MAX: usize = 64;

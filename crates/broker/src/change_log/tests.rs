@@ -109,9 +109,9 @@ fn the_life_of_a_topic_is_logged() {
         logged(catalog, [reclaim]),
         ["node 1 reclaims 1 partition from node 2 as the preferred leader: sports/0"]
     );
-    let hand_over = lead(catalog, 0);
+    let transfer_leadership = lead(catalog, 0);
     assert_eq!(
-        logged(catalog, [hand_over]),
+        logged(catalog, [transfer_leadership]),
         ["node 1 hands over 1 partition to node 0: sports/0"]
     );
     let switch = Command::SwitchMode {

@@ -13,8 +13,8 @@ use crate::access::Right;
 use crate::admin::nodes::NodeChange;
 use crate::api::{Counters, GroupDescription, NodeHealth, NodeStatus};
 use crate::directory::NodeNames;
+use crate::environment::ClusterOverview;
 use crate::error::{Denied, NodeError};
-use crate::seams::ClusterOverview;
 use crate::services::Services;
 
 /// The state and the figures of this node and its cluster, for a caller that may see them.

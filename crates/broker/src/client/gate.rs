@@ -17,8 +17,8 @@ use crate::api::{
     TopicDescription, TopicSubscribers, UserDescription,
 };
 use crate::directory::{NodeNames, NodeSyntax};
+use crate::environment::ClusterError;
 use crate::error::{AccessError, Denied, FetchError, NodeError, Outage, PermissionError};
-use crate::seams::ClusterError;
 use crate::services::Services;
 
 /// The broker as one caller may use it. Cheap to clone.
@@ -170,7 +170,10 @@ impl Client {
         if self.has_all_rights()? || cursor.positions().is_empty() {
             return Ok(());
         }
-        self.services.topics.look_for(cursor.topic()).await?;
+        self.services
+            .topics
+            .refresh_if_unknown(cursor.topic())
+            .await?;
         let catalog = self.services.node.catalog();
         let name = catalog
             .topic_by_id(cursor.topic())
@@ -366,6 +369,6 @@ impl Client {
 
     /// Whether the topic of a cursor exists. It may have another name by now, after a change of its mode.
     pub fn has_topic(&self, cursor: &Cursor) -> bool {
-        !self.services.topics.is_of_none(cursor)
+        !self.services.topics.has_no_topic(cursor)
     }
 }

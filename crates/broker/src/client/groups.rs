@@ -10,7 +10,7 @@ use crate::api::{
     Start,
 };
 use crate::error::GroupError;
-use crate::remote::GroupAsk;
+use crate::remote::GroupRequest;
 
 type GroupCall<'a, T> = Call<'a, T, GroupError>;
 
@@ -20,7 +20,7 @@ impl Client {
         let mut topics = subscribe.topics.iter();
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
         let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
-        let ask = GroupAsk::Subscribe(subscribe);
+        let ask = GroupRequest::Subscribe(subscribe);
         call(granted, |services| async {
             Ok(self.visible_assignment(services.groups.ask_group(ask).await?.assigned()?))
         })
@@ -30,7 +30,7 @@ impl Client {
     pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(group));
         let (group, consumer) = (group.to_owned(), consumer.to_owned());
-        let ask = GroupAsk::Unsubscribe { group, consumer };
+        let ask = GroupRequest::Unsubscribe { group, consumer };
         call(granted, |services| async {
             services.groups.ask_group(ask).await?.done()
         })
@@ -77,7 +77,7 @@ impl Client {
     /// One group.
     pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
         let granted = self.authorize(Describe, Group(name));
-        let ask = GroupAsk::Describe { group: name.into() };
+        let ask = GroupRequest::Describe { group: name.into() };
         call(granted, |services| async {
             Ok(self.visible_of(services.groups.group_in_full(ask).await?))
         })
@@ -91,7 +91,7 @@ impl Client {
         start: &Start,
     ) -> GroupCall<'_, GroupDescription> {
         let (visible, name) = (self.check(Describe, Topic(topic)), name.to_owned());
-        let ask = GroupAsk::Reset {
+        let ask = GroupRequest::Reset {
             group: name.clone(),
             topic: topic.clone(),
             start: start.clone(),
@@ -107,7 +107,7 @@ impl Client {
         let group = name.to_owned();
         Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Group(&group)).await?;
-            let ask = GroupAsk::Delete { group };
+            let ask = GroupRequest::Delete { group };
             services.groups.ask_group(ask).await?.done()
         })
     }

@@ -10,7 +10,7 @@ use super::Resource::Topic;
 use super::{Call, Client, call};
 use crate::api::{Batches, Delivered, Polled, ReadRequest, Start};
 use crate::error::FetchError;
-use crate::read::SharedAnswer;
+use crate::read::SharedResponse;
 
 type Reading<'a, T> = Call<'a, T, FetchError>;
 
@@ -21,7 +21,7 @@ impl<'a> Client {
         &'a self,
         requests: Vec<ReadRequest>,
     ) -> BoxFuture<'a, Vec<Result<Batches, FetchError>>> {
-        let shared = SharedAnswer::default();
+        let shared = SharedResponse::default();
         let reads = requests.into_iter().map(|mut request| {
             request.wait = self.caller().limit(request.wait);
             let topic = request.topic.clone();

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::{Directory, Profile};
 use crate::error::Outage;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 
 /// The interval between checks for started nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -47,7 +47,7 @@ struct Delivery {
 
 impl Directory {
     /// Keeps the other nodes up to date until shutdown.
-    pub(crate) async fn share_profiles(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn share_profiles(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut calls = JoinSet::new();
         loop {
             while calls.try_join_next().is_some() {}

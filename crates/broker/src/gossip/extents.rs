@@ -11,7 +11,7 @@ impl Gossip {
         let logs = topic.replicas().map(|log| LogExtent {
             index: log.id.index,
             extent: extent(&log),
-            left_out: log.origin.left_out.ranges(),
+            skipped: log.origin.skipped.ranges(),
         });
         logs.collect()
     }

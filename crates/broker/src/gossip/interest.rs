@@ -30,7 +30,7 @@ pub(crate) use self::record::reread;
 use self::record::{Subscriptions, Why};
 use super::Gossip;
 use crate::error::{Outage, TopicError};
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::GossipedTopic;
 use crate::topic::lookup::last_of;
 use crate::topics::internal::SUBSCRIPTIONS_ID;
@@ -92,7 +92,7 @@ impl Interests {
 
 impl Gossip {
     /// Looks after this node's subscriptions, and learns those of others, until it is stopped.
-    pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             Box::pin(self.track_topics()).await;
             self.look_after_subscriptions().await;

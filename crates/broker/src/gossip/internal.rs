@@ -24,7 +24,7 @@ impl Gossip {
         record: &Record,
     ) -> Result<Offset, PublishError> {
         let own = self.begin_own_log(topic).await?;
-        self.node.registration.check_alone()?;
+        self.node.registration.check_not_replaced()?;
         let log = topic.replica(own).filter(|_| !self.node.is_closed());
         let log = log.ok_or_else(PublishError::stopping)?;
         self.append_record(&log, record).await

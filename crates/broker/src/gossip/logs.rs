@@ -54,7 +54,7 @@ impl Gossip {
         if topic.is_former() {
             return Err(PublishError::Superseded);
         }
-        self.node.registration.check_alone()?;
+        self.node.registration.check_not_replaced()?;
         let own = self.node.own_slot().ok_or_else(PublishError::stopping)?;
         let log = self.log_of(topic, own).await?;
         let partition = topic.partition(own).ok_or_else(PublishError::stopping)?;
@@ -93,7 +93,7 @@ impl Gossip {
             let heads = vec![(index, log.synced_end())];
             let asked =
                 self.remote
-                    .tell_heads(node, topic.id, topic.agreed().changed, heads, false);
+                    .exchange_heads(node, topic.id, topic.agreed().changed, heads, false);
             let patience = RECOVERY_PATIENCE + self.node.round_trip(node) * 2;
             let ahead = timeout(patience, asked).await.ok()?.ok()?;
             let end = ahead.into_iter().find(|(ahead, _)| *ahead == index)?.1;

@@ -131,7 +131,7 @@ impl Gossip {
         let revision = self.revision_of([topic].into_iter());
         match self
             .remote
-            .tell_heads(node, topic, revision, heads, is_all)
+            .exchange_heads(node, topic, revision, heads, is_all)
             .await
         {
             Ok(heads) => vec![Input::Told {
@@ -230,7 +230,7 @@ impl Finding {
             let share = share_of(part, self.left / self.logs.len());
             let found = if self.left == 0 {
                 Found::Later
-            } else if let Some(batches) = log.cache.fresh.batches(part.from, share) {
+            } else if let Some(batches) = log.cache.tail.batches(part.from, share) {
                 pushed(part, log, batches)
             } else if let Some(store) = store {
                 let from = part.from.max(log.start());
@@ -282,9 +282,9 @@ mod tests {
     use wire::BatchBuilder;
 
     use super::*;
-    use crate::replica::fresh::Fresh;
-    use crate::replica::unfinished::Unfinished;
-    use crate::replica::{Cache, Context, Held};
+    use crate::replica::partial::PartialBatchCache;
+    use crate::replica::tail::TailCache;
+    use crate::replica::{Cache, Context, RecoveredState};
     use crate::waiters::Waiters;
 
     /// A log with this number of batches of about 1 KB each, all in memory.
@@ -294,14 +294,14 @@ mod tests {
             index: PartitionIndex(index),
         };
         let offset = |offset| Offset::new(offset).unwrap();
-        let held = Held {
+        let held = RecoveredState {
             bounds: Bounds {
                 start: Offset::ZERO,
                 end: offset(batches),
             },
             bytes: 0,
             producers: None,
-            left_out: Default::default(),
+            skipped: Default::default(),
             marks: Default::default(),
         };
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
@@ -310,14 +310,14 @@ mod tests {
             mode: model::Mode::Gossip,
             waiters,
             counts: Arc::default(),
-            copying: Arc::default(),
+            replication: Arc::default(),
             grown: None,
             closed: Arc::default(),
             follows_others: false,
         };
         let cache = Cache {
-            fresh: Fresh::new(Arc::default()),
-            unfinished: Unfinished::new(Arc::default()),
+            tail: TailCache::new(Arc::default()),
+            partial: PartialBatchCache::new(Arc::default()),
         };
         let log = Replica::new(id, held, cache, context);
         for base in 0..batches {
@@ -330,7 +330,7 @@ mod tests {
             builder.push(&record).unwrap();
             let batch = builder.build().unwrap();
             log.cache
-                .fresh
+                .tail
                 .push(batch.placed_at(offset(base), LeaderEpoch(0)));
         }
         let part = Part {

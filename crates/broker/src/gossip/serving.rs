@@ -11,7 +11,7 @@ use super::Gossip;
 use super::sending::Head;
 use crate::api::FetchedPartition;
 use crate::error::{FetchError, TopicRef};
-use crate::remote::{Answered, Pushed, Response};
+use crate::remote::{Pushed, ReservedResponse, Response};
 use crate::replica::Replica;
 use crate::topic::lookup::read_failed;
 
@@ -42,7 +42,7 @@ impl Gossip {
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
         let log = self.log_of(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
-        topic.hear_times(&part.batches, self.node.time());
+        topic.observe_timestamps(&part.batches, self.node.time());
         self.take_batches(&log, part.start, part.batches).await?;
         Ok(log.synced_end())
     }
@@ -138,7 +138,7 @@ impl Gossip {
                 topic
                     .partition(*index)
                     .into_iter()
-                    .for_each(|partition| partition.hear_end(*end));
+                    .for_each(|partition| partition.observe_end(*end));
             }
             self.compare_heads(from.into(), &topic, heads, is_all)
         });
@@ -152,7 +152,7 @@ impl Gossip {
         id: PartitionId,
         from: Offset,
         max_bytes: u32,
-    ) -> Answered {
+    ) -> ReservedResponse {
         let topic = self.topics.any_by_id(id.topic);
         let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
         let (Some(topic), Some(log)) = (topic, log) else {
@@ -162,7 +162,7 @@ impl Gossip {
             .into();
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
-        let mut answered = Answered::to(to);
+        let mut answered = ReservedResponse::to(to);
         answered.memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
         let read = self.node.on_disk(move |store| {

@@ -17,7 +17,7 @@ use wire::Batch;
 use super::Gossip;
 use crate::blocking::unblock;
 use crate::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 
 /// How long the cluster has to take note of a key, and how long after that it is asked again.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -44,10 +44,10 @@ impl Signing {
 
 impl Gossip {
     /// Tells the cluster this node's key, once there are signed topics, until it is stopped.
-    pub(crate) async fn announce_key(self: Arc<Self>, mut stopped: News) {
-        let mut news = self.topics.applied.news();
+    pub(crate) async fn announce_key(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut watcher = self.topics.applied.watcher();
         loop {
-            news.mark_seen();
+            watcher.mark_seen();
             let again = match self.tell_key().await {
                 Ok(()) => Duration::MAX,
                 Err(why) => {
@@ -58,7 +58,7 @@ impl Gossip {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                () = news.changed() => {}
+                () = watcher.changed() => {}
                 () = sleep(again) => {}
             }
         }

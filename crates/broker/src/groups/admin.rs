@@ -141,7 +141,7 @@ impl Groups {
         let mut positions = Vec::new();
         for topic in self
             .topics
-            .topics_before(&current)
+            .predecessors_of(&current)
             .iter()
             .rev()
             .chain([&current])

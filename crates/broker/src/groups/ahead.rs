@@ -39,7 +39,7 @@ impl Groups {
         // A topic that has changed its mode is several, the oldest first.
         let mut topics = Vec::new();
         for topic in names.iter().filter_map(|name| self.topics.by_name(name)) {
-            topics.extend(self.topics.topics_before(&topic).into_iter().rev());
+            topics.extend(self.topics.predecessors_of(&topic).into_iter().rev());
             topics.push(topic);
         }
         let measured = stream::iter(topics).map(|topic| self.measured(topic));
@@ -72,7 +72,7 @@ impl Groups {
             let whole = |index, extent| LogExtent {
                 index,
                 extent,
-                left_out: Vec::new(),
+                skipped: Vec::new(),
             };
             let local = topic.indexes().filter_map(|index| {
                 let led = topic.led(index)?;

@@ -10,7 +10,7 @@ use super::Groups;
 use super::commit::Positions;
 use super::coordinator::Coordinator;
 use super::slot::{Membership, Slot};
-use crate::api::{Start, is_to_come};
+use crate::api::{Start, is_unresolved};
 use crate::error::{FetchError, GroupError};
 use crate::topic::Topic;
 
@@ -56,7 +56,7 @@ impl Groups {
         start: &Start,
     ) -> Result<Positions, FetchError> {
         let mut begun = self.read.located(topic, partitions, start).await?;
-        begun.retain(|(_, at)| !is_to_come(*at));
+        begun.retain(|(_, at)| !is_unresolved(*at));
         Ok(with_empty_logs(topic, partitions, begun))
     }
 }

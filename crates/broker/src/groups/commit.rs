@@ -14,7 +14,7 @@ use super::coordinator::Coordinator;
 use super::error::refused;
 use super::member::new_name;
 use super::slot::{Membership, Slot};
-use crate::api::{Commit, is_to_come};
+use crate::api::{Commit, is_unresolved};
 use crate::error::{FetchError, GroupError};
 use crate::read::check_cursor;
 use crate::topic::Topic;
@@ -228,7 +228,7 @@ impl Groups {
 
     /// The topic that a cursor belongs to.
     pub(super) async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
-        self.topics.look_for(cursor.topic()).await?;
+        self.topics.refresh_if_unknown(cursor.topic()).await?;
         let topic = self
             .topics
             .by_id(cursor.topic())
@@ -259,7 +259,10 @@ impl Groups {
 pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
     let id = |index| topic.partition_id(index);
     // An end that is not known yet is nothing that anybody has read up to.
-    let positions = cursor.positions().iter().filter(|(_, at)| !is_to_come(*at));
+    let positions = cursor
+        .positions()
+        .iter()
+        .filter(|(_, at)| !is_unresolved(*at));
     positions
         .map(|(index, offset)| (id(*index), *offset))
         .collect()

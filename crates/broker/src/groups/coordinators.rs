@@ -18,7 +18,7 @@ use super::stand_in::STAND_IN;
 use crate::api::SilentCoordinator;
 use crate::error::{GroupError, Outage};
 use crate::replica::Replica;
-use crate::revision::{News, Revision};
+use crate::revision::{Revision, RevisionWatcher};
 use crate::topic::Topic;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::GROUPS_ID;
@@ -104,11 +104,11 @@ impl Coordinators {
 
 impl Groups {
     /// Starts and ends coordinators as the leadership of their partitions moves, until it is stopped.
-    pub(crate) async fn run_coordinators(self: Arc<Self>, mut stopped: News) {
-        let mut news = self.topics.applied.news();
+    pub(crate) async fn run_coordinators(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut watcher = self.topics.applied.watcher();
         let mut drivers = JoinSet::new();
         loop {
-            news.mark_seen();
+            watcher.mark_seen();
             let again = match self.appoint(&mut drivers).await {
                 Appointed::All => Duration::MAX,
                 Appointed::Soon => LOOK_INTERVAL,
@@ -117,7 +117,7 @@ impl Groups {
             tokio::select! {
                 biased;
                 () = stopped.changed() => break,
-                () = news.changed() => {}
+                () = watcher.changed() => {}
                 Some(_) = drivers.join_next() => {}
                 () = sleep(again) => {}
             }
@@ -131,7 +131,7 @@ impl Groups {
         &self,
         index: PartitionIndex,
     ) -> Result<Arc<Coordinator>, GroupError> {
-        let mut started = self.coordinators.started.news();
+        let mut started = self.coordinators.started.watcher();
         let mut changes = self.node.cluster.changes();
         let until = Instant::now() + START_PATIENCE;
         let unavailable = |why| Err(GroupError::CoordinatorUnavailable(why));

@@ -28,7 +28,7 @@ impl Groups {
         let Some(after) = after.filter(|after| after.topic() != topic.id) else {
             return Ok((topic, start));
         };
-        self.topics.look_for(after.topic()).await?;
+        self.topics.refresh_if_unknown(after.topic()).await?;
         let own = self.topics.by_id(after.topic());
         Ok(match own.filter(|own| own.name == poll.topic) {
             Some(own) => (own, Start::Earliest),
@@ -67,7 +67,7 @@ impl Groups {
         poll: &GroupPoll,
     ) -> Result<(Arc<Topic>, Start), FetchError> {
         let current = self.read.topic_to_read(&poll.topic).await?;
-        let mut all = self.topics.topics_before(&current);
+        let mut all = self.topics.predecessors_of(&current);
         if all.is_empty() {
             return Ok((current, poll.start.clone()));
         }
@@ -82,7 +82,7 @@ impl Groups {
             Some(first) => first,
             None if has_begun(&commits(&current)) => all.len(),
             None => {
-                let first = self.topics.topic_before(&current, &poll.start);
+                let first = self.topics.predecessor_at(&current, &poll.start);
                 let place = |first: Arc<Topic>| all.iter().position(|topic| topic.id == first.id);
                 first.and_then(place).unwrap_or(all.len())
             }

@@ -5,15 +5,15 @@ use model::{NodeId, PartitionIndex};
 use super::Groups;
 use super::route::partition_of;
 use crate::error::{FetchError, GroupError, Outage};
-use crate::remote::GroupAsk;
+use crate::remote::GroupRequest;
 use crate::topics::internal::GROUPS_ID;
 
 impl Groups {
     /// Refuses a change of a group that cannot be made durable before nodes come back. Readers of the group
     /// wait instead: for them that may be soon enough.
-    pub(crate) fn check_hindrance(&self, ask: &GroupAsk) -> Result<(), GroupError> {
+    pub(crate) fn check_hindrance(&self, ask: &GroupRequest) -> Result<(), GroupError> {
         match ask {
-            GroupAsk::Reset { group, .. } | GroupAsk::Delete { group } => {
+            GroupRequest::Reset { group, .. } | GroupRequest::Delete { group } => {
                 let why = self.hindrance(group);
                 why.map_or(Ok(()), |why| Err(FetchError::Unavailable(why).into()))
             }

@@ -7,8 +7,8 @@ use model::NodeId;
 
 use super::Groups;
 use crate::api::{GroupDescription, GroupList, SilentCoordinator};
-use crate::remote::message::{Ask, Response};
-use crate::remote::{Remote, nobody, unfitting};
+use crate::remote::message::{RequestKind, Response};
+use crate::remote::{Remote, no_leader, unexpected_response};
 use crate::topics::internal::GROUPS_ID;
 
 impl Groups {
@@ -35,15 +35,15 @@ impl Remote {
             .map(|topic| topic.partitions.as_slice())
             .unwrap_or_default();
         let leaders: BTreeSet<Option<NodeId>> = states.iter().map(|state| state.leader).collect();
-        let nobody = leaders.contains(&None).then(|| SilentCoordinator {
+        let no_leader = leaders.contains(&None).then(|| SilentCoordinator {
             node: None,
-            reason: nobody().into_text(),
+            reason: no_leader().into_text(),
         });
         let others = leaders.into_iter().flatten();
         let others = others.filter(|node| *node != self.cluster.me());
         let asked = others.map(|node| self.groups_of(node, catalog.revision()));
         let (groups, silent): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
-        let silent = silent.into_iter().flatten().chain(nobody);
+        let silent = silent.into_iter().flatten().chain(no_leader);
         (groups.into_iter().flatten().collect(), silent.collect())
     }
 
@@ -56,7 +56,12 @@ impl Remote {
         let mut all: Vec<GroupDescription> = Vec::new();
         loop {
             let after = all.last().map(|group| group.name.clone());
-            let asked = self.ask(node, revision, Ask::Groups { after }, self.patience(node));
+            let asked = self.request(
+                node,
+                revision,
+                RequestKind::Groups { after },
+                self.request_timeout(node),
+            );
             let trouble = match asked.await {
                 Ok(Response::Groups { groups, more }) => {
                     let more = more && !groups.is_empty();
@@ -66,7 +71,7 @@ impl Remote {
                     }
                     return (all, None);
                 }
-                Ok(_) => unfitting(node),
+                Ok(_) => unexpected_response(node),
                 Err(trouble) => trouble,
             };
             let silent = SilentCoordinator {

@@ -14,7 +14,7 @@ use wire::{Batch, BatchBuilder, BatchError};
 
 use super::growth::Growth;
 use crate::api::Acks;
-use crate::replica::{Appended, Replica};
+use crate::replica::{AppendOutcome, Replica};
 
 /// The name that people see in messages.
 pub(crate) const GROUPS_TOPIC: &str = "__groups";
@@ -90,7 +90,7 @@ pub(super) struct Log {
 /// A batch on its way to the disk, or what was wrong with it.
 #[derive(Debug)]
 pub(crate) enum Pending {
-    Accepted(oneshot::Receiver<Appended>),
+    Accepted(oneshot::Receiver<AppendOutcome>),
     Refused(String),
 }
 

@@ -184,11 +184,11 @@ impl Groups {
     ) -> Result<Assignment, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
         let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;
-        let is_to_come = |topic: &&TopicName| self.topics.by_name(topic).is_none();
+        let is_unresolved = |topic: &&TopicName| self.topics.by_name(topic).is_none();
         let to_come: Vec<_> = subscribe
             .topics
             .iter()
-            .filter(is_to_come)
+            .filter(is_unresolved)
             .cloned()
             .collect();
         let topics = subscribe.topics.into_iter().collect();

@@ -27,7 +27,7 @@ use crate::api::{
     Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, Share, Start, deadline,
 };
 use crate::error::{FetchError, GroupError};
-use crate::node::budget::AnswerMemory;
+use crate::node::budget::ResponseMemory;
 use crate::read::{Decoder, Purpose, Read, Scan};
 use crate::topic::Topic;
 
@@ -76,7 +76,7 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         poll: &mut GroupPoll,
         options: &MemberOptions,
-        memory: &mut AnswerMemory,
+        memory: &mut ResponseMemory,
     ) -> Result<GroupPolled, GroupError> {
         let requested_session = poll.session_timeout;
         check_session_timeout(requested_session)?;
@@ -123,7 +123,7 @@ impl Groups {
         (poll, options): (&GroupPoll, &MemberOptions),
         requested_session: Duration,
         mut deadline: Instant,
-        memory: &mut AnswerMemory,
+        memory: &mut ResponseMemory,
     ) -> Result<ControlFlow<GroupPolled, TopicId>, GroupError> {
         let after = options.after.as_ref().filter(|it| it.topic() == topic.id);
         coordinator.with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
@@ -189,7 +189,7 @@ impl Groups {
             deliveries.begin_poll(now, &slot.consumer, poll.session_timeout)
         });
         if let Some(done) = &poll.done {
-            let known = self.topics.look_for(done.topic()).await;
+            let known = self.topics.refresh_if_unknown(done.topic()).await;
             known.map_err(FetchError::from)?;
         }
         if self.topics.by_name(&poll.topic).is_none()
@@ -210,7 +210,7 @@ impl Groups {
     async fn read_as_member(
         &self,
         attempt: &Attempt<'_>,
-        memory: &mut AnswerMemory,
+        memory: &mut ResponseMemory,
     ) -> Result<Option<Polled>, GroupError> {
         let Attempt {
             coordinator,

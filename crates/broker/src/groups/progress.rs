@@ -25,7 +25,7 @@ use super::Groups;
 use super::commit::Positions;
 use crate::api::TopicSettings;
 use crate::remote::version::VERSION_OF_COMPACTION;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::GossipedTopic;
 use crate::topic::replay::replay;
 use crate::topics::internal::PROGRESS_ID;
@@ -183,7 +183,7 @@ impl Progress {
 
 impl Groups {
     /// Tells others how far groups are, and learns it from them, until it is stopped.
-    pub(crate) async fn exchange_progress(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn exchange_progress(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             self.note_absent();
             self.learn_progress().await;
@@ -277,7 +277,7 @@ impl Groups {
         // Only the newest record of each group counts. Older nodes keep all of them.
         if self
             .remote
-            .know_version(VERSION_OF_COMPACTION)
+            .require_version(VERSION_OF_COMPACTION)
             .await
             .is_ok()
         {

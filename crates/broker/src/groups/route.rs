@@ -15,11 +15,11 @@ use tokio::time::{Instant, timeout};
 use super::coordinator::Coordinator;
 use super::{GROUPS_TOPIC, Groups, STAND_IN, old_log};
 use crate::api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
+use crate::environment::ProposeError;
 use crate::error::{FetchError, GroupError, Outage};
-use crate::node::budget::AnswerMemory;
-use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Response};
-use crate::remote::{Remote, Trouble, nobody, unfitting};
-use crate::seams::ProposeError;
+use crate::node::budget::ResponseMemory;
+use crate::remote::message::{GroupRequest, GroupResponse, PartitionEpoch, RequestKind, Response};
+use crate::remote::{Remote, RpcError, no_leader, unexpected_response};
 use crate::topics::change::creation;
 use crate::topics::internal::GROUPS_ID;
 
@@ -38,7 +38,7 @@ enum Location {
     Local(PartitionIndex),
     Remote {
         node: NodeId,
-        partition: Led,
+        partition: PartitionEpoch,
         revision: u64,
     },
 }
@@ -46,59 +46,62 @@ enum Location {
 impl Groups {
     /// Asks the group's coordinator, which may be this node. After a failure the next one is asked, where
     /// other nodes have copies of what it knew: what is asked twice is done once.
-    pub(crate) async fn ask_group(&self, mut ask: GroupAsk) -> Result<GroupAnswer, GroupError> {
-        self.check_hindrance(&ask)?;
+    pub(crate) async fn ask_group(
+        &self,
+        mut request: GroupRequest,
+    ) -> Result<GroupResponse, GroupError> {
+        self.check_hindrance(&request)?;
         // Set at the first failure, which may come late in a long poll.
         let mut retry_until = None;
         loop {
             let asked = Instant::now();
             let answer = tokio::select! {
                 biased;
-                answer = Box::pin(self.ask_group_once(&ask)) => answer,
+                answer = Box::pin(self.ask_group_once(&request)) => answer,
                 // Its coordinator may never answer: what it wants to keep is not on enough disks.
-                () = self.until_stand_in(&ask) => continue,
+                () = self.until_stand_in(&request) => continue,
             };
             let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_PATIENCE);
             match answer {
                 Err(GroupError::CoordinatorUnavailable(_) | GroupError::NotDurable(_))
                     if asked < until
-                        && (self.has_next_coordinator(ask.group())
-                            || self.stand_in(&ask).is_some()) =>
+                        && (self.has_next_coordinator(request.group())
+                            || self.stand_in(&request).is_some()) =>
                 {
                     retry_until = Some(until);
                     let mut changes = self.node.cluster.changes();
                     changes.mark_unchanged();
                     let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
-                    ask.shorten_wait(asked.elapsed());
+                    request.shorten_wait(asked.elapsed());
                 }
                 Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
-                    if retry_until.is_some() && ask.ends_something() =>
+                    if retry_until.is_some() && request.is_removal() =>
                 {
-                    return Ok(GroupAnswer::Done);
+                    return Ok(GroupResponse::Done);
                 }
                 answer => return answer,
             }
         }
     }
 
-    async fn ask_group_once(&self, ask: &GroupAsk) -> Result<GroupAnswer, GroupError> {
-        if matches!(ask, GroupAsk::Describe { .. })
-            && let Some(node) = self.stand_in_of(ask.group())
-            && let Ok(Ok(described)) = self.ask_coordinator(self.stand_in_at(node), ask).await
+    async fn ask_group_once(&self, request: &GroupRequest) -> Result<GroupResponse, GroupError> {
+        if matches!(request, GroupRequest::Describe { .. })
+            && let Some(node) = self.stand_in_of(request.group())
+            && let Ok(Ok(described)) = self.ask_coordinator(self.stand_in_at(node), request).await
         {
             return Ok(described);
         }
-        let Some(coordinator) = self.coordinator(ask).await? else {
-            super::check_name(ask.group())?;
-            return Err(ask.of_no_group());
+        let Some(coordinator) = self.coordinator(request).await? else {
+            super::check_name(request.group())?;
+            return Err(request.error_without_groups());
         };
-        let mut answer = self.ask_coordinator(coordinator, ask).await;
-        if matches!(answer, Err(Trouble::Moved(_))) {
+        let mut answer = self.ask_coordinator(coordinator, request).await;
+        if matches!(answer, Err(RpcError::Moved(_))) {
             self.remote.refresh().await;
-            let Some(next) = self.coordinator(ask).await? else {
-                return Err(ask.of_no_group());
+            let Some(next) = self.coordinator(request).await? else {
+                return Err(request.error_without_groups());
             };
-            answer = self.ask_coordinator(next, ask).await;
+            answer = self.ask_coordinator(next, request).await;
         }
         answer.unwrap_or_else(|trouble| Err(unavailable(trouble)))
     }
@@ -107,14 +110,14 @@ impl Groups {
     async fn ask_coordinator(
         &self,
         who: Location,
-        ask: &GroupAsk,
-    ) -> Result<Result<GroupAnswer, GroupError>, Trouble> {
+        request: &GroupRequest,
+    ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         match who {
             Location::Local(index) => {
-                let memory = &mut AnswerMemory::default();
-                Ok(self.answer_group(index, ask.clone(), memory).await)
+                let memory = &mut ResponseMemory::default();
+                Ok(self.answer_group(index, request.clone(), memory).await)
             }
-            there => Box::pin(self.remote.ask_coordinator(there, ask.clone())).await,
+            there => Box::pin(self.remote.ask_coordinator(there, request.clone())).await,
         }
     }
 
@@ -129,49 +132,53 @@ impl Groups {
     pub(crate) async fn answer_group(
         &self,
         index: PartitionIndex,
-        ask: GroupAsk,
-        memory: &mut AnswerMemory,
-    ) -> Result<GroupAnswer, GroupError> {
+        request: GroupRequest,
+        memory: &mut ResponseMemory,
+    ) -> Result<GroupResponse, GroupError> {
         let groups = if index == STAND_IN {
-            self.local_stand_in(ask.group()).await?
+            self.local_stand_in(request.group()).await?
         } else {
-            if !matches!(ask, GroupAsk::Describe { .. }) {
+            if !matches!(request, GroupRequest::Describe { .. }) {
                 self.node.registration.check()?;
             }
             self.local_coordinator(index).await?
         };
-        Ok(match ask {
-            GroupAsk::Poll(poll) => self.answer_poll(&groups, poll, None.into(), memory).await?,
-            GroupAsk::PollAfter(poll, after) => {
+        Ok(match request {
+            GroupRequest::Poll(poll) => {
+                self.answer_poll(&groups, poll, None.into(), memory).await?
+            }
+            GroupRequest::PollAfter(poll, after) => {
                 self.answer_poll(&groups, poll, Some(after).into(), memory)
                     .await?
             }
-            GroupAsk::PollWith(poll, options) => {
+            GroupRequest::PollWith(poll, options) => {
                 self.answer_poll(&groups, poll, options, memory).await?
             }
-            GroupAsk::Commit(commit) => {
+            GroupRequest::Commit(commit) => {
                 Box::pin(self.commit(&groups, commit)).await?;
-                GroupAnswer::Done
+                GroupResponse::Done
             }
-            GroupAsk::Subscribe(subscribe) => {
-                GroupAnswer::Assigned(Box::pin(self.group_subscribe(&groups, subscribe)).await?)
+            GroupRequest::Subscribe(subscribe) => {
+                GroupResponse::Assigned(Box::pin(self.group_subscribe(&groups, subscribe)).await?)
             }
-            GroupAsk::Unsubscribe { group, consumer } => {
+            GroupRequest::Unsubscribe { group, consumer } => {
                 Box::pin(groups.unsubscribe(&group, &consumer)).await?;
-                GroupAnswer::Done
+                GroupResponse::Done
             }
-            GroupAsk::Describe { group } => GroupAnswer::Described(self.group(&groups, &group)?),
-            GroupAsk::Reset {
+            GroupRequest::Describe { group } => {
+                GroupResponse::Described(self.group(&groups, &group)?)
+            }
+            GroupRequest::Reset {
                 group,
                 topic,
                 start,
             } => {
                 let reset = Box::pin(self.reset_group(&groups, &group, &topic, &start)).await;
-                GroupAnswer::Described(reset?)
+                GroupResponse::Described(reset?)
             }
-            GroupAsk::Delete { group } => {
+            GroupRequest::Delete { group } => {
                 Box::pin(self.delete_group(&groups, &group)).await?;
-                GroupAnswer::Done
+                GroupResponse::Done
             }
         })
     }
@@ -181,8 +188,8 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         mut poll: GroupPoll,
         mut options: MemberOptions,
-        memory: &mut AnswerMemory,
-    ) -> Result<GroupAnswer, GroupError> {
+        memory: &mut ResponseMemory,
+    ) -> Result<GroupResponse, GroupError> {
         let until = deadline(poll.wait);
         let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
         let (name, requested_session) = (poll.topic.clone(), poll.session_timeout);
@@ -210,7 +217,7 @@ impl Groups {
                     let confirmed = self.read.confirm_range(&known, &name, error);
                     return Err(Box::pin(confirmed).await.into());
                 }
-                polled => return polled.map(GroupAnswer::Polled),
+                polled => return polled.map(GroupResponse::Polled),
             }
         }
     }
@@ -259,24 +266,27 @@ impl Groups {
 
     /// Who coordinates the group that is spoken of; nobody, if there is no group in the cluster and this
     /// request makes none.
-    async fn coordinator(&self, ask: &GroupAsk) -> Result<Option<Location>, GroupError> {
-        if let Some(node) = self.stand_in(ask) {
+    async fn coordinator(&self, request: &GroupRequest) -> Result<Option<Location>, GroupError> {
+        if let Some(node) = self.stand_in(request) {
             return Ok(Some(self.stand_in_at(node)));
         }
-        match self.remote.coordinator(ask.group()) {
+        match self.remote.coordinator(request.group()) {
             Some(known) => known.map(Some).map_err(unavailable),
-            None => Box::pin(self.first_coordinator(ask)).await,
+            None => Box::pin(self.first_coordinator(request)).await,
         }
     }
 
     /// The same as long as this node knows of no group at all.
-    async fn first_coordinator(&self, ask: &GroupAsk) -> Result<Option<Location>, GroupError> {
-        let group = ask.group();
+    async fn first_coordinator(
+        &self,
+        request: &GroupRequest,
+    ) -> Result<Option<Location>, GroupError> {
+        let group = request.group();
         self.topics.refresh().await.map_err(FetchError::from)?;
         if let Some(known) = self.remote.coordinator(group) {
             return known.map(Some).map_err(unavailable);
         }
-        if !ask.makes_group() {
+        if !request.may_create_group() {
             return Ok(None);
         }
         let made = timeout(MAKE_PATIENCE, self.create_groups_topic()).await;
@@ -286,7 +296,7 @@ impl Groups {
             Err(_) => Outage::NoMajority,
         };
         let known = self.remote.coordinator(group);
-        let known = known.unwrap_or(Err(Trouble::Unavailable(why)));
+        let known = known.unwrap_or(Err(RpcError::Unavailable(why)));
         known.map(Some).map_err(unavailable)
     }
 
@@ -297,7 +307,7 @@ impl Groups {
             true => Location::Local(index),
             false => Location::Remote {
                 node,
-                partition: Led { index, epoch },
+                partition: PartitionEpoch { index, epoch },
                 revision: 0,
             },
         }
@@ -306,17 +316,17 @@ impl Groups {
 
 impl Remote {
     /// Who coordinates a group; `None` while the topic that says so does not exist.
-    fn coordinator(&self, group: &str) -> Option<Result<Location, Trouble>> {
+    fn coordinator(&self, group: &str) -> Option<Result<Location, RpcError>> {
         let catalog = self.cluster.catalog();
         let topic = catalog.topic_by_id(GROUPS_ID)?;
         let index = partition_of(topic, group);
         let state = topic.partition(index)?;
         Some(match state.leader {
-            None => Err(nobody()),
+            None => Err(no_leader()),
             Some(node) if node == self.cluster.me() => Ok(Location::Local(index)),
             Some(node) => Ok(Location::Remote {
                 node,
-                partition: Led {
+                partition: PartitionEpoch {
                     index,
                     epoch: state.leader_epoch,
                 },
@@ -328,36 +338,43 @@ impl Remote {
     async fn ask_coordinator(
         &self,
         who: Location,
-        ask: GroupAsk,
-    ) -> Result<Result<GroupAnswer, GroupError>, Trouble> {
+        request: GroupRequest,
+    ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         let Location::Remote {
             node,
             partition: coordinator,
             revision,
         } = who
         else {
-            return Err(nobody());
+            return Err(no_leader());
         };
-        let patience = ask.wait() + COORDINATOR_PATIENCE.min(self.patience(node) * 2);
+        let request_timeout =
+            request.wait() + COORDINATOR_PATIENCE.min(self.request_timeout(node) * 2);
         // An earlier release does not understand the second way to poll. By the first one some records come again.
-        let plainly = match &ask {
-            GroupAsk::PollAfter(poll, _) => Some(GroupAsk::Poll(poll.clone())),
+        let plainly = match &request {
+            GroupRequest::PollAfter(poll, _) => Some(GroupRequest::Poll(poll.clone())),
             // A plain poll would commit where the group begins.
-            GroupAsk::PollWith(poll, options) if !options.never_commits => {
-                Some(GroupAsk::poll(poll.clone(), options.after.clone().into()))
-            }
+            GroupRequest::PollWith(poll, options) if !options.never_commits => Some(
+                GroupRequest::poll(poll.clone(), options.after.clone().into()),
+            ),
             _ => None,
         };
-        let asked = Ask::Group { coordinator, ask };
-        let mut answer = self.ask(node, revision, asked, patience).await;
-        if let (Err(Trouble::Unavailable(_)), Some(ask)) = (&answer, plainly) {
-            let asked = Ask::Group { coordinator, ask };
-            answer = self.ask(node, revision, asked, patience).await;
+        let asked = RequestKind::Group {
+            coordinator,
+            request,
+        };
+        let mut answer = self.request(node, revision, asked, request_timeout).await;
+        if let (Err(RpcError::Unavailable(_)), Some(request)) = (&answer, plainly) {
+            let asked = RequestKind::Group {
+                coordinator,
+                request,
+            };
+            answer = self.request(node, revision, asked, request_timeout).await;
         }
         match answer? {
             Response::Group(answer) => Ok(Ok(*answer)),
             Response::GroupFailed(error) => Ok(Err(error)),
-            _ => Err(unfitting(node)),
+            _ => Err(unexpected_response(node)),
         }
     }
 }
@@ -368,6 +385,6 @@ pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
     wire::partition_for_key(group.as_bytes(), count.max(1))
 }
 
-fn unavailable(trouble: Trouble) -> GroupError {
+fn unavailable(trouble: RpcError) -> GroupError {
     GroupError::CoordinatorUnavailable(trouble.into_cause())
 }

@@ -18,9 +18,9 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::log::Log;
 use super::route::partition_of;
+use crate::environment::Cluster;
 use crate::error::{GroupError, Outage};
-use crate::remote::GroupAsk;
-use crate::seams::Cluster;
+use crate::remote::GroupRequest;
 use crate::topics::internal::GROUPS_ID;
 
 /// In the place of a partition of `__groups`: the one that stands in.
@@ -32,23 +32,29 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Groups {
     /// The node that stands in for the coordinator of a group, if one does: the first that answers.
-    pub(crate) fn stand_in(&self, ask: &GroupAsk) -> Option<NodeId> {
+    pub(crate) fn stand_in(&self, ask: &GroupRequest) -> Option<NodeId> {
         match self.is_about_gossip(ask) {
             true => self.stand_in_of(ask.group()),
             false => None,
         }
     }
 
-    fn is_about_gossip(&self, ask: &GroupAsk) -> bool {
+    fn is_about_gossip(&self, ask: &GroupRequest) -> bool {
         let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
         match ask {
-            GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) | GroupAsk::PollWith(poll, _) => {
-                is_found(&poll.topic)
+            GroupRequest::Poll(poll)
+            | GroupRequest::PollAfter(poll, _)
+            | GroupRequest::PollWith(poll, _) => is_found(&poll.topic),
+            GroupRequest::Commit(commit) => {
+                self.topics.gossiped_by_id(commit.cursor.topic()).is_some()
             }
-            GroupAsk::Commit(commit) => self.topics.gossiped_by_id(commit.cursor.topic()).is_some(),
-            GroupAsk::Subscribe(asked) => asked.topics.iter().all(is_found),
-            GroupAsk::Unsubscribe { .. } => self.topics.gossiped().iter().any(|it| it.is_listed()),
-            GroupAsk::Describe { .. } | GroupAsk::Reset { .. } | GroupAsk::Delete { .. } => false,
+            GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
+            GroupRequest::Unsubscribe { .. } => {
+                self.topics.gossiped().iter().any(|it| it.is_listed())
+            }
+            GroupRequest::Describe { .. }
+            | GroupRequest::Reset { .. }
+            | GroupRequest::Delete { .. } => false,
         }
     }
 
@@ -63,7 +69,7 @@ impl Groups {
     }
 
     /// Waits until a node has to stand in for the coordinator that is asked now; indefinitely if one does already.
-    pub(crate) async fn until_stand_in(&self, ask: &GroupAsk) {
+    pub(crate) async fn until_stand_in(&self, ask: &GroupRequest) {
         if !self.is_about_gossip(ask) || self.stand_in(ask).is_some() {
             pending::<()>().await;
         }

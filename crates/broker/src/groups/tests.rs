@@ -15,15 +15,15 @@ use wire::cursor::Cursor;
 use super::coordinator::Coordinator;
 use super::slot::Membership;
 use super::*;
-use crate::alone::Alone;
 use crate::api::{
     BrokerOptions, GroupPoll, GroupPolled, GroupSubscribe, NewTopic, Start, TopicSettings,
 };
+use crate::environment::{OsEntropy, SystemClock};
 use crate::error::GroupError;
-use crate::node::Seams;
-use crate::node::budget::AnswerMemory;
-use crate::seams::{OsEntropy, SystemClock};
+use crate::node::Environment;
+use crate::node::budget::ResponseMemory;
 use crate::services::Services;
+use crate::standalone::StandaloneCluster;
 use crate::tasks::Tasks;
 
 /// A broker with one topic, `t`.
@@ -42,7 +42,7 @@ async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, Tem
         default_partitions: 1,
         default_copies: 1,
         default_mode: Mode::Leader,
-        home_patience: Duration::from_secs(3600),
+        preferred_leader_delay: Duration::from_secs(3600),
         commit_retention: long,
         retention_interval: long,
         initial_rebalance_delay,
@@ -50,14 +50,16 @@ async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, Tem
         memory: memory::Plan::default(),
     };
     let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(OsEntropy));
-    let alone = Alone::open(dir.path(), clock.clone(), entropy.clone()).await;
-    let seams = Seams {
+    let standalone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await;
+    let environment = Environment {
         store,
-        cluster: alone.unwrap(),
+        cluster: standalone.unwrap(),
         clock,
         entropy,
     };
-    let (services, tasks) = Services::start(dir.path(), seams, options).await.unwrap();
+    let (services, tasks) = Services::start(dir.path(), environment, options)
+        .await
+        .unwrap();
     let topic = NewTopic {
         partitions: Some(2),
         ..NewTopic::named(topic("t"))
@@ -102,7 +104,7 @@ async fn poll_locally(
     mut poll: GroupPoll,
 ) -> Result<GroupPolled, GroupError> {
     let groups = coordinator(services, &poll.group).await;
-    let permits = &mut AnswerMemory::default();
+    let permits = &mut ResponseMemory::default();
     services
         .groups
         .group_poll(&groups, &mut poll, &None.into(), permits)

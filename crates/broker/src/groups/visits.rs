@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::Groups;
 use crate::api::{Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, Start};
 use crate::error::GroupError;
-use crate::remote::GroupAsk;
+use crate::remote::GroupRequest;
 use crate::remote::message::groups::Visit;
 
 #[derive(Debug, Default)]
@@ -75,14 +75,14 @@ impl Groups {
         // Nothing was read of a topic that was to come, and nothing counts of one that is gone.
         if let Some(done) = &poll.done
             && (done.awaits_topic()
-                || self.topics.would_create(&poll.topic) && self.topics.is_of_none(done))
+                || self.topics.would_create(&poll.topic) && self.topics.has_no_topic(done))
         {
             poll.done = None;
             poll.start = Start::Earliest;
         }
         options.after.take_if(|after| after.awaits_topic());
         if let Some(after) = options.after.as_ref().filter(|_| options.never_commits)
-            && self.topics.is_of_none(after)
+            && self.topics.has_no_topic(after)
         {
             poll.start = Start::Earliest;
         }
@@ -109,7 +109,7 @@ impl Groups {
                 known.visit.committed = Some(begun);
             }
         });
-        let ask = GroupAsk::poll(poll, options);
+        let ask = GroupRequest::poll(poll, options);
         let polled = self.ask_group(ask).await.and_then(|answer| answer.polled());
         let polled = polled.inspect_err(|_| {
             self.visits.note(&group, &consumer, false, |known| {
@@ -131,7 +131,7 @@ impl Groups {
                 known.was_before.insert(topic);
             }
         });
-        Ok(self.read.with_away(polled))
+        Ok(self.read.with_unavailable(polled))
     }
 
     /// Commits for a client of this node.
@@ -140,7 +140,7 @@ impl Groups {
             return Ok(());
         }
         let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
-        self.ask_group(GroupAsk::Commit(commit)).await?.done()?;
+        self.ask_group(GroupRequest::Commit(commit)).await?.done()?;
         let now = self.node.time();
         let consumer = consumer.unwrap_or_default();
         self.visits.note(&group, &consumer, true, |known| {
@@ -154,7 +154,7 @@ impl Groups {
     /// The group that a request is answered with, and all that its coordinator does not know.
     pub(crate) async fn group_in_full(
         &self,
-        ask: GroupAsk,
+        ask: GroupRequest,
     ) -> Result<GroupDescription, GroupError> {
         let mut group = self.ask_group(ask).await?.described()?;
         self.add_ahead(std::slice::from_mut(&mut group)).await;

@@ -7,9 +7,9 @@ use model::{ClusterId, Mode};
 use tokio::time::timeout;
 
 use super::Reconciler;
+use crate::environment::ProposeError;
 use crate::error::TopicError;
 use crate::metadata::{Metadata, MetadataError, TopicRow};
-use crate::seams::ProposeError;
 use crate::topics::applied::Inventory;
 
 /// How long the cluster is waited for. Closing the broker may take as long.

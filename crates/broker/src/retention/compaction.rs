@@ -19,7 +19,7 @@ use self::newest::Newest;
 use self::survivors::{Limits, Survivors};
 use super::Retention;
 use crate::replica::Replica;
-use crate::revision::{News, every};
+use crate::revision::{RevisionWatcher, every};
 use crate::topic::Topic;
 
 /// How long a record stays that says that its key was deleted. A copy that was away for longer may not hear of it.
@@ -36,7 +36,7 @@ struct Known {
 
 impl Retention {
     /// Compacts from time to time until it is stopped.
-    pub(crate) async fn compact_regularly(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(self.node.options.retention_interval);
         let mut known = BTreeMap::new();
         while stopped.unless_changed(ticks.tick()).await.is_some() {
@@ -173,7 +173,7 @@ impl Retention {
         self.surviving(pass, run.offsets, move |survivors| {
             let store = survivors.store;
             let replaced = store.replace(log.id, offsets, survivors);
-            log.cache.unfinished.forget();
+            log.cache.partial.forget();
             match replaced {
                 Ok(()) => Ok(true),
                 Err(StoreError::Full) if is_full => Ok(false),
@@ -194,7 +194,7 @@ impl Retention {
         let start = pass.log.start();
         // What a deletion is for may stand in another log, or in what the topic was before.
         let is_all =
-            !pass.is_full && topic.places_keys() && self.topics.topics_before(&topic).is_empty();
+            !pass.is_full && topic.places_keys() && self.topics.predecessors_of(&topic).is_empty();
         let retention = topic.effective().retention;
         // An older one of the same key may have to stay on a full disk, and would be the newest then.
         let retention = retention.filter(|_| !pass.is_full);

@@ -26,8 +26,8 @@ pub(super) struct Late {
 
 impl Late {
     /// Finds it by the offsets between the epochs of a log.
-    pub(super) fn find(left_out: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
-        let late = left_out.iter().filter(|(_, first)| *first > limit);
+    pub(super) fn find(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
+        let late = skipped.iter().filter(|(_, first)| *first > limit);
         let (end, first) = late.min()?;
         Some(Self {
             end: *end,
@@ -44,7 +44,7 @@ impl Switching {
         log: &Arc<Replica>,
     ) -> Result<(), PublishError> {
         let limit = self.topics.late_limit(topic);
-        let Some(late) = limit.and_then(|limit| Late::find(&log.origin.left_out.ranges(), limit))
+        let Some(late) = limit.and_then(|limit| Late::find(&log.origin.skipped.ranges(), limit))
         else {
             return Ok(());
         };
@@ -72,7 +72,7 @@ impl Switching {
                 continue;
             };
             for log in topic.replicas() {
-                let late = Late::find(&log.origin.left_out.ranges(), limit);
+                let late = Late::find(&log.origin.skipped.ranges(), limit);
                 if let Some(late) = late.filter(|_| after.end_of(log.id.index).is_some())
                     && let Err(error) = self.take_back(&topic, &log, late.end).await
                 {

@@ -16,7 +16,7 @@ pub(crate) use self::votes::Range;
 use self::votes::{Votes, millis};
 use super::Watchdog;
 use crate::remote::version::VERSION_OF_CLOCKS;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 
 /// How often the clocks are compared.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
@@ -87,7 +87,7 @@ impl Clocks {
 
 impl Watchdog {
     /// Compares the clocks until it is stopped.
-    pub(crate) async fn watch_clocks(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn watch_clocks(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             let compared = async {
                 let have_all_answered = self.compare_clocks().await;

@@ -43,11 +43,11 @@ impl Watchdog {
         tracing::debug!(%node, "a node is gone, as seen from here");
         match self.controller_but(node) {
             Some(controller) if controller == me => self.fence(node, incarnation).await,
-            Some(controller) => self.remote.tell_of_end(controller, node, incarnation).await,
+            Some(controller) => self.remote.report_exit(controller, node, incarnation).await,
             None => {
                 let others = catalog.nodes().filter(|other| !other.fenced);
                 let others = others.filter(|other| other.id != node && other.id != me);
-                let told = others.map(|other| self.remote.tell_of_end(other.id, node, incarnation));
+                let told = others.map(|other| self.remote.report_exit(other.id, node, incarnation));
                 join(self.elect_without(node, incarnation), join_all(told)).await;
             }
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::{CallError, Clock, Cluster, OsEntropy, ProposeError, SystemClock};
+use broker::environment::{CallError, Clock, Cluster, OsEntropy, ProposeError, SystemClock};
 use broker::{Broker, BrokerOptions};
 use bytes::Bytes;
 use catalog::{Addresses, Catalog, Claim, Command, Outcome, Registration};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::Alone;
-use broker::seams::{OsEntropy, SystemClock};
+use broker::StandaloneCluster;
+use broker::environment::{OsEntropy, SystemClock};
 use model::NodeId;
 use tempfile::TempDir;
 
@@ -12,7 +12,7 @@ use crate::node::{Engine, Node, open_store, options, texts, topic};
 use crate::reconcile::{new_topic, read_all};
 
 /// Topics of a node that stood alone, with one record each, and a producer that wrote them.
-async fn stood_alone(names: &[&str]) -> TempDir {
+async fn was_standalone(names: &[&str]) -> TempDir {
     let node = Node::new(Engine::Log).await;
     for name in names {
         let name = node.topic(name, 2).await;
@@ -32,12 +32,12 @@ fn forget_cluster(dir: &TempDir) {
 
 #[tokio::test]
 async fn topics_made_alone_are_brought_into_the_cluster() {
-    bring_along(&stood_alone(&["a", "b"]).await).await;
+    bring_along(&was_standalone(&["a", "b"]).await).await;
 }
 
 #[tokio::test]
 async fn topics_made_before_there_were_clusters_are_brought_into_one() {
-    let dir = stood_alone(&["a", "b"]).await;
+    let dir = was_standalone(&["a", "b"]).await;
     forget_cluster(&dir);
     bring_along(&dir).await;
 }
@@ -72,7 +72,7 @@ async fn bring_along(dir: &TempDir) {
 
 #[tokio::test]
 async fn a_topic_whose_name_is_taken_in_the_cluster_is_kept() {
-    let dir = stood_alone(&["a", "b"]).await;
+    let dir = was_standalone(&["a", "b"]).await;
     let hub = Hub::new(1);
     hub.register(NodeId(0));
     hub.register(NodeId(1));
@@ -116,7 +116,7 @@ async fn topics_of_another_cluster_are_kept_and_not_brought_along() {
 /// The catalog of a node that stands alone is gone, and its records are not.
 #[tokio::test]
 async fn a_lost_catalog_of_one_is_made_again() {
-    let dir = stood_alone(&["a"]).await;
+    let dir = was_standalone(&["a"]).await;
     std::fs::remove_file(dir.path().join("alone.catalog")).unwrap();
     let broker = Node::open(Engine::Log, &dir).await.unwrap();
     assert_eq!(texts(&read_all(&broker, "a").await), ["a"]);
@@ -124,10 +124,10 @@ async fn a_lost_catalog_of_one_is_made_again() {
 
 #[tokio::test]
 async fn a_damaged_catalog_of_one_is_refused() {
-    let dir = stood_alone(&["a"]).await;
+    let dir = was_standalone(&["a"]).await;
     std::fs::write(dir.path().join("alone.catalog"), b"no catalog").unwrap();
     let clock = Arc::new(SystemClock::new());
-    let opened = Alone::open(dir.path(), clock, Arc::new(OsEntropy)).await;
+    let opened = StandaloneCluster::open(dir.path(), clock, Arc::new(OsEntropy)).await;
     let refused = opened.unwrap_err().to_string();
     assert!(refused.starts_with("alone.catalog: "), "{refused}");
 }

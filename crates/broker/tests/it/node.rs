@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::seams::{Clock, OsEntropy, SystemClock};
+use broker::environment::{Clock, OsEntropy, SystemClock};
 use broker::{
-    Acks, Alone, Broker, BrokerOptions, Delivered, FetchError, Gap, GapReason, NewTopic, Poll,
-    Polled, Publish, PublishError, Receipt, Start, TopicSettings,
+    Acks, Broker, BrokerOptions, Delivered, FetchError, Gap, GapReason, NewTopic, Poll, Polled,
+    Publish, PublishError, Receipt, StandaloneCluster, Start, TopicSettings,
 };
 use bytes::Bytes;
 use model::{Instant, Mode, Offset, PartitionIndex, Record, Timestamp, TopicName};
@@ -51,7 +51,7 @@ pub(crate) fn options() -> BrokerOptions {
         default_partitions: 1,
         default_copies: 1,
         default_mode: Mode::Leader,
-        home_patience: Duration::from_secs(3600),
+        preferred_leader_delay: Duration::from_secs(3600),
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
@@ -285,7 +285,7 @@ async fn open(
     clock: &Arc<TestClock>,
 ) -> Result<Broker, broker::OpenError> {
     let (clock, entropy): (Arc<dyn Clock>, _) = (clock.clone(), Arc::new(OsEntropy));
-    let alone = Alone::open(dir.path(), clock.clone(), entropy.clone()).await?;
+    let alone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await?;
     Broker::open(dir.path(), store, alone, options, clock, entropy).await
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use broker::seams::{Clock as _, SystemClock};
+use broker::environment::{Clock as _, SystemClock};
 use broker::{Acks, Broker, Delivered, NewTopic, Publish, Start};
 use bytes::Bytes;
 use catalog::Command;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::{OsEntropy, SystemClock};
+use broker::environment::{OsEntropy, SystemClock};
 use broker::{
-    Alone, Broker, BrokerOptions, EffectiveSettings, NewTopic, OpenError, Start, TopicChanges,
-    TopicError, TopicSettings,
+    Broker, BrokerOptions, EffectiveSettings, NewTopic, OpenError, StandaloneCluster, Start,
+    TopicChanges, TopicError, TopicSettings,
 };
 use seglog::{LogOptions, LogStore, Store};
 use simdisk::SimDisk;
@@ -243,7 +243,7 @@ async fn impossible_defaults_are_refused() {
         ..options()
     };
     let clock = Arc::new(SystemClock::new());
-    let alone = Alone::open(dir.path(), clock.clone(), Arc::new(OsEntropy));
+    let alone = StandaloneCluster::open(dir.path(), clock.clone(), Arc::new(OsEntropy));
     let store = MemoryStore::new();
     let opened = Broker::open(
         dir.path(),

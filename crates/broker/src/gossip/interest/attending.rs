@@ -68,7 +68,7 @@ impl Gossip {
                 topic
                     .partition(*index)
                     .into_iter()
-                    .for_each(|partition| partition.hear_end(*end));
+                    .for_each(|partition| partition.observe_end(*end));
                 let best = furthest.entry(*index).or_insert((*end, *node));
                 *best = (*best).max((*end, *node));
             }
@@ -101,7 +101,7 @@ impl Gossip {
         let asked = nodes.into_iter().take(ASKED_AT_ONCE).map(|node| {
             let asked = self
                 .remote
-                .tell_heads(node, topic.id, revision, heads.clone(), true);
+                .exchange_heads(node, topic.id, revision, heads.clone(), true);
             let patience = ANSWER_PATIENCE + self.node.round_trip(node) * 2;
             async move { Some((node, timeout(patience, asked).await.ok()?.ok()?)) }
         });

@@ -50,7 +50,7 @@ impl Gossip {
         topics: &[TopicName],
         is_on: bool,
     ) -> Result<(), TopicError> {
-        self.node.registration.check_alone()?;
+        self.node.registration.check_not_replaced()?;
         if node == self.node.id() {
             return self.change_own(topics, is_on).await;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::{Offset, PartitionIndex};
 
 use super::Attempt;
-use crate::api::{Start, is_to_come};
+use crate::api::{Start, is_unresolved};
 use crate::error::GroupError;
 use crate::groups::Groups;
 
@@ -41,7 +41,7 @@ impl Groups {
         let mut positions: BTreeMap<PartitionIndex, Offset> = commits.collect();
         for id in granted {
             if let Some(at) = after.and_then(|after| after.position(id.index))
-                && !is_to_come(at)
+                && !is_unresolved(at)
             {
                 let next = positions.entry(id.index).or_insert(at);
                 *next = at.max(*next);

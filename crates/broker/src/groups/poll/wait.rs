@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Attempt;
 use crate::error::GroupError;
 use crate::groups::Groups;
-use crate::node::budget::AnswerMemory;
+use crate::node::budget::ResponseMemory;
 use crate::read::{Decoder, Output as _, Read};
 
 type GroupRead = Box<Read<Decoder>>;
@@ -22,7 +22,7 @@ impl Groups {
         &self,
         attempt: &Attempt<'_>,
         mut read: GroupRead,
-        memory: &mut AnswerMemory,
+        memory: &mut ResponseMemory,
     ) -> Result<Option<GroupRead>, GroupError> {
         if let Some(node) = attempt.options.prefer {
             let preferred = Box::pin(self.read.read_at(node, &mut read));
@@ -36,7 +36,7 @@ impl Groups {
             }
         }
         let interval = heartbeat_interval(attempt.membership.session_timeout);
-        read.first_answer_wait = read.first_answer_wait.min(interval);
+        read.first_response_wait = read.first_response_wait.min(interval);
         // The first heartbeat is due at once: another member may have joined already.
         let mut next_beat = Instant::now();
         read = self.read.wait(read, memory, pin!(ready(()))).await?;

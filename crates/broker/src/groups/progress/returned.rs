@@ -77,7 +77,7 @@ impl Groups {
         let revision = topic.agreed().changed;
         let told = self
             .remote
-            .tell_heads(node, topic.id, revision, heads.collect(), true);
+            .exchange_heads(node, topic.id, revision, heads.collect(), true);
         let Ok(ahead) = told.await else {
             return;
         };

@@ -71,7 +71,7 @@ async fn a_group_outlives_its_coordinator() {
 async fn polls_go_on_while_a_coordinator_is_handed_over() {
     let three = BrokerOptions {
         default_copies: 3,
-        home_patience: Duration::from_millis(300),
+        preferred_leader_delay: Duration::from_millis(300),
         ..options()
     };
     let copies = Copies::new(3, Some(3), three).await;

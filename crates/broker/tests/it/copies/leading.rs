@@ -14,7 +14,7 @@ use crate::node::{eventually, options};
 
 fn restless() -> BrokerOptions {
     BrokerOptions {
-        home_patience: Duration::ZERO,
+        preferred_leader_delay: Duration::ZERO,
         retention_interval: Duration::from_millis(20),
         ..options()
     }

@@ -15,7 +15,7 @@ fn restless() -> BrokerOptions {
     BrokerOptions {
         default_copies: 3,
         default_mode: Mode::Leader,
-        home_patience: Duration::ZERO,
+        preferred_leader_delay: Duration::ZERO,
         ..options()
     }
 }
