@@ -22,7 +22,7 @@ pub(crate) use self::permit::{Claim, Permit, Right};
 use self::principal::Identity;
 pub use self::principal::Principal;
 use crate::api::{LoginMode, LoginOptions};
-use crate::error::Denied;
+use crate::error::{Denied, LoginError, PermissionError};
 use crate::node::Node;
 use crate::remote::Remote;
 
@@ -86,9 +86,7 @@ impl Access {
             Right::ToCreateByPublishing(name) => {
                 let topic = Resource::Topic(name);
                 if rules.deny(user, Operation::Create, topic) {
-                    return Err(Denied::Right(format!(
-                        "{topic} does not exist, and a rule denies this client the right 'create'"
-                    )));
+                    return Err(PermissionError::AutoCreate(Box::new(name.clone())).into());
                 }
                 (Operation::Write, topic)
             }
@@ -96,15 +94,7 @@ impl Access {
         if rules.allow(user, operation, resource) {
             return Ok(());
         }
-        let right = login::operation_name(operation);
-        Err(match principal.user() {
-            Some(user) => Denied::Right(format!(
-                "user '{user}' lacks the right '{right}' on {resource}"
-            )),
-            None => Denied::Login(format!(
-                "log in first: anonymous clients lack the right '{right}' on {resource}"
-            )),
-        })
+        Err(Denied::lacking(user, operation, resource))
     }
 
     /// Returns whether the principal bypasses the access rules. Fails if a login is required or is no longer valid.
@@ -116,11 +106,9 @@ impl Access {
     ) -> Result<bool, Denied> {
         match &principal.0 {
             Identity::Owner => Ok(true),
-            Identity::User(session) => session.is_admin(catalog, self.node.time()),
+            Identity::User(session) => Ok(session.is_admin(catalog, self.node.time())?),
             Identity::Anonymous => match self.mode(options, catalog) {
-                LoginMode::Required => Err(Denied::Login(
-                    "log in first, with a name and a password, a token or a certificate".to_owned(),
-                )),
+                LoginMode::Required => Err(LoginError::Required.into()),
                 mode => Ok(mode == LoginMode::Off),
             },
         }

@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::{Extent, NodeStatus, PartitionCounts, PartitionDescription, StoreStatus};
 use crate::directory::Directory;
-use crate::error::FetchError;
+use crate::error::{FetchError, Outage, StoreFailure, TopicRef};
 use crate::gossip::Gossip;
 use crate::groups::Groups;
 use crate::node::Node;
 use crate::partition::extent;
-use crate::publish::Publishing;
-use crate::read::Reading;
+use crate::publish::PublishService;
+use crate::read::ReadService;
 use crate::remote::Remote;
 use crate::replica::Replica;
 use crate::topic::{Topic, partition_in};
@@ -38,8 +38,8 @@ pub(crate) struct Admin {
     pub(crate) topics: Arc<Topics>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) gossip: Arc<Gossip>,
-    pub(crate) publish: Arc<Publishing>,
-    pub(crate) read: Arc<Reading>,
+    pub(crate) publish: Arc<PublishService>,
+    pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) started: (Timestamp, model::Instant),
 }
@@ -85,7 +85,7 @@ impl Admin {
         before: Offset,
     ) -> Result<PartitionDescription, FetchError> {
         let topic = self.read.topic_to_read(name).await?;
-        for predecessor in self.topics.topics_before(&topic).into_iter().rev() {
+        for predecessor in self.topics.predecessors_of(&topic).into_iter().rev() {
             let end = self
                 .topics
                 .succession(&predecessor)
@@ -143,13 +143,13 @@ impl Admin {
         // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue on
         // failure: a full disk may reject the snapshot, and needs the space.
         self.topics.save_producers().await;
-        let unknown = topic.name.to_string();
+        let unknown = TopicRef::from(&topic.name);
         let deleted = Arc::clone(&replica);
         let remaining = self.node.on_disk(move |store| {
             let bounds = store.delete_before(replica.id, before);
             let bounds = bounds.map_err(|error| match error {
                 StoreError::Invalid(_) => FetchError::UnknownTopic(unknown),
-                other => FetchError::Io(other.to_string()),
+                other => FetchError::Io(StoreFailure::reported(other)),
             })?;
             replica.shrunk(store, bounds.start);
             Ok::<_, FetchError>(extent(&replica))
@@ -162,11 +162,10 @@ impl Admin {
     /// Waits until all in-sync replicas have applied the deletion, so that a failover cannot bring the records back.
     async fn until_deleted(&self, replica: &Replica, before: Offset) -> Result<(), FetchError> {
         let until = Instant::now() + DELETE_TIMEOUT;
-        self.topics.shared.copying.notify_waiters();
+        self.topics.shared.replication.notify_waiters();
         while !replica.is_deleted_before(before) {
             if Instant::now() >= until || self.node.is_closed() {
-                let why = "the records are deleted on this node, but not yet on every in-sync copy";
-                return Err(FetchError::Unavailable(why.to_owned()));
+                return Err(FetchError::Unavailable(Outage::DeletionNotReplicated));
             }
             sleep(DELETE_POLL_INTERVAL).await;
         }

@@ -19,14 +19,14 @@ use model::{PartitionId, TopicId};
 use tokio::time::{sleep, timeout};
 
 use crate::access::Permit;
-use crate::error::{PublishError, TopicError};
+use crate::environment::ProposeError;
+use crate::error::{Outage, PublishError, TopicError};
 use crate::metadata::provisional::{Entry, Stage};
 use crate::node::Node;
-use crate::publish::Publishing;
+use crate::publish::PublishService;
 use crate::remote::Remote;
 use crate::remote::version::{VERSION_OF_GOSSIP, VERSION_OF_PROVISIONAL_TOPICS};
-use crate::revision::News;
-use crate::seams::ProposeError;
+use crate::revision::RevisionWatcher;
 use crate::topics::Topics;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,7 +39,7 @@ pub(crate) struct Adoption {
     pub(crate) node: Arc<Node>,
     pub(crate) remote: Remote,
     pub(crate) topics: Arc<Topics>,
-    pub(crate) publish: Arc<Publishing>,
+    pub(crate) publish: Arc<PublishService>,
 }
 
 /// State kept between rounds, to avoid repeating work and warnings.
@@ -52,7 +52,7 @@ struct RoundState {
 
 impl Adoption {
     /// Resolves provisional topics until shutdown.
-    pub(crate) async fn resolve_topics(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn resolve_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();
         let mut progress = RoundState::default();
         let work = async {
@@ -66,7 +66,7 @@ impl Adoption {
     }
 
     /// Waits until this node has a provisional topic.
-    async fn until_provisional(&self, changes: &mut News) {
+    async fn until_provisional(&self, changes: &mut RevisionWatcher) {
         while self.node.provisional.count() == 0 {
             changes.changed().await;
         }
@@ -102,7 +102,7 @@ impl Adoption {
     ) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         if !self.node.cluster.catalog().is_id_used(topic.id) {
-            let late = || TopicError::Unavailable("the cluster did not answer in time".to_owned());
+            let late = || TopicError::Unavailable(Outage::ClusterTimeout);
             let agreed = timeout(AGREEMENT_TIMEOUT, self.propose(topic)).await;
             agreed.map_err(|_| late())??;
         }
@@ -125,17 +125,17 @@ impl Adoption {
     async fn propose(&self, topic: &ProvisionalTopic) -> Result<(), TopicError> {
         let command = if self.node.catalog().is_deleted(topic.id) {
             self.remote
-                .know_version(VERSION_OF_PROVISIONAL_TOPICS)
+                .require_version(VERSION_OF_PROVISIONAL_TOPICS)
                 .await?;
             Command::DiscardTopic { id: topic.id }
         } else {
-            self.remote.know_version(VERSION_OF_GOSSIP).await?;
+            self.remote.require_version(VERSION_OF_GOSSIP).await?;
             self.topics.create_subscriptions_topic().await?;
             topic.adoption()
         };
         match self.node.cluster.propose(command).await {
             Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_) | Refusal::Stale)) => Ok(()),
-            Err(error) => Err(TopicError::Unavailable(error.to_string())),
+            Err(error) => Err(TopicError::Unavailable(error.into())),
         }
     }
 
@@ -188,7 +188,7 @@ impl Adoption {
         log: PartitionId,
     ) -> Result<(), PublishError> {
         let bounds = self.node.try_on_disk(move |store| store.bounds(log));
-        let bounds = bounds.await.map_err(PublishError::Stopped)?;
+        let bounds = bounds.await.map_err(PublishError::store_failed)?;
         if bounds.start == bounds.end {
             return Ok(());
         }

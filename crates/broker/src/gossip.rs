@@ -39,8 +39,8 @@ use self::signing::Signing;
 use crate::directory::Directory;
 use crate::node::Node;
 use crate::remote::Remote;
-use crate::replica::origin::Grown;
-use crate::revision::News;
+use crate::replica::origin::GrownLogs;
+use crate::revision::RevisionWatcher;
 use crate::topic::GossipedTopic;
 use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
@@ -65,7 +65,7 @@ pub(crate) struct Gossip {
     topics: Arc<Topics>,
     directory: Arc<Directory>,
     machine: Mutex<Spread>,
-    grown: Arc<Grown>,
+    grown: Arc<GrownLogs>,
     /// The state from which the members of topics were last computed.
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
@@ -111,7 +111,7 @@ impl Gossip {
     }
 
     /// Drives the state machine until shutdown.
-    pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut tasks = JoinSet::new();
         loop {
             self.update_members();

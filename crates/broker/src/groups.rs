@@ -43,7 +43,7 @@ pub(crate) use self::progress::Progress;
 pub use self::progress::reread_progress;
 use crate::gossip::Gossip;
 use crate::node::Node;
-use crate::read::Reading;
+use crate::read::ReadService;
 use crate::remote::Remote;
 use crate::replicate::Replication;
 use crate::topics::Topics;
@@ -56,7 +56,7 @@ pub(crate) struct Groups {
     topics: Arc<Topics>,
     replication: Arc<Replication>,
     gossip: Arc<Gossip>,
-    read: Arc<Reading>,
+    read: Arc<ReadService>,
     pub(crate) coordinators: Coordinators,
     progress: Arc<Progress>,
     /// Recent activity of the consumers connected to this node.
@@ -70,7 +70,7 @@ impl Groups {
         topics: Arc<Topics>,
         replication: Arc<Replication>,
         gossip: Arc<Gossip>,
-        read: Arc<Reading>,
+        read: Arc<ReadService>,
     ) -> Arc<Self> {
         Arc::new(Self {
             coordinators: Coordinators::default(),

@@ -20,11 +20,11 @@ use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::sleep;
 
 use crate::access::Access;
-use crate::error::{OpenError, TopicError};
+use crate::error::{Corruption, OpenError, TopicError};
 use crate::gossip::Gossip;
 use crate::groups::{Groups, legacy_log, migrate_legacy_groups};
 use crate::node::Node;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::duplicates::{Duplicates, duplicates_id};
 use crate::topic::gossiped::GossipState;
 use crate::topic::mode::Kind;
@@ -49,7 +49,7 @@ pub(crate) struct Reconciler {
 
 impl Reconciler {
     /// Reconciles after every catalog change, until shutdown.
-    pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.cluster.changes();
         let mut provisional = self.node.provisional.changes();
         let mut has_logged_unknown = false;
@@ -266,7 +266,7 @@ impl Reconciler {
             .clone()
             .unwrap_or_else(|| self.new_topic(agreed, inventory));
         if agreed.name.is_former() && !topic.is_former() {
-            topic.state.former.store(true, Ordering::SeqCst);
+            topic.state.superseded.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
         // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
@@ -274,7 +274,7 @@ impl Reconciler {
         let (me, now) = (self.node.id(), self.node.now());
         topic.agree(Arc::clone(agreed), copies, me, now);
         if known.is_some() {
-            self.topics.note_copies(&topic);
+            self.topics.index_replicas(&topic);
         }
         let gossiped = topic.gossiped();
         let mine = match &gossiped {
@@ -288,7 +288,7 @@ impl Reconciler {
             .await;
         if known.is_none() {
             self.topics.insert(&topic);
-            self.topics.note_copies(&topic);
+            self.topics.index_replicas(&topic);
             if let Some(topic) = &gossiped {
                 self.gossip.register_topic(topic);
             }
@@ -367,7 +367,7 @@ impl Reconciler {
     pub(crate) async fn open_topics(&self) -> Result<(), OpenError> {
         let catalog = self.node.cluster.catalog();
         let dropped = self.drop_orphaned_partitions(&catalog).await;
-        dropped.map_err(|error| OpenError::Corrupt(error.to_string()))?;
+        dropped.map_err(|error| OpenError::Corrupt(Corruption::Unreadable(error.to_string())))?;
         self.reconcile(catalog).await;
         // The first pass may have imported topics from before this node joined the cluster.
         self.reconcile(self.node.cluster.catalog()).await;
@@ -377,7 +377,7 @@ impl Reconciler {
 
 /// Rejects further batches, and waits until the accepted ones are on disk or have failed.
 async fn drain(topic: &Topic) {
-    topic.state.former.store(true, Ordering::SeqCst);
+    topic.state.superseded.store(true, Ordering::SeqCst);
     while !topic.replicas().all(|log| log.is_written()) {
         sleep(DRAIN_INTERVAL).await;
     }

@@ -12,14 +12,14 @@ use super::{Adoption, RETRY_INTERVAL};
 use crate::error::TopicError;
 use crate::metadata::provisional::Stage;
 use crate::remote::version::VERSION_OF_PROVISIONAL_TOPICS;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 
 /// The announcements that were acknowledged, by node and topic.
 type Announcements = BTreeSet<(NodeId, TopicId)>;
 
 impl Adoption {
     /// Announces each provisional topic once to each node, until shutdown.
-    pub(crate) async fn announce_topics(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn announce_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();
         let mut announced = Announcements::new();
         let work = async {

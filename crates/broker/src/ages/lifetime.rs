@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut};
 use model::{Instant, Timestamp};
 
-use crate::seams::Uptime;
+use crate::environment::Uptime;
 
 /// Maximum number of pauses that are stored separately. Older ones are merged.
 const PAUSES_MAX: usize = 64;

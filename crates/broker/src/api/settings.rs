@@ -1,4 +1,4 @@
-//! Which settings a topic can have, and which it has.
+//! Validates topic settings, and merges them with the node's defaults.
 
 use model::Mode;
 use model::limits::{
@@ -8,22 +8,16 @@ use model::limits::{
 use seglog::PartitionSettings;
 
 use super::{CopySettings, EffectiveSettings, NewTopic, TopicChanges, TopicSettings};
-use crate::error::TopicError;
+use crate::error::{InvalidSetting, TopicError};
 
-/// Why a gossiped topic has no least number of copies in sync.
-pub(crate) fn without_sync() -> TopicError {
-    let why =
-        "a gossiped topic has no 'min_isr': publishers choose the number of copies with 'acks'";
-    TopicError::Setting(why.to_owned())
-}
-
-/// Checks everything about a topic to be made but whether its name is free. Gives its partitions.
+/// Validates a new topic, except that its name is free. Returns its partition count.
 pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32, TopicError> {
     let partitions = topic.partitions.unwrap_or(default_partitions);
     if topic.name.is_internal() {
         return Err(TopicError::Reserved);
     }
-    login::check_no_credential(topic.name.as_str()).map_err(|why| TopicError::Setting(why.0))?;
+    login::check_no_credential(topic.name.as_str())
+        .map_err(|why| TopicError::Setting(InvalidSetting::Name(Box::new(why))))?;
     if partitions == 0 || partitions > PARTITIONS_PER_TOPIC_MAX {
         return Err(TopicError::Partitions(partitions));
     }
@@ -39,23 +33,20 @@ pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32
         in_sync_min: topic.in_sync_min,
     };
     if copies.check().is_err() {
-        let most = topic.replication_factor.map_or(REPLICAS_MAX, usize::from);
-        return Err(TopicError::Setting(format!(
-            "min_isr must lie between 1 and {most}"
-        )));
+        let max = topic.replication_factor.map_or(REPLICAS_MAX, usize::from);
+        return Err(TopicError::Setting(InvalidSetting::MinIsr { max }));
     }
     if topic.mode == Mode::Gossip && topic.partitions.is_some() {
-        let why = "a gossiped topic has one log for each publishing node: leave out the number of partitions";
-        return Err(TopicError::Setting(why.to_owned()));
+        return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
     }
     if topic.mode == Mode::Gossip && copies.in_sync_min.is_some() {
-        return Err(without_sync());
+        return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
     }
     check_settings(&topic.settings)?;
     Ok(partitions)
 }
 
-/// The settings after a change, if they can be.
+/// Applies `changes`, and validates the result.
 pub(crate) fn changed(
     mut settings: TopicSettings,
     changes: &TopicChanges,
@@ -74,32 +65,25 @@ fn put<T>(setting: &mut Option<T>, change: Option<Option<T>>) {
     }
 }
 
-/// Whether these can be settings of a topic, or a node's defaults for topics.
-///
-/// # Errors
-/// [`TopicError::Setting`] with the name of the setting and its bounds.
+/// Checks that a topic's settings, or a node's topic defaults, are within their bounds.
 pub fn check_settings(settings: &TopicSettings) -> Result<(), TopicError> {
     let segment = SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX;
     let message = MESSAGE_BYTES_LIMIT_MIN..=BATCH_BYTES_MAX;
     let is_outside = |bytes: u64| !segment.contains(&bytes);
     if settings.retention.is_some_and(|time| time.as_millis() == 0) {
-        return refuse("retention must be at least one millisecond".to_owned());
+        return Err(TopicError::Setting(InvalidSetting::Retention));
     }
     if settings.segment_bytes.is_some_and(is_outside) {
-        let (min, max) = (segment.start(), segment.end());
-        return refuse(format!("segment_bytes must lie between {min} and {max}"));
+        return Err(TopicError::Setting(InvalidSetting::SegmentBytes));
     }
     let is_outside = |bytes: usize| !message.contains(&bytes);
     if settings.max_message_bytes.is_some_and(is_outside) {
-        let (min, max) = (message.start(), message.end());
-        return refuse(format!(
-            "max_message_bytes must lie between {min} and {max}"
-        ));
+        return Err(TopicError::Setting(InvalidSetting::MaxMessageBytes));
     }
     Ok(())
 }
 
-/// What holds for a topic that sets this where the node has these defaults.
+/// Merges a topic's own settings with the node's defaults and the built-in defaults.
 pub(crate) fn effective(own: &TopicSettings, defaults: &TopicSettings) -> EffectiveSettings {
     let segment_bytes = own.segment_bytes.or(defaults.segment_bytes);
     let max_message_bytes = own.max_message_bytes.or(defaults.max_message_bytes);
@@ -112,7 +96,7 @@ pub(crate) fn effective(own: &TopicSettings, defaults: &TopicSettings) -> Effect
 }
 
 impl EffectiveSettings {
-    /// What the store is to know of them.
+    /// Returns the settings that the store needs.
     pub(crate) const fn of_store(&self) -> PartitionSettings {
         PartitionSettings {
             segment_bytes: self.segment_bytes,
@@ -120,10 +104,6 @@ impl EffectiveSettings {
             retention_bytes: self.retention_bytes,
         }
     }
-}
-
-const fn refuse(why: String) -> Result<(), TopicError> {
-    Err(TopicError::Setting(why))
 }
 
 #[cfg(test)]
@@ -137,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_topic_can_be() {
+    fn new_topics_are_validated() {
         type Change = fn(&mut NewTopic);
         let cases: &[(Change, Result<u32, &str>)] = &[
             (|_| {}, Ok(4)),
@@ -209,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_own_settings_come_before_the_nodes_and_those_before_the_built_in() {
+    fn topic_settings_override_node_defaults_and_built_in_defaults() {
         let own = TopicSettings {
             retention_bytes: Some(1),
             max_message_bytes: Some(200),

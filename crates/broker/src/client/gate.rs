@@ -17,8 +17,8 @@ use crate::api::{
     TopicDescription, TopicSubscribers, UserDescription,
 };
 use crate::directory::{NodeNames, NodeSyntax};
-use crate::error::{AccessError, Denied, FetchError, NodeError};
-use crate::seams::ClusterError;
+use crate::environment::ClusterError;
+use crate::error::{AccessError, Denied, FetchError, NodeError, Outage, PermissionError};
 use crate::services::Services;
 
 /// A handle to the broker that acts with one caller's rights. Cheap to clone.
@@ -119,9 +119,9 @@ impl Client {
         let (_, permit) = self.authorize_change(Right::To(operation, resource))?;
         match permit.confirm().await? {
             Ok(()) => Ok(&self.services),
-            Err(ClusterError::Unavailable(why)) => Err(FetchError::Unavailable(format!(
-                "nothing was changed, because the cluster cannot confirm the client's right: {why}"
-            ))),
+            Err(ClusterError::Unavailable(why)) => Err(FetchError::Unavailable(
+                Outage::RightUnconfirmed(why.into()),
+            )),
         }
     }
 
@@ -169,7 +169,10 @@ impl Client {
         if self.has_all_rights()? || cursor.positions().is_empty() {
             return Ok(());
         }
-        self.services.topics.look_for(cursor.topic()).await?;
+        self.services
+            .topics
+            .refresh_if_unknown(cursor.topic())
+            .await?;
         let catalog = self.services.node.catalog();
         let name = catalog
             .topic_by_id(cursor.topic())
@@ -178,8 +181,7 @@ impl Client {
         let topic = Resource::Topic(&name);
         let checked = self.check(Operation::Read, topic);
         if checked.is_err() && self.check(Operation::Describe, topic).is_err() {
-            let why = "the client lacks the right 'read' on the topic of this cursor";
-            return Err(Denied::Right(why.to_owned()).into());
+            return Err(Denied::Right(PermissionError::CursorTopic).into());
         }
         Ok(checked?)
     }
@@ -364,6 +366,6 @@ impl Client {
 
     /// Returns whether the cursor's topic still exists, possibly as the predecessor of a topic that changed its mode.
     pub fn has_topic(&self, cursor: &Cursor) -> bool {
-        !self.services.topics.is_of_none(cursor)
+        !self.services.topics.has_no_topic(cursor)
     }
 }

@@ -10,7 +10,7 @@ use crate::api::{
     Start,
 };
 use crate::error::GroupError;
-use crate::remote::GroupAsk;
+use crate::remote::GroupRequest;
 
 type GroupCall<'a, T> = Call<'a, T, GroupError>;
 
@@ -20,7 +20,7 @@ impl Client {
         let mut topics = subscribe.topics.iter();
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
         let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
-        let request = GroupAsk::Subscribe(subscribe);
+        let request = GroupRequest::Subscribe(subscribe);
         call(granted, |services| async {
             Ok(self.visible_assignment(services.groups.call_group(request).await?.assigned()?))
         })
@@ -29,7 +29,7 @@ impl Client {
     pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(group));
         let (group, consumer) = (group.to_owned(), consumer.to_owned());
-        let request = GroupAsk::Unsubscribe { group, consumer };
+        let request = GroupRequest::Unsubscribe { group, consumer };
         call(granted, |services| async {
             services.groups.call_group(request).await?.done()
         })
@@ -76,7 +76,7 @@ impl Client {
     /// Describes a group, with its lags and members.
     pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
         let granted = self.authorize(Describe, Group(name));
-        let request = GroupAsk::Describe { group: name.into() };
+        let request = GroupRequest::Describe { group: name.into() };
         call(granted, |services| async {
             Ok(self.visible_group(services.groups.describe_in_full(request).await?))
         })
@@ -90,7 +90,7 @@ impl Client {
         start: &Start,
     ) -> GroupCall<'_, GroupDescription> {
         let (visible, name) = (self.check(Describe, Topic(topic)), name.to_owned());
-        let request = GroupAsk::Reset {
+        let request = GroupRequest::Reset {
             group: name.clone(),
             topic: topic.clone(),
             start: start.clone(),
@@ -106,7 +106,7 @@ impl Client {
         let group = name.to_owned();
         Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Group(&group)).await?;
-            let request = GroupAsk::Delete { group };
+            let request = GroupRequest::Delete { group };
             services.groups.call_group(request).await?.done()
         })
     }

@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{Directory, Profile};
-use crate::revision::News;
+use crate::error::Outage;
+use crate::revision::RevisionWatcher;
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -46,7 +47,7 @@ struct Delivery {
 
 impl Directory {
     /// Keeps the other nodes up to date until shutdown.
-    pub(crate) async fn share_profiles(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn share_profiles(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut calls = JoinSet::new();
         loop {
             while calls.try_join_next().is_some() {}
@@ -138,14 +139,14 @@ impl Directory {
             }
             Ok(false) => peer.retry_at = Some(now.after(UPGRADE_CHECK_INTERVAL)),
             Err(reason) => {
-                tracing::debug!(node = %delivery.to, reason, "node profiles were not delivered");
+                tracing::debug!(node = %delivery.to, reason = reason.to_string(), "node profiles were not delivered");
                 peer.retry_at = Some(now.after(CHECK_INTERVAL));
             }
         }
     }
 
     /// Sends the profiles. Returns false if the node's release does not support profiles.
-    async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, String> {
+    async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, Outage> {
         let is_known = self.peers.lock().get(to).and_then(|it| it.has_profiles);
         if is_known != Some(true) && !self.remote.supports_profiles(*to).await? {
             return Ok(false);

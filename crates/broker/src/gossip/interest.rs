@@ -29,8 +29,8 @@ pub use self::quiet::quietly;
 pub(crate) use self::record::reread;
 use self::record::{Reason, Subscriptions};
 use super::Gossip;
-use crate::error::TopicError;
-use crate::revision::News;
+use crate::error::{Outage, TopicError};
+use crate::revision::RevisionWatcher;
 use crate::topic::GossipedTopic;
 use crate::topic::lookup::last_of;
 use crate::topics::internal::SUBSCRIPTIONS_ID;
@@ -90,7 +90,7 @@ impl Interests {
 
 impl Gossip {
     /// Announces this node's subscriptions and reads those of other nodes, until shutdown.
-    pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             Box::pin(self.track_topics()).await;
             self.sync_subscriptions().await;
@@ -246,7 +246,8 @@ impl Gossip {
             return Ok(());
         }
         let appended = self.append_internal(log, &record_of(&subscriptions)).await;
-        let end = appended.map_err(|error| TopicError::Unavailable(error.to_string()))?;
+        let end =
+            appended.map_err(|error| TopicError::Unavailable(Outage::Publish(Box::new(error))))?;
         self.interests
             .note(own, Announcement { end, subscriptions });
         // Accept publishes again only after the handoff marker has been withdrawn on disk.
@@ -302,7 +303,6 @@ fn has_subscribed(
     announced.is_some_and(|announced| announced.subscriptions.contains_key(&topic))
 }
 
-fn not_known_yet() -> TopicError {
-    let why = "this node has just started and does not know its subscriptions yet";
-    TopicError::Unavailable(why.to_owned())
+const fn not_known_yet() -> TopicError {
+    TopicError::Unavailable(Outage::SubscriptionsNotLoaded)
 }

@@ -130,7 +130,7 @@ impl Gossip {
         let revision = self.revision_of([topic].into_iter());
         match self
             .remote
-            .tell_heads(node, topic, revision, heads, is_all)
+            .exchange_heads(node, topic, revision, heads, is_all)
             .await
         {
             Ok(heads) => vec![Input::Told {
@@ -229,7 +229,7 @@ impl PushBuilder {
             let share = share_of(part, self.left / self.logs.len());
             let found = if self.left == 0 {
                 PushPart::Deferred
-            } else if let Some(batches) = log.cache.fresh.batches(part.from, share) {
+            } else if let Some(batches) = log.cache.tail.batches(part.from, share) {
                 pushed(part, log, batches)
             } else if let Some(store) = store {
                 let from = part.from.max(log.start());
@@ -281,9 +281,9 @@ mod tests {
     use wire::BatchBuilder;
 
     use super::*;
-    use crate::replica::fresh::Fresh;
-    use crate::replica::unfinished::Unfinished;
-    use crate::replica::{Cache, Context, Held};
+    use crate::replica::partial::PartialBatchCache;
+    use crate::replica::tail::TailCache;
+    use crate::replica::{Cache, Context, RecoveredState};
     use crate::waiters::Waiters;
 
     /// Returns a log with this number of batches of about 1 KB each, all cached in memory.
@@ -293,14 +293,14 @@ mod tests {
             index: PartitionIndex(index),
         };
         let offset = |offset| Offset::new(offset).unwrap();
-        let held = Held {
+        let held = RecoveredState {
             bounds: Bounds {
                 start: Offset::ZERO,
                 end: offset(batches),
             },
             bytes: 0,
             producers: None,
-            left_out: Default::default(),
+            skipped: Default::default(),
             marks: Default::default(),
         };
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
@@ -309,14 +309,14 @@ mod tests {
             mode: model::Mode::Gossip,
             waiters,
             counts: Arc::default(),
-            copying: Arc::default(),
+            replication: Arc::default(),
             grown: None,
             closed: Arc::default(),
             follows_others: false,
         };
         let cache = Cache {
-            fresh: Fresh::new(Arc::default()),
-            unfinished: Unfinished::new(Arc::default()),
+            tail: TailCache::new(Arc::default()),
+            partial: PartialBatchCache::new(Arc::default()),
         };
         let log = Replica::new(id, held, cache, context);
         for base in 0..batches {
@@ -329,7 +329,7 @@ mod tests {
             builder.push(&record).unwrap();
             let batch = builder.build().unwrap();
             log.cache
-                .fresh
+                .tail
                 .push(batch.placed_at(offset(base), LeaderEpoch(0)));
         }
         let part = Part {

@@ -10,8 +10,8 @@ use wire::{Batch, BatchHeader};
 use super::Gossip;
 use super::sending::Head;
 use crate::api::FetchedPartition;
-use crate::error::FetchError;
-use crate::remote::{Answered, Pushed, Response};
+use crate::error::{FetchError, TopicRef};
+use crate::remote::{Pushed, ReservedResponse, Response};
 use crate::replica::Replica;
 use crate::topic::lookup::read_failed;
 
@@ -42,7 +42,7 @@ impl Gossip {
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
         let log = self.open_log(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
-        topic.hear_times(&part.batches, self.node.time());
+        topic.observe_timestamps(&part.batches, self.node.time());
         self.store_batches(&log, part.start, part.batches).await?;
         Ok(log.synced_end())
     }
@@ -139,7 +139,7 @@ impl Gossip {
                 topic
                     .partition(*index)
                     .into_iter()
-                    .for_each(|partition| partition.hear_end(*end));
+                    .for_each(|partition| partition.observe_end(*end));
             }
             self.compare_heads(from.into(), &topic, heads, is_all)
         });
@@ -153,14 +153,17 @@ impl Gossip {
         id: PartitionId,
         from: Offset,
         max_bytes: u32,
-    ) -> Answered {
+    ) -> ReservedResponse {
         let topic = self.topics.any_by_id(id.topic);
         let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
         let (Some(topic), Some(log)) = (topic, log) else {
-            return Response::FetchFailed(FetchError::UnknownTopic(id.to_string())).into();
+            return Response::FetchFailed(FetchError::UnknownTopic(TopicRef::Partition(Box::new(
+                id,
+            ))))
+            .into();
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
-        let mut answered = Answered::to(to);
+        let mut answered = ReservedResponse::to(to);
         answered.memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
         let read = self.node.on_disk(move |store| {

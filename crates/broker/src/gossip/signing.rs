@@ -16,7 +16,7 @@ use wire::Batch;
 use super::Gossip;
 use crate::blocking::unblock;
 use crate::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 
 /// Timeout of the proposal that registers the public key.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,10 +43,10 @@ impl Signing {
 
 impl Gossip {
     /// Registers this node's public key in the catalog once a signed topic exists. Runs until shutdown.
-    pub(crate) async fn announce_key(self: Arc<Self>, mut stopped: News) {
-        let mut news = self.topics.applied.news();
+    pub(crate) async fn announce_key(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut watcher = self.topics.applied.watcher();
         loop {
-            news.mark_seen();
+            watcher.mark_seen();
             let delay = match self.register_key().await {
                 Ok(()) => Duration::MAX,
                 Err(why) => {
@@ -57,7 +57,7 @@ impl Gossip {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                () = news.changed() => {}
+                () = watcher.changed() => {}
                 () = sleep(delay) => {}
             }
         }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::Groups;
 use crate::api::{Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, Start};
 use crate::error::GroupError;
-use crate::remote::GroupAsk;
+use crate::remote::GroupRequest;
 use crate::remote::message::groups::Visit;
 
 #[derive(Debug, Default)]
@@ -81,14 +81,14 @@ impl Groups {
         // A cursor has nothing to commit if its topic did not exist yet, or has been deleted.
         if let Some(done) = &poll.done
             && (done.awaits_topic()
-                || self.topics.would_create(&poll.topic) && self.topics.is_of_none(done))
+                || self.topics.would_create(&poll.topic) && self.topics.has_no_topic(done))
         {
             poll.done = None;
             poll.start = Start::Earliest;
         }
         options.after.take_if(|after| after.awaits_topic());
         if let Some(after) = options.after.as_ref().filter(|_| options.never_commits)
-            && self.topics.is_of_none(after)
+            && self.topics.has_no_topic(after)
         {
             poll.start = Start::Earliest;
         }
@@ -115,7 +115,7 @@ impl Groups {
                 known.visit.committed = Some(begun);
             }
         });
-        let request = GroupAsk::poll(poll, options);
+        let request = GroupRequest::poll(poll, options);
         let polled = self
             .call_group(request)
             .await
@@ -140,7 +140,7 @@ impl Groups {
                 known.subscribed_early.insert(topic);
             }
         });
-        Ok(self.read.with_away(polled))
+        Ok(self.read.with_unavailable(polled))
     }
 
     /// Commits for a client of this node, and records the activity.
@@ -149,7 +149,7 @@ impl Groups {
             return Ok(());
         }
         let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
-        self.call_group(GroupAsk::Commit(commit)).await?.done()?;
+        self.call_group(GroupRequest::Commit(commit)).await?.done()?;
         let now = self.node.time();
         let consumer = consumer.unwrap_or_default();
         self.visits.update(&group, &consumer, true, |known| {
@@ -163,7 +163,7 @@ impl Groups {
     /// Sends a request that returns a group description, and adds lags and member activity to it.
     pub(crate) async fn describe_in_full(
         &self,
-        request: GroupAsk,
+        request: GroupRequest,
     ) -> Result<GroupDescription, GroupError> {
         let mut group = self.call_group(request).await?.described()?;
         self.add_offsets_and_lags(std::slice::from_mut(&mut group))

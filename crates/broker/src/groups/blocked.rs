@@ -4,15 +4,15 @@ use model::{NodeId, PartitionIndex};
 
 use super::Groups;
 use super::route::partition_of;
-use crate::error::{FetchError, GroupError, NO_MAJORITY};
-use crate::remote::GroupAsk;
+use crate::error::{FetchError, GroupError, Outage};
+use crate::remote::GroupRequest;
 use crate::topics::internal::GROUPS_ID;
 
 impl Groups {
     /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.
-    pub(crate) fn check_not_blocked(&self, request: &GroupAsk) -> Result<(), GroupError> {
+    pub(crate) fn check_not_blocked(&self, request: &GroupRequest) -> Result<(), GroupError> {
         match request {
-            GroupAsk::Reset { group, .. } | GroupAsk::Delete { group } => {
+            GroupRequest::Reset { group, .. } | GroupRequest::Delete { group } => {
                 let why = self.blocked_reason(group);
                 why.map_or(Ok(()), |why| Err(FetchError::Unavailable(why).into()))
             }
@@ -20,25 +20,23 @@ impl Groups {
         }
     }
 
-    fn blocked_reason(&self, group: &str) -> Option<String> {
+    fn blocked_reason(&self, group: &str) -> Option<Outage> {
         let catalog = self.node.catalog();
         let topic = catalog.topic_by_id(GROUPS_ID)?;
         self.partition_blocked_reason(partition_of(topic, group))
     }
 
     /// Returns the reason why a partition of `__groups` cannot accept writes until nodes return, if there is one.
-    pub(super) fn partition_blocked_reason(&self, index: PartitionIndex) -> Option<String> {
+    pub(super) fn partition_blocked_reason(&self, index: PartitionIndex) -> Option<Outage> {
         let catalog = self.node.catalog();
         let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;
         let me = self.node.id();
         let is_down = |id: &NodeId| *id != me && self.node.cluster.is_down(*id);
         let down = state.isr.iter().find(|id| is_down(id))?;
         if state.isr.iter().all(is_down) {
-            return Some(format!(
-                "node {down} coordinates the group and is down, and no node that is up has a copy of what it knows"
-            ));
+            return Some(Outage::CoordinatorDown(*down));
         }
-        let why = format!("{NO_MAJORITY}, and node {down}, which is down, is needed for the group");
+        let why = Outage::GroupReplicaDown(*down);
         (!self.node.cluster.has_majority()).then_some(why)
     }
 }

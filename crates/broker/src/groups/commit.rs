@@ -14,7 +14,7 @@ use super::coordinator::Coordinator;
 use super::error::refused;
 use super::member::new_name;
 use super::slot::{ConsumerSlot, Membership};
-use crate::api::{Commit, is_to_come};
+use crate::api::{Commit, is_unresolved};
 use crate::error::{FetchError, GroupError};
 use crate::read::check_cursor;
 use crate::topic::Topic;
@@ -149,7 +149,9 @@ impl Coordinator {
         slot: &ConsumerSlot,
     ) -> Result<Arc<Membership>, GroupError> {
         let known = slot.membership().or_else(|| self.described(slot));
-        known.ok_or_else(|| GroupError::NotMember(slot.consumer.as_str().to_owned()))
+        known.ok_or_else(|| GroupError::NotMember {
+            consumer: slot.consumer.as_str().to_owned(),
+        })
     }
 
     /// Returns the member's current membership if the group has rebalanced since `before`.
@@ -228,7 +230,7 @@ impl Groups {
 
     /// Returns the topic of a cursor, and validates the cursor against it.
     pub(super) async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
-        self.topics.look_for(cursor.topic()).await?;
+        self.topics.refresh_if_unknown(cursor.topic()).await?;
         let topic = self
             .topics
             .by_id(cursor.topic())
@@ -259,7 +261,10 @@ impl Groups {
 pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
     let id = |index| topic.partition_id(index);
     // An unresolved end is a placeholder, not an offset that can be committed.
-    let positions = cursor.positions().iter().filter(|(_, at)| !is_to_come(*at));
+    let positions = cursor
+        .positions()
+        .iter()
+        .filter(|(_, at)| !is_unresolved(*at));
     positions
         .map(|(index, offset)| (id(*index), *offset))
         .collect()

@@ -16,9 +16,9 @@ use super::coordinator::Coordinator;
 use super::fallback::FALLBACK_PARTITION;
 use super::log::{Log, replay_log};
 use crate::api::SilentCoordinator;
-use crate::error::GroupError;
+use crate::error::{GroupError, Outage};
 use crate::replica::Replica;
-use crate::revision::{News, Revision};
+use crate::revision::{Revision, RevisionWatcher};
 use crate::topic::Topic;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::GROUPS_ID;
@@ -29,10 +29,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time that a request waits for a coordinator to start.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The error text for a partition that this node leads, but whose coordinator has not started.
-const NOT_READ_YET: &str = "this node has not read yet what it knows of its groups: copies on other nodes \
-    may be needed for that";
 
 /// The running coordinators, by partition.
 #[derive(Debug, Default)]
@@ -108,11 +104,11 @@ impl Coordinators {
 
 impl Groups {
     /// Starts and stops coordinators as the leadership of their partitions moves, until shutdown.
-    pub(crate) async fn run_coordinators(self: Arc<Self>, mut stopped: News) {
-        let mut news = self.topics.applied.news();
+    pub(crate) async fn run_coordinators(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut watcher = self.topics.applied.watcher();
         let mut drivers = JoinSet::new();
         loop {
-            news.mark_seen();
+            watcher.mark_seen();
             let again = match self.start_missing(&mut drivers).await {
                 StartOutcome::All => Duration::MAX,
                 StartOutcome::Soon => CHECK_INTERVAL,
@@ -121,7 +117,7 @@ impl Groups {
             tokio::select! {
                 biased;
                 () = stopped.changed() => break,
-                () = news.changed() => {}
+                () = watcher.changed() => {}
                 Some(_) = drivers.join_next() => {}
                 () = sleep(again) => {}
             }
@@ -135,10 +131,10 @@ impl Groups {
         &self,
         index: PartitionIndex,
     ) -> Result<Arc<Coordinator>, GroupError> {
-        let mut started = self.coordinators.started.news();
+        let mut started = self.coordinators.started.watcher();
         let mut changes = self.node.cluster.changes();
         let until = Instant::now() + START_TIMEOUT;
-        let unavailable = |why: &str| Err(GroupError::CoordinatorUnavailable(why.to_owned()));
+        let unavailable = |why| Err(GroupError::CoordinatorUnavailable(why));
         loop {
             started.mark_seen();
             changes.mark_unchanged();
@@ -146,20 +142,20 @@ impl Groups {
                 return Ok(groups);
             }
             if self.node.is_closed() {
-                return unavailable("the node is stopping");
+                return unavailable(Outage::Stopping);
             }
             if !self.leads_groups(index) {
-                return unavailable("another node coordinates the group by now");
+                return unavailable(Outage::CoordinatorMoved);
             }
             if let Some(why) = self.partition_blocked_reason(index) {
-                return unavailable(&why);
+                return unavailable(why);
             }
             tokio::select! {
                 biased;
                 () = started.changed() => {}
                 // Leadership may have moved to another node.
                 Ok(()) = changes.changed() => {}
-                () = sleep_until(until) => return unavailable(NOT_READ_YET),
+                () = sleep_until(until) => return unavailable(Outage::CoordinatorLoading),
             }
         }
     }
@@ -191,7 +187,7 @@ impl Groups {
         let is_any_late = topic.indexes().any(is_late);
         is_any_late.then(|| SilentCoordinator {
             node: Some(self.node.id()),
-            reason: NOT_READ_YET.to_owned(),
+            reason: Outage::CoordinatorLoading.to_string(),
         })
     }
 

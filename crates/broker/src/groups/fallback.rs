@@ -18,9 +18,9 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::log::Log;
 use super::route::partition_of;
-use crate::error::GroupError;
-use crate::remote::GroupAsk;
-use crate::seams::Cluster;
+use crate::environment::Cluster;
+use crate::error::{GroupError, Outage};
+use crate::remote::GroupRequest;
 use crate::topics::internal::GROUPS_ID;
 
 /// The pseudo partition of `__groups` that addresses the fallback coordinator.
@@ -32,23 +32,29 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Groups {
     /// Returns the fallback coordinator's node if the request is about gossip topics and its group needs one.
-    pub(crate) fn fallback_for(&self, request: &GroupAsk) -> Option<NodeId> {
+    pub(crate) fn fallback_for(&self, request: &GroupRequest) -> Option<NodeId> {
         match self.is_about_gossip(request) {
             true => self.fallback_node(request.group()),
             false => None,
         }
     }
 
-    fn is_about_gossip(&self, request: &GroupAsk) -> bool {
+    fn is_about_gossip(&self, request: &GroupRequest) -> bool {
         let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
         match request {
-            GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) | GroupAsk::PollWith(poll, _) => {
-                is_found(&poll.topic)
+            GroupRequest::Poll(poll)
+            | GroupRequest::PollAfter(poll, _)
+            | GroupRequest::PollWith(poll, _) => is_found(&poll.topic),
+            GroupRequest::Commit(commit) => {
+                self.topics.gossiped_by_id(commit.cursor.topic()).is_some()
             }
-            GroupAsk::Commit(commit) => self.topics.gossiped_by_id(commit.cursor.topic()).is_some(),
-            GroupAsk::Subscribe(asked) => asked.topics.iter().all(is_found),
-            GroupAsk::Unsubscribe { .. } => self.topics.gossiped().iter().any(|it| it.is_listed()),
-            GroupAsk::Describe { .. } | GroupAsk::Reset { .. } | GroupAsk::Delete { .. } => false,
+            GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
+            GroupRequest::Unsubscribe { .. } => {
+                self.topics.gossiped().iter().any(|it| it.is_listed())
+            }
+            GroupRequest::Describe { .. }
+            | GroupRequest::Reset { .. }
+            | GroupRequest::Delete { .. } => false,
         }
     }
 
@@ -63,7 +69,7 @@ impl Groups {
     }
 
     /// Waits until the request must switch to the fallback coordinator. Never completes if it already uses that one.
-    pub(crate) async fn until_fallback_needed(&self, request: &GroupAsk) {
+    pub(crate) async fn until_fallback_needed(&self, request: &GroupRequest) {
         if !self.is_about_gossip(request) || self.fallback_for(request).is_some() {
             pending::<()>().await;
         }
@@ -78,8 +84,9 @@ impl Groups {
             return Err(stopping());
         }
         if !is_needed(&*self.node.cluster, Some(group)) {
-            let why = "the group's own coordinator can be reached again";
-            return Err(GroupError::CoordinatorUnavailable(why.to_owned()));
+            return Err(GroupError::CoordinatorUnavailable(
+                Outage::CoordinatorRestored,
+            ));
         }
         let inventory = self.topics.applied.inventory.lock().await;
         if let Some(known) = self.coordinators.at(FALLBACK_PARTITION) {

@@ -14,7 +14,7 @@ use wire::{Batch, BatchBuilder, BatchError};
 
 use super::growth::LogGrowth;
 use crate::api::Acks;
-use crate::replica::{Appended, Replica};
+use crate::replica::{AppendOutcome, Replica};
 
 pub(crate) const GROUPS_TOPIC: &str = "__groups";
 
@@ -89,7 +89,7 @@ pub(super) struct Log {
 /// An append that is in flight, or was rejected.
 #[derive(Debug)]
 pub(crate) enum PendingBatch {
-    Accepted(oneshot::Receiver<Appended>),
+    Accepted(oneshot::Receiver<AppendOutcome>),
     Refused(String),
 }
 

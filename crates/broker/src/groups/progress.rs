@@ -24,7 +24,7 @@ use super::Groups;
 use super::commit::Positions;
 use crate::api::TopicSettings;
 use crate::remote::version::VERSION_OF_COMPACTION;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 use crate::topic::GossipedTopic;
 use crate::topic::replay::replay;
 use crate::topics::internal::PROGRESS_ID;
@@ -184,7 +184,7 @@ impl Progress {
 
 impl Groups {
     /// Writes local progress to `__progress` and reads that of other nodes, until shutdown.
-    pub(crate) async fn exchange_progress(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn exchange_progress(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             self.track_down_nodes();
             self.read_progress().await;
@@ -278,7 +278,7 @@ impl Groups {
         // Only each group's newest record matters. Skip compaction while older nodes do not support it.
         if self
             .remote
-            .know_version(VERSION_OF_COMPACTION)
+            .require_version(VERSION_OF_COMPACTION)
             .await
             .is_ok()
         {

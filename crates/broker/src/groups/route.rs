@@ -15,11 +15,11 @@ use tokio::time::{Instant, timeout};
 use super::coordinator::Coordinator;
 use super::{FALLBACK_PARTITION, GROUPS_TOPIC, Groups, legacy_log};
 use crate::api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
-use crate::error::{FetchError, GroupError, NO_MAJORITY};
-use crate::node::budget::AnswerMemory;
-use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Response};
-use crate::remote::{Remote, Trouble, nobody, unfitting};
-use crate::seams::ProposeError;
+use crate::environment::ProposeError;
+use crate::error::{FetchError, GroupError, Outage};
+use crate::node::budget::ResponseMemory;
+use crate::remote::message::{GroupRequest, GroupResponse, PartitionEpoch, RequestKind, Response};
+use crate::remote::{Remote, RpcError, no_leader, unexpected_response};
 use crate::topics::change::creation;
 use crate::topics::internal::GROUPS_ID;
 
@@ -38,7 +38,7 @@ enum Location {
     Local(PartitionIndex),
     Remote {
         node: NodeId,
-        partition: Led,
+        partition: PartitionEpoch,
         revision: u64,
     },
 }
@@ -48,8 +48,9 @@ impl Groups {
     /// replaced, retries with the next one; group requests are idempotent.
     pub(crate) async fn call_group(
         &self,
-        mut request: GroupAsk,
-    ) -> Result<GroupAnswer, GroupError> {
+        mut request: GroupRequest,
+    ,
+    ) -> Result<GroupResponse, GroupError> {
         self.check_not_blocked(&request)?;
         // Set at the first failure, which may come late in a long poll.
         let mut retry_until = None;
@@ -74,18 +75,18 @@ impl Groups {
                     let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
                     request.shorten_wait(started.elapsed());
                 }
-                Err(GroupError::NotMember(_) | GroupError::Unknown(_))
-                    if retry_until.is_some() && request.ends_something() =>
+                Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
+                    if retry_until.is_some() && request.is_removal() =>
                 {
-                    return Ok(GroupAnswer::Done);
+                    return Ok(GroupResponse::Done);
                 }
                 answer => return answer,
             }
         }
     }
 
-    async fn call_group_once(&self, request: &GroupAsk) -> Result<GroupAnswer, GroupError> {
-        if matches!(request, GroupAsk::Describe { .. })
+    async fn call_group_once(&self, request: &GroupRequest) -> Result<GroupResponse, GroupError> {
+        if matches!(request, GroupRequest::Describe { .. })
             && let Some(node) = self.fallback_node(request.group())
             && let Ok(Ok(described)) = self
                 .call_coordinator(self.fallback_location(node), request)
@@ -95,13 +96,13 @@ impl Groups {
         }
         let Some(coordinator) = self.coordinator(request).await? else {
             super::check_name(request.group())?;
-            return Err(request.of_no_group());
+            return Err(request.error_without_groups());
         };
         let mut answer = self.call_coordinator(coordinator, request).await;
-        if matches!(answer, Err(Trouble::Moved(_))) {
+        if matches!(answer, Err(RpcError::Moved(_))) {
             self.remote.refresh().await;
             let Some(next) = self.coordinator(request).await? else {
-                return Err(request.of_no_group());
+                return Err(request.error_without_groups());
             };
             answer = self.call_coordinator(next, request).await;
         }
@@ -111,11 +112,11 @@ impl Groups {
     async fn call_coordinator(
         &self,
         location: Location,
-        request: &GroupAsk,
-    ) -> Result<Result<GroupAnswer, GroupError>, Trouble> {
+        request: &GroupRequest,
+    ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         match location {
             Location::Local(index) => {
-                let memory = &mut AnswerMemory::default();
+                let memory = &mut ResponseMemory::default();
                 Ok(self.serve_group(index, request.clone(), memory).await)
             }
             remote => Box::pin(self.remote.call_coordinator(remote, request.clone())).await,
@@ -133,49 +134,53 @@ impl Groups {
     pub(crate) async fn serve_group(
         &self,
         index: PartitionIndex,
-        request: GroupAsk,
-        memory: &mut AnswerMemory,
-    ) -> Result<GroupAnswer, GroupError> {
+        request: GroupRequest,
+        memory: &mut ResponseMemory,
+    ) -> Result<GroupResponse, GroupError> {
         let groups = if index == FALLBACK_PARTITION {
             self.local_fallback(request.group()).await?
         } else {
-            if !matches!(request, GroupAsk::Describe { .. }) {
+            if !matches!(request, GroupRequest::Describe { .. }) {
                 self.node.registration.check()?;
             }
             self.local_coordinator(index).await?
         };
         Ok(match request {
-            GroupAsk::Poll(poll) => self.answer_poll(&groups, poll, None.into(), memory).await?,
-            GroupAsk::PollAfter(poll, after) => {
+            GroupRequest::Poll(poll) => {
+                self.answer_poll(&groups, poll, None.into(), memory).await?
+            }
+            GroupRequest::PollAfter(poll, after) => {
                 self.answer_poll(&groups, poll, Some(after).into(), memory)
                     .await?
             }
-            GroupAsk::PollWith(poll, options) => {
+            GroupRequest::PollWith(poll, options) => {
                 self.answer_poll(&groups, poll, options, memory).await?
             }
-            GroupAsk::Commit(commit) => {
+            GroupRequest::Commit(commit) => {
                 Box::pin(self.commit(&groups, commit)).await?;
-                GroupAnswer::Done
+                GroupResponse::Done
             }
-            GroupAsk::Subscribe(subscribe) => {
-                GroupAnswer::Assigned(Box::pin(self.group_subscribe(&groups, subscribe)).await?)
+            GroupRequest::Subscribe(subscribe) => {
+                GroupResponse::Assigned(Box::pin(self.group_subscribe(&groups, subscribe)).await?)
             }
-            GroupAsk::Unsubscribe { group, consumer } => {
+            GroupRequest::Unsubscribe { group, consumer } => {
                 Box::pin(groups.unsubscribe(&group, &consumer)).await?;
-                GroupAnswer::Done
+                GroupResponse::Done
             }
-            GroupAsk::Describe { group } => GroupAnswer::Described(self.group(&groups, &group)?),
-            GroupAsk::Reset {
+            GroupRequest::Describe { group } => {
+                GroupResponse::Described(self.group(&groups, &group)?)
+            }
+            GroupRequest::Reset {
                 group,
                 topic,
                 start,
             } => {
                 let reset = Box::pin(self.reset_group(&groups, &group, &topic, &start)).await;
-                GroupAnswer::Described(reset?)
+                GroupResponse::Described(reset?)
             }
-            GroupAsk::Delete { group } => {
+            GroupRequest::Delete { group } => {
                 Box::pin(self.delete_group(&groups, &group)).await?;
-                GroupAnswer::Done
+                GroupResponse::Done
             }
         })
     }
@@ -185,8 +190,8 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         mut poll: GroupPoll,
         mut options: MemberOptions,
-        memory: &mut AnswerMemory,
-    ) -> Result<GroupAnswer, GroupError> {
+        memory: &mut ResponseMemory,
+    ) -> Result<GroupResponse, GroupError> {
         let until = deadline(poll.wait);
         let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
         let (name, requested_session) = (poll.topic.clone(), poll.session_timeout);
@@ -214,7 +219,7 @@ impl Groups {
                     let confirmed = self.read.confirm_range(&known, &name, error);
                     return Err(Box::pin(confirmed).await.into());
                 }
-                polled => return polled.map(GroupAnswer::Polled),
+                polled => return polled.map(GroupResponse::Polled),
             }
         }
     }
@@ -261,7 +266,7 @@ impl Groups {
     }
 
     /// Locates the request's coordinator. Returns `None` if `__groups` does not exist and the request creates no group.
-    async fn coordinator(&self, request: &GroupAsk) -> Result<Option<Location>, GroupError> {
+    async fn coordinator(&self, request: &GroupRequest) -> Result<Option<Location>, GroupError> {
         if let Some(node) = self.fallback_for(request) {
             return Ok(Some(self.fallback_location(node)));
         }
@@ -272,23 +277,26 @@ impl Groups {
     }
 
     /// Locates the coordinator when the local catalog lacks `__groups`, and creates the topic if the request needs it.
-    async fn first_coordinator(&self, request: &GroupAsk) -> Result<Option<Location>, GroupError> {
+    async fn first_coordinator(
+        &self,
+        request: &GroupRequest,
+    ) -> Result<Option<Location>, GroupError> {
         let group = request.group();
         self.topics.refresh().await.map_err(FetchError::from)?;
         if let Some(known) = self.remote.coordinator(group) {
             return known.map(Some).map_err(unavailable);
         }
-        if !request.makes_group() {
+        if !request.may_create_group() {
             return Ok(None);
         }
         let created = timeout(CREATE_TIMEOUT, self.create_groups_topic()).await;
         let why = match created {
-            Ok(Ok(())) => "the cluster has not told this node who it is".to_owned(),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => NO_MAJORITY.to_owned(),
+            Ok(Ok(())) => Outage::CoordinatorUnknown,
+            Ok(Err(error)) => error.into(),
+            Err(_) => Outage::NoMajority,
         };
         let known = self.remote.coordinator(group);
-        let known = known.unwrap_or(Err(Trouble::Unavailable(why)));
+        let known = known.unwrap_or(Err(RpcError::Unavailable(why)));
         known.map(Some).map_err(unavailable)
     }
 
@@ -299,7 +307,7 @@ impl Groups {
             true => Location::Local(index),
             false => Location::Remote {
                 node,
-                partition: Led { index, epoch },
+                partition: PartitionEpoch { index, epoch },
                 revision: 0,
             },
         }
@@ -308,17 +316,17 @@ impl Groups {
 
 impl Remote {
     /// Locates a group's coordinator. Returns `None` if `__groups` does not exist.
-    fn coordinator(&self, group: &str) -> Option<Result<Location, Trouble>> {
+    fn coordinator(&self, group: &str) -> Option<Result<Location, RpcError>> {
         let catalog = self.cluster.catalog();
         let topic = catalog.topic_by_id(GROUPS_ID)?;
         let index = partition_of(topic, group);
         let state = topic.partition(index)?;
         Some(match state.leader {
-            None => Err(nobody()),
+            None => Err(no_leader()),
             Some(node) if node == self.cluster.me() => Ok(Location::Local(index)),
             Some(node) => Ok(Location::Remote {
                 node,
-                partition: Led {
+                partition: PartitionEpoch {
                     index,
                     epoch: state.leader_epoch,
                 },
@@ -330,43 +338,43 @@ impl Remote {
     async fn call_coordinator(
         &self,
         location: Location,
-        request: GroupAsk,
-    ) -> Result<Result<GroupAnswer, GroupError>, Trouble> {
+        request: GroupRequest,
+    ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         let Location::Remote {
             node,
             partition: coordinator,
             revision,
         } = location
         else {
-            return Err(nobody());
+            return Err(no_leader());
         };
-        let max_wait = request.wait() + COORDINATOR_TIMEOUT.min(self.patience(node) * 2);
+        let max_wait = request.wait() + COORDINATOR_TIMEOUT.min(self.request_timeout(node) * 2);
         // Earlier releases do not understand the newer poll requests. Retry with an older one, which may redeliver
         // records.
         let older_request = match &request {
-            GroupAsk::PollAfter(poll, _) => Some(GroupAsk::Poll(poll.clone())),
+            GroupRequest::PollAfter(poll, _) => Some(GroupRequest::Poll(poll.clone())),
             // A plain poll would commit initial offsets, so a member that never commits must not send one.
-            GroupAsk::PollWith(poll, options) if !options.never_commits => {
-                Some(GroupAsk::poll(poll.clone(), options.after.clone().into()))
+            GroupRequest::PollWith(poll, options) if !options.never_commits => {
+                Some(GroupRequest::poll(poll.clone(), options.after.clone().into()))
             }
             _ => None,
         };
-        let message = Ask::Group {
+        let message = RequestKind::Group {
             coordinator,
-            ask: request,
+            request,
         };
-        let mut answer = self.ask(node, revision, message, max_wait).await;
-        if let (Err(Trouble::Unavailable(_)), Some(request)) = (&answer, older_request) {
-            let message = Ask::Group {
+        let mut answer = self.request(node, revision, message, max_wait).await;
+        if let (Err(RpcError::Unavailable(_)), Some(request)) = (&answer, older_request) {
+            let message = RequestKind::Group {
                 coordinator,
-                ask: request,
+                request,
             };
-            answer = self.ask(node, revision, message, max_wait).await;
+            answer = self.request(node, revision, message, max_wait).await;
         }
         match answer? {
             Response::Group(answer) => Ok(Ok(*answer)),
             Response::GroupFailed(error) => Ok(Err(error)),
-            _ => Err(unfitting(node)),
+            _ => Err(unexpected_response(node)),
         }
     }
 }
@@ -377,6 +385,6 @@ pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
     wire::partition_for_key(group.as_bytes(), count.max(1))
 }
 
-fn unavailable(error: Trouble) -> GroupError {
-    GroupError::CoordinatorUnavailable(error.into_text())
+fn unavailable(error: RpcError) -> GroupError {
+    GroupError::CoordinatorUnavailable(error.into_cause())
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use rusqlite::{Connection, Transaction};
 use statedb::StateDb;
 
-use crate::error::OpenError;
+use crate::error::{Corruption, ForeignData, OpenError};
 
 /// The schema version, stored in `PRAGMA user_version`.
 const VERSION: i64 = 4;
@@ -110,10 +110,10 @@ pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateD
         1..VERSION => with_step("migrating it", migrate(&mut database, version))?,
         VERSION => {}
         newer => {
-            return Err(OpenError::Corrupt(format!(
-                "hark.db has the schema version {newer}, this program knows {VERSION}; \
-                 use the program that wrote it, or a newer one"
-            )));
+            return Err(OpenError::Corrupt(Corruption::NewerSchema {
+                found: newer,
+                supported: VERSION,
+            }));
         }
     }
     with_step("adding the tables for record ages", add_ages(&mut database))?;
@@ -132,13 +132,8 @@ fn add_ages(database: &mut StateDb) -> rusqlite::Result<()> {
 }
 
 /// Returns the error for a missing database on a node that has run before.
-fn missing() -> OpenError {
-    OpenError::Foreign(
-        "hark.db is missing or empty, but this node has run before, so acknowledged records would \
-         be lost; restore the whole data directory, or run `hark node replace ID` \
-         on another node of its cluster, empty this directory, and start the node with --id ID"
-            .to_owned(),
-    )
+const fn missing() -> OpenError {
+    OpenError::Foreign(ForeignData::Missing)
 }
 
 fn version_of(connection: &Connection) -> rusqlite::Result<i64> {

@@ -19,7 +19,7 @@ use self::offset_map::OffsetMap;
 use self::survivors::{ExpiryOffsets, Survivors};
 use super::Retention;
 use crate::replica::Replica;
-use crate::revision::{News, every};
+use crate::revision::{RevisionWatcher, every};
 use crate::topic::Topic;
 
 /// The retention of tombstones. A replica that is down for longer may miss the deletion.
@@ -36,7 +36,7 @@ struct CompactionState {
 
 impl Retention {
     /// Compacts periodically until shutdown.
-    pub(crate) async fn compact_regularly(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(self.node.options.retention_interval);
         let mut state = BTreeMap::new();
         while stopped.unless_changed(ticks.tick()).await.is_some() {
@@ -173,7 +173,7 @@ impl Retention {
         self.surviving(pass, run.offsets, move |survivors| {
             let store = survivors.store;
             let replaced = store.replace(log.id, offsets, survivors);
-            log.cache.unfinished.forget();
+            log.cache.partial.forget();
             match replaced {
                 Ok(()) => Ok(true),
                 Err(StoreError::Full) if is_full => Ok(false),
@@ -194,7 +194,7 @@ impl Retention {
         let start = pass.log.start();
         // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
         let holds_all_keys =
-            !pass.is_full && topic.places_keys() && self.topics.topics_before(&topic).is_empty();
+            !pass.is_full && topic.places_keys() && self.topics.predecessors_of(&topic).is_empty();
         let retention = topic.effective().retention;
         // On a full disk, keep expired records: an older record of the key may survive, and would become the newest.
         let retention = retention.filter(|_| !pass.is_full);

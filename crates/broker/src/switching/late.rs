@@ -26,8 +26,8 @@ pub(super) struct LateBoundary {
 
 impl LateBoundary {
     /// Finds the boundary among the offset ranges skipped between epochs.
-    pub(super) fn find(left_out: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
-        let late = left_out.iter().filter(|(_, first)| *first > limit);
+    pub(super) fn find(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
+        let late = skipped.iter().filter(|(_, first)| *first > limit);
         let (end, first) = late.min()?;
         Some(Self {
             end: *end,
@@ -45,7 +45,7 @@ impl Switching {
     ) -> Result<(), PublishError> {
         let limit = self.topics.late_limit(topic);
         let Some(late) =
-            limit.and_then(|limit| LateBoundary::find(&log.origin.left_out.ranges(), limit))
+            limit.and_then(|limit| LateBoundary::find(&log.origin.skipped.ranges(), limit))
         else {
             return Ok(());
         };
@@ -73,7 +73,7 @@ impl Switching {
                 continue;
             };
             for log in topic.replicas() {
-                let late = LateBoundary::find(&log.origin.left_out.ranges(), limit);
+                let late = LateBoundary::find(&log.origin.skipped.ranges(), limit);
                 if let Some(late) = late.filter(|_| after.end_of(log.id.index).is_some())
                     && let Err(error) = self.take_back(&topic, &log, late.end).await
                 {
@@ -93,7 +93,7 @@ impl Switching {
         let taken = self
             .node
             .try_on_disk(move |store| taking.take_back(store, end));
-        taken.await.map_err(PublishError::Stopped)?;
+        taken.await.map_err(PublishError::store_failed)?;
         self.gossip.feed_machine(Input::Forget(topic.id));
         self.gossip.register_topic(topic);
         Ok(())

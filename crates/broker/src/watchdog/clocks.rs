@@ -15,7 +15,7 @@ pub(crate) use self::votes::TimeBounds;
 use self::votes::{ClockVotes, millis};
 use super::Watchdog;
 use crate::remote::version::VERSION_OF_CLOCKS;
-use crate::revision::News;
+use crate::revision::RevisionWatcher;
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 /// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
@@ -85,7 +85,7 @@ impl Clocks {
 
 impl Watchdog {
     /// Compares the clocks periodically until shutdown.
-    pub(crate) async fn watch_clocks(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn watch_clocks(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             let compared = async {
                 let have_all_answered = self.compare_clocks().await;

@@ -41,12 +41,12 @@ impl Watchdog {
         tracing::debug!(%node, "detected a failed node");
         match self.controller_other_than(node) {
             Some(controller) if controller == me => self.fence(node, incarnation).await,
-            Some(controller) => self.remote.tell_of_end(controller, node, incarnation).await,
+            Some(controller) => self.remote.report_exit(controller, node, incarnation).await,
             None => {
                 let others = catalog.nodes().filter(|other| !other.fenced);
                 let others = others.filter(|other| other.id != node && other.id != me);
                 let reports =
-                    others.map(|other| self.remote.tell_of_end(other.id, node, incarnation));
+                    others.map(|other| self.remote.report_exit(other.id, node, incarnation));
                 join(self.elect_without(node, incarnation), join_all(reports)).await;
             }
         }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::Alone;
-use broker::seams::{OsEntropy, SystemClock};
+use broker::StandaloneCluster;
+use broker::environment::{OsEntropy, SystemClock};
 use model::NodeId;
 use tempfile::TempDir;
 
@@ -127,7 +127,7 @@ async fn a_damaged_standalone_catalog_is_refused() {
     let dir = standalone_dir(&["a"]).await;
     std::fs::write(dir.path().join("alone.catalog"), b"no catalog").unwrap();
     let clock = Arc::new(SystemClock::new());
-    let opened = Alone::open(dir.path(), clock, Arc::new(OsEntropy)).await;
+    let opened = StandaloneCluster::open(dir.path(), clock, Arc::new(OsEntropy)).await;
     let refused = opened.unwrap_err().to_string();
     assert!(refused.starts_with("alone.catalog: "), "{refused}");
 }

@@ -177,7 +177,7 @@ async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
     let node = Arc::new(Node::with(engine, options).await);
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
-    let unknown = FetchError::UnknownTopic("u".to_owned());
+    let unknown = FetchError::UnknownTopic("u".into());
     let refused = node.poll(&crate::node::topic("u"), Start::Latest).await;
     assert_eq!(refused.unwrap_err(), unknown);
     let waiting = {
@@ -187,7 +187,7 @@ async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
     until_waiting(&node.broker, 1).await;
     node.broker.delete_topic(&name).await.unwrap();
     let error = waiting.await.unwrap().unwrap_err();
-    assert_eq!(error, FetchError::UnknownTopic("t".to_owned()));
+    assert_eq!(error, FetchError::UnknownTopic("t".into()));
 }
 
 async fn every_partition_has_its_turn(engine: Engine) {

@@ -169,7 +169,7 @@ async fn a_lost_partition_prevents_startup() {
     let Err(OpenError::Corrupt(why)) = opened.map(|_| ()) else {
         panic!("it was opened");
     };
-    assert!(why.contains("topic 't'"), "{why}");
+    assert!(why.to_string().contains("topic 't'"), "{why}");
 }
 
 #[tokio::test]

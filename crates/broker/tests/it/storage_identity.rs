@@ -44,7 +44,7 @@ fn registration(claim: &Claim) -> Command {
 
 fn refused(dir: &TempDir, claim: &Claim) -> String {
     match bind(dir.path(), claim) {
-        Err(OpenError::Foreign(why)) => why,
+        Err(OpenError::Foreign(why)) => why.to_string(),
         other => panic!("not refused: {other:?}"),
     }
 }
@@ -162,5 +162,5 @@ async fn a_boot_that_the_catalog_lacks_cannot_open_the_broker() {
     let Err(OpenError::Foreign(why)) = opened.await else {
         panic!("it was opened");
     };
-    assert!(why.contains("registered"), "{why}");
+    assert!(why.to_string().contains("registered"), "{why}");
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::{OsEntropy, SystemClock};
+use broker::environment::{OsEntropy, SystemClock};
 use broker::{
-    Alone, Broker, BrokerOptions, EffectiveSettings, NewTopic, OpenError, Start, TopicChanges,
-    TopicError, TopicSettings,
+    Broker, BrokerOptions, EffectiveSettings, NewTopic, OpenError, StandaloneCluster, Start,
+    TopicChanges, TopicError, TopicSettings,
 };
 use seglog::{LogOptions, LogStore, Store};
 use simdisk::SimDisk;
@@ -70,7 +70,7 @@ async fn topics_outlive_a_restart(engine: Engine) {
 
     let again = NewTopic::named(name);
     let exists = node.broker.create_topic(again).await.unwrap_err();
-    assert_eq!(exists, TopicError::Exists("b".to_owned()));
+    assert_eq!(exists, TopicError::Exists("b".into()));
 }
 
 async fn settings_can_be_changed(engine: Engine) {
@@ -238,7 +238,7 @@ async fn impossible_defaults_are_refused() {
         ..options()
     };
     let clock = Arc::new(SystemClock::new());
-    let alone = Alone::open(dir.path(), clock.clone(), Arc::new(OsEntropy));
+    let alone = StandaloneCluster::open(dir.path(), clock.clone(), Arc::new(OsEntropy));
     let store = MemoryStore::new();
     let opened = Broker::open(
         dir.path(),
@@ -268,7 +268,7 @@ async fn a_missing_hark_db_prevents_startup_and_keeps_records() {
         let Err(OpenError::Foreign(why)) = Node::open(Engine::Log, &dir).await else {
             panic!("it was opened");
         };
-        assert!(why.contains("hark.db is missing"), "{why}");
+        assert!(why.to_string().contains("hark.db is missing"), "{why}");
     }
     // Remove the catalog too, so that the node looks new.
     std::fs::rename(&catalog, &catalog_aside).unwrap();
@@ -276,7 +276,10 @@ async fn a_missing_hark_db_prevents_startup_and_keeps_records() {
         let Err(OpenError::Corrupt(why)) = Node::open(Engine::Log, &dir).await else {
             panic!("it was opened");
         };
-        assert!(why.contains("but the store has records"), "{why}");
+        assert!(
+            why.to_string().contains("but the store has records"),
+            "{why}"
+        );
     }
     std::fs::rename(&catalog_aside, &catalog).unwrap();
     std::fs::rename(&aside, &path).unwrap();
@@ -294,7 +297,7 @@ async fn a_store_without_the_topics_partitions_is_refused() {
     let Err(OpenError::Corrupt(why)) = refused.map(|_| ()) else {
         panic!("it was opened");
     };
-    assert!(why.contains("topic 't'"), "{why}");
+    assert!(why.to_string().contains("topic 't'"), "{why}");
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ impl Gossip {
                 topic
                     .partition(*index)
                     .into_iter()
-                    .for_each(|partition| partition.hear_end(*end));
+                    .for_each(|partition| partition.observe_end(*end));
                 let best = furthest.entry(*index).or_insert((*end, *node));
                 *best = (*best).max((*end, *node));
             }
@@ -101,7 +101,7 @@ impl Gossip {
         let request = nodes.into_iter().take(CONCURRENT_REQUESTS_MAX).map(|node| {
             let request = self
                 .remote
-                .tell_heads(node, topic.id, revision, heads.clone(), true);
+                .exchange_heads(node, topic.id, revision, heads.clone(), true);
             let max_wait = RESPONSE_TIMEOUT + self.node.round_trip(node) * 2;
             async move { Some((node, timeout(max_wait, request).await.ok()?.ok()?)) }
         });

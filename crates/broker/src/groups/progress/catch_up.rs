@@ -79,7 +79,7 @@ impl Groups {
         let revision = topic.agreed().changed;
         let request = self
             .remote
-            .tell_heads(node, topic.id, revision, heads.collect(), true);
+            .exchange_heads(node, topic.id, revision, heads.collect(), true);
         let Ok(ahead) = request.await else {
             return;
         };

@@ -44,7 +44,9 @@ async fn groups_are_described_reset_and_deleted(engine: Engine) {
     assert_eq!(node.broker.groups().await.groups, []);
     assert_eq!(
         node.broker.group("g").await.unwrap_err(),
-        GroupError::Unknown("g".to_owned())
+        GroupError::Unknown {
+            group: "g".to_owned()
+        }
     );
     let subscribe = GroupSubscribe {
         group: "g".to_owned(),

@@ -15,7 +15,7 @@ fn eager_balancing() -> BrokerOptions {
     BrokerOptions {
         default_copies: 3,
         default_mode: Mode::Leader,
-        home_patience: Duration::ZERO,
+        preferred_leader_delay: Duration::ZERO,
         ..options()
     }
 }

@@ -71,7 +71,7 @@ async fn a_group_outlives_its_coordinator() {
 async fn polls_continue_while_a_coordinator_moves() {
     let three = BrokerOptions {
         default_copies: 3,
-        home_patience: Duration::from_millis(300),
+        preferred_leader_delay: Duration::from_millis(300),
         ..options()
     };
     let copies = Replicas::new(3, Some(3), three).await;
