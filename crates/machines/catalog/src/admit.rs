@@ -1,4 +1,4 @@
-//! Whether a process that calls is the node it says it is.
+//! Checks the identity that a connecting peer claims against the catalog.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,35 +7,27 @@ use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 
 use crate::{Catalog, Node, Refusal};
 
-/// What a process says of itself before anything else is read from it.
+/// The identity that a peer sends at the start of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// Its cluster; none before it has joined one.
+    /// `None` until the peer has joined a cluster.
     pub cluster: Option<ClusterId>,
-    /// Its id; none before it has joined.
+    /// `None` until the peer has joined a cluster.
     pub id: Option<NodeId>,
-    /// Its data directory.
     pub storage: StorageId,
-    /// This start.
     pub boot: BootId,
-    /// The starts before this one that it knows of: the last one that was confirmed, and those tried
-    /// since, as in [`crate::Registration::known_boots`].
+    /// The peer's last confirmed boot and those attempted since, as in [`crate::Registration::known_boots`].
     pub known_boots: Vec<BootId>,
-    /// The last incarnation that was confirmed to it; 0 before the first. Tells a catalog that lags
-    /// behind from a directory that does.
+    /// The peer's last confirmed incarnation, or 0. Distinguishes a stale catalog from a stale data directory.
     pub incarnation: Incarnation,
 }
 
 impl Catalog {
-    /// Whether the one who claims this may be talked to as a member.
+    /// Checks that a peer may connect as a cluster member.
     ///
-    /// Refuses only what is certainly wrong. Who is not known here is let in, because a node that was
-    /// just registered knows nobody yet; and so is who has been registered since this catalog's last
-    /// news, because it may be the very one to bring it up to date.
-    ///
-    /// # Errors
-    /// [`Refusal::OtherCluster`], [`Refusal::Removed`], [`Refusal::OtherId`], [`Refusal::OtherDisk`],
-    /// [`Refusal::DiskForgotten`] or [`Refusal::OldCopy`].
+    /// Rejects only claims that are certainly wrong. An unknown peer is accepted, because a newly registered node has
+    /// an empty catalog. So is a peer with a newer incarnation than the catalog's, because that peer may be the one
+    /// that brings this node up to date.
     pub fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
         let Some(ours) = self.cluster else {
             return Ok(());
@@ -43,7 +35,7 @@ impl Catalog {
         if let Some(theirs) = claim.cluster.filter(|theirs| *theirs != ours) {
             return Err(Refusal::OtherCluster { theirs, ours });
         }
-        // A node that names an id is judged by it, even if it names no cluster.
+        // Check the node id even if the claim has no cluster id.
         let Some(id) = claim.id else {
             return Ok(());
         };
@@ -58,7 +50,7 @@ impl Catalog {
         }
     }
 
-    /// The node of this data directory. Looks first where it should be: this is asked for each call.
+    /// Returns the node registered with `storage`. Tries `id` first to avoid a scan, because this runs for every RPC.
     fn owner(&self, id: NodeId, storage: StorageId) -> Option<&Node> {
         let there = self.node(id).filter(|node| node.storage == storage);
         there

@@ -1,4 +1,4 @@
-//! What follows from each command.
+//! Applies commands to the catalog.
 
 mod access;
 mod copies;
@@ -19,14 +19,11 @@ use switching::Next;
 use topics::{NewTopic, Placement};
 
 impl Catalog {
-    /// Applies one command, all or nothing. The revision grows by one if anything changed.
+    /// Applies one command atomically. The revision grows by one if anything changed.
     ///
-    /// A command that comes a second time, because its first answer was lost, is answered as the first
-    /// was and changes nothing. [`Command::TakeProducerIds`] is an exception: ids that nobody uses cost
-    /// nothing. So is a [`Command::Guarded`] that changes its own basis, which is refused the second time.
-    ///
-    /// # Errors
-    /// The [`Refusal`] says why nothing changed, and what to do.
+    /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions.
+    /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
+    /// changes its own basis is refused the second time.
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn apply(&mut self, command: &Command) -> Result<Outcome, Refusal> {
         if self.cluster.is_none() && !matches!(command, Command::Found { .. }) {
@@ -153,7 +150,7 @@ impl Catalog {
     fn take_producer_ids(&mut self, count: u32) -> Result<Outcome, Refusal> {
         let first = self.next_producer_id;
         let next = first.checked_add(count.into());
-        // The wire carries producer ids as signed numbers.
+        // The wire protocol encodes producer ids as signed integers.
         let next = next.filter(|next| i64::try_from(*next).is_ok());
         let next = next.ok_or_else(|| Refusal::Limit("all producer ids are taken".to_string()))?;
         if count == 0 {
@@ -166,14 +163,14 @@ impl Catalog {
         Ok(Outcome::ProducerIds { first, count })
     }
 
-    /// Counts a change. The revision as it is from now on.
+    /// Increments the revision and returns the new value.
     const fn changed(&mut self) -> u64 {
         self.revision = self.revision.saturating_add(1);
         self.revision
     }
 }
 
-/// A text that people will see: not too long, and nothing in it that moves a terminal's cursor.
+/// Checks the length of text shown to users, and rejects control characters, which terminals would interpret.
 fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     if text.len() > bytes_max {
         return Err(Refusal::Invalid(format!(
@@ -188,7 +185,7 @@ fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Puts a topic into a set, or takes it out.
+/// Inserts `id` into `set` if `is_in`, and removes it otherwise.
 fn choose(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
     if is_in {
         set.insert_mut(id);
@@ -197,7 +194,6 @@ fn choose(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
     }
 }
 
-/// Like [`check_text`], and not empty.
 fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::Invalid(format!("{what} must not be empty")));
@@ -205,7 +201,7 @@ fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Refusal> {
     check_text(what, name, bytes_max)
 }
 
-/// Refuses one more when `count` of `what` are there already.
+/// Refuses to add another item if `count` has reached `max`.
 fn check_count(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
     if count < max {
         return Ok(());

@@ -1,26 +1,25 @@
-//! Commands, outcomes and whole catalogs as bytes, for the log, for snapshots and for other nodes.
+//! Encodes commands, results and catalogs for the Raft log, snapshots and RPCs.
 //!
-//! Equal values have equal bytes, and only the bytes that `encode` would write are read: a number in
-//! more bytes than it needs, or a map out of order, is refused. [`tables`] has every field of every
-//! type; what they are made of is in [`wire::codec`], with numbers as varints.
+//! The encoding is canonical: equal values have equal bytes, and decoding rejects anything that `encode` would not
+//! write, such as an overlong varint or an unsorted map. [`tables`] lists the fields of every type. [`wire::codec`]
+//! defines the primitives; numbers are varints.
 //!
 //! ```text
 //! command   01 · kind: byte · the fields of that kind
 //! result    01 · 00 outcome, or 01 refusal
-//! catalog   01 · cluster: option id · revision: number · nodes: list of node, by id
+//! catalog   format · cluster: option id · revision: number · nodes: list of node, by id
 //!           · removed: list of (node id, slot), by id · topics: list of topic, by name
 //!           · deleted: list of topic id, ascending · next slot, next producer id: numbers
 //!           · users: list of user, by name · rules: list of rule, ascending
 //! ```
 //!
-//! A catalog of which all nodes understand version 1 of commands begins with 02 and ends with that version
-//! (a byte) and the numbers of copies that were said: list of (topic id, number), by id. One in which it was said how
-//! many copies must be in sync begins with 03, and that list has (topic id, option copies, option in sync). One in which topics have
-//! changed their mode begins with 04, and ends with the list of (topic id, what came after), by id. One with topics that
-//! are compacted begins with 05, and ends with the list of their ids, ascending. One with signed topics or keys begins with
-//! 06, and ends with the list of these topics' ids and that of (slot, key of 32 bytes), both ascending.
+//! The first byte is the format version, and unknown versions are rejected. Catalog formats after 01 add:
 //!
-//! The first byte is the version of the format. A reader refuses those it does not know.
+//! - 02: the protocol version (a byte), and explicit replication factors: list of (topic id, number), by id.
+//! - 03: as 02, but the list holds (topic id, option replication factor, option minimum ISR size).
+//! - 04: as 03, then the superseded topics: list of (topic id, succession), by id.
+//! - 05: as 04, then the ids of compacted topics, ascending.
+//! - 06: as 05, then the ids of signed topics, and a list of (slot, 32-byte key), both ascending.
 
 mod snapshot;
 mod tables;
@@ -33,18 +32,18 @@ use wire::codec::{Coded, DecodeError, Format};
 use crate::{Catalog, Command, Outcome, Refusal};
 
 const VERSION: u8 = 1;
-/// Of a catalog that says how many copies topics have.
+/// The catalog format that adds replication factors.
 const VERSION_OF_COPIES: u8 = 2;
-/// Of one that also says how many of them must be in sync.
+/// The catalog format that adds minimum ISR sizes.
 const VERSION_OF_COPY_SETTINGS: u8 = 3;
-/// Of one in which topics have changed their mode.
+/// The catalog format that adds superseded topics.
 const VERSION_OF_SUCCESSIONS: u8 = 4;
-/// Of one with topics that keep only the newest record of each key.
+/// The catalog format that adds compacted topics.
 const VERSION_OF_COMPACTION: u8 = 5;
-/// Of one with topics whose batches are signed, or keys for that.
+/// The catalog format that adds signed topics and signing keys.
 const VERSION_OF_SIGNING: u8 = 6;
 
-/// The format of everything in the catalog.
+/// The [`Format`] of all catalog types.
 #[derive(Debug)]
 pub(crate) struct Compact;
 
@@ -57,38 +56,30 @@ type Reader<'a> = wire::codec::Reader<'a, Compact>;
 pub(crate) type Writer = wire::codec::Writer<Compact>;
 
 impl Command {
-    /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
 
-    /// Reads what `encode` wrote. A node that puts commands of others into the log reads them first, so that all
-    /// who apply them can.
-    ///
-    /// # Errors
-    /// Not a command, or longer than [`COMMAND_BYTES_MAX`].
+    /// Decodes a command of at most [`COMMAND_BYTES_MAX`]. A node decodes a forwarded command before proposing it, so
+    /// that the Raft log never holds an undecodable entry.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         decode(bytes, COMMAND_BYTES_MAX)
     }
 }
 
-/// What came of a command, as it travels between nodes.
+/// Encodes the result of a command for an RPC response.
 #[must_use]
 pub fn encode_result(result: &Result<Outcome, Refusal>) -> Vec<u8> {
     encode(result)
 }
 
-/// Reads what [`encode_result`] wrote.
-///
-/// # Errors
-/// Not such bytes.
 pub fn decode_result(bytes: &[u8]) -> Result<Result<Outcome, Refusal>, DecodeError> {
     decode(bytes, CATALOG_BYTES_MAX)
 }
 
 impl Catalog {
-    /// The whole catalog as bytes: equal catalogs have equal bytes.
+    /// Encodes a snapshot. Equal catalogs have equal bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let (format, mut to) = (self.format(), Writer::default());
@@ -99,10 +90,7 @@ impl Catalog {
         to.finish()
     }
 
-    /// Reads what `encode` wrote.
-    ///
-    /// # Errors
-    /// Not a catalog, longer than [`CATALOG_BYTES_MAX`], or one that contradicts itself.
+    /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let later = VERSION_OF_COPIES..=VERSION_OF_SIGNING;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
@@ -115,10 +103,10 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// A fingerprint of [`Catalog::encode`]: two nodes at the same place in the log have the same.
+    /// Returns a hash of the snapshot. Nodes that have applied the same log entries have the same fingerprint.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
-        // FNV-1a with 64 bits. It finds faults, not forgers.
+        // 64-bit FNV-1a, which detects accidental divergence but is not cryptographic.
         let digest = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01B3);
         self.encode().iter().fold(0xCBF2_9CE4_8422_2325, digest)
     }

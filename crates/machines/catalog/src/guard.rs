@@ -16,7 +16,7 @@ use crate::{Operation, Outcome, Refusal, Resource};
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Basis {
-    /// Whether the cluster has users. Without any, it lets every client in.
+    /// The absence of users, which lets every client in.
     Open,
     /// The rules for [`ANONYMOUS`].
     Anonymous,

@@ -1,10 +1,9 @@
-//! What a cluster agrees on: its nodes, its topics and where each partition is, its users and what they
-//! may do. A pure state machine: every node applies the same commands in the same order and holds the
-//! same [`Catalog`].
+//! The cluster's metadata: nodes, topics, partition assignments, users and ACL rules. This is the Raft state machine:
+//! every node applies the same commands in the same order and holds the same [`Catalog`].
 //!
-//! Pure: no clock, no randomness, no input or output; what a command needs of these, it carries.
+//! The crate has no clock, randomness or I/O. Commands carry the timestamps and random ids they need.
 //!
-//! Where to start: [`Command`] is everything that can happen, [`Catalog::apply`] is what follows.
+//! Start with [`Command`] and [`Catalog::apply`].
 
 #![no_std]
 
@@ -49,49 +48,47 @@ pub use topic::{CopyChanges, CopySettings, PartitionState, Topic, TopicChanges, 
 pub use version::{NEWEST_VERSION, new_boot_id};
 pub use wire::codec::DecodeError;
 
-/// Maps and sets that grow with the topics. A clone shares all entries, and a change after it copies only the path to
-/// the entry: making a topic costs the same whether there are ten others or a hundred thousand.
+/// A persistent map, for data that grows with the number of topics. Clones share their entries and a write copies only
+/// the path to one entry, so creating a topic stays cheap with a hundred thousand topics.
 type Map<K, V> = rpds::RedBlackTreeMapSync<K, V>;
 type Set<T> = rpds::RedBlackTreeSetSync<T>;
 
-/// All that the cluster has agreed on. Cloning copies a handful of pointers. The next change copies the small maps
-/// (`Arc`) that it touches as a whole, and a few entries of the large ones.
+/// The replicated cluster metadata. Cloning copies a few pointers. The next write copies the small maps (`Arc`) that it
+/// touches in full, and a few entries of the persistent maps.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Catalog {
     cluster: Option<ClusterId>,
-    /// Grows by one with every command that changed anything.
     revision: u64,
     nodes: Arc<BTreeMap<NodeId, Arc<Node>>>,
-    /// Ids that were removed, with the slot they held. They never come back.
+    /// The ids and slots of removed nodes. Neither is ever reused.
     removed: Arc<BTreeMap<NodeId, Slot>>,
     topics: Map<Arc<str>, Arc<Topic>>,
-    /// The same topics.
     topics_by_id: Map<TopicId, Arc<Topic>>,
-    /// How much they put on each node.
+    /// Partition counts per node, derived from the topics.
     loads: Arc<Loads>,
-    /// Identities of topics that were deleted. None is used again.
+    /// The ids of deleted topics, which are never reused.
     deleted: Set<TopicId>,
     next_slot: u32,
     next_producer_id: u64,
     users: Arc<BTreeMap<String, Arc<User>>>,
     acls: Arc<BTreeSet<AclEntry>>,
-    /// The newest version of commands and messages that all nodes understand; 0 for the first.
+    /// See [`Self::version`].
     version: u8,
-    /// What was set for the copies of topics; only of those for which anything was.
+    /// Replication settings, only for topics that override a default.
     copies: Map<TopicId, CopySettings>,
-    /// What came after topics that have changed their mode.
+    /// The successor of each superseded topic.
     successions: Map<TopicId, Arc<Succession>>,
-    /// The other way round: which topic came before.
+    /// The inverse of `successions`: each topic's predecessor.
     preceded: Map<TopicId, TopicId>,
     /// Topics that keep only the newest record of each key.
     compacted: Set<TopicId>,
-    /// Gossiped topics whose batches are signed. An id may come before its topic.
+    /// Gossip topics whose batches are signed. An id is added before its topic is created.
     signed: Set<TopicId>,
-    /// What nodes sign with, by slot. Older keys stay: what they signed may still be there.
+    /// The nodes' public keys, by slot. Old keys are kept, because batches signed with them may still exist.
     keys: Arc<BTreeSet<(Slot, PublicKey)>>,
-    /// Which topics the last commands have changed.
+    /// The recently changed topics.
     touched: Touched,
 }
 
-/// What an Ed25519 signature is checked with.
+/// An Ed25519 public key.
 pub type PublicKey = [u8; 32];

@@ -1,5 +1,5 @@
-//! How much each node has: counted with each change, because counting again would visit every partition
-//! of the cluster for each topic that is made.
+//! Partition counts per node. They are updated incrementally, because recounting would visit every partition of the
+//! cluster for each new topic.
 
 use alloc::collections::BTreeMap;
 
@@ -7,18 +7,18 @@ use model::NodeId;
 
 use crate::Topic;
 
-/// How much a node has.
+/// The partition counts of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
-    /// How many partitions it is the home of.
+    /// Partitions whose preferred leader is this node.
     pub homes: usize,
-    /// How many it leads now.
+    /// Partitions that this node currently leads.
     pub leads: usize,
-    /// How many copies it keeps.
+    /// Partitions with a replica on this node.
     pub holds: usize,
 }
 
-/// The loads of all nodes that have anything, and the number of partitions. Follows from the topics.
+/// The load of every node that has a replica, and the total number of partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Loads {
     nodes: BTreeMap<NodeId, Load>,
@@ -30,7 +30,7 @@ impl Loads {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
-    /// Of all topics together.
+    /// Returns the number of partitions of all topics.
     pub(crate) const fn partitions(&self) -> usize {
         self.partitions
     }

@@ -4,65 +4,60 @@ use alloc::string::String;
 
 use model::{BootId, Incarnation, NodeId, Slot, StorageId, Timestamp};
 
-/// A node as registered.
+/// A registered node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
     pub id: NodeId,
-    /// Its dense number.
+    /// A dense index, assigned in order of registration and never reused.
     pub slot: Slot,
-    /// Its data directory.
+    /// The id of the node's data directory.
     pub storage: StorageId,
-    /// How many data directories this id had before this one; each is another voter to the consensus.
+    /// The number of earlier data directories of this node id. Raft treats each directory as a different voter.
     pub disk: u32,
-    /// Whether its data directory was given up: only another one may register, and until then the id
-    /// belongs to nobody.
+    /// True after the data directory was declared lost, until a new directory registers under this id.
     pub awaits_disk: bool,
-    /// Its present, or last, start.
+    /// The most recently registered boot.
     pub boot: BootId,
-    /// How often it was registered.
+    /// The number of times the node has registered.
     pub incarnation: Incarnation,
-    /// Where it is.
     pub addresses: Addresses,
-    /// What breaks together: replicas avoid sharing one.
+    /// The failure domain. A partition's replicas are spread over different racks.
     pub rack: Option<String>,
-    /// What it may hold.
     pub state: NodeState,
-    /// Whether the controller believes it to be down: it is given nothing new.
+    /// True while the controller considers the node down. A fenced node gets no new partitions.
     pub fenced: bool,
-    /// When it registered first.
+    /// The time of the first registration.
     pub joined: Timestamp,
 }
 
 impl Node {
-    /// How the consensus knows this node. A node that lost its disk is another one to it.
+    /// Returns the node's Raft id, which changes when its disk is replaced.
     #[must_use]
     pub const fn raft_id(&self) -> RaftId {
         RaftId::new(self.id, self.disk)
     }
 }
 
-/// Where a node can be reached, as `host:port`.
+/// A node's advertised addresses, as `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Addresses {
-    /// By other nodes: TCP for calls, UDP for gossip.
+    /// The address for other nodes: TCP for RPCs, UDP for gossip.
     pub peer: String,
-    /// By clients, over HTTP.
+    /// The address for HTTP clients.
     pub http: String,
 }
 
-/// What a node may hold.
+/// A node's eligibility for new replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum NodeState {
-    /// Everything.
+    /// The node accepts new replicas.
     #[default]
     Active,
-    /// Nothing new: it is about to leave.
+    /// The node is about to leave, and gets no new replicas.
     Draining,
 }
 
 impl NodeState {
-    /// The word for it in every API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -72,19 +67,18 @@ impl NodeState {
     }
 }
 
-/// How the consensus knows a node: its id, and how many disks that id had before. A voter that lost its
-/// log may never vote again under the same name.
+/// A node's identity in Raft: its node id and its number of earlier disks. A voter that has lost its log must never
+/// vote again under the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct RaftId(pub u64);
 
 impl RaftId {
-    /// The name of the node with this id on its `disk`-th disk.
+    /// Returns the Raft id of node `id` after `disk` disk replacements.
     #[must_use]
     pub const fn new(id: NodeId, disk: u32) -> Self {
         Self((disk as u64) << 16 | id.0 as u64)
     }
 
-    /// The node's id.
     #[must_use]
     pub const fn node(self) -> NodeId {
         NodeId((self.0 & 0xFFFF) as u16)

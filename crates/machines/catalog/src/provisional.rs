@@ -1,7 +1,8 @@
-//! Provisional topics: gossiped topics that a node created while no majority answered.
+//! Provisional topics: gossip topics that a node created while no majority was reachable.
 //!
-//! Once a majority answers, such a topic is either *adopted* ([`Command::PlaceTopic`]), or, if another topic has taken its
-//! name, *discarded* ([`Command::DiscardTopic`]) and merged into that topic by the nodes that hold its records.
+//! Once a majority is reachable, such a topic is either *adopted* ([`Command::PlaceTopic`]), or, if another topic has
+//! taken its name, *discarded* ([`Command::DiscardTopic`]) and merged into that topic by the nodes that hold its
+//! records.
 
 use alloc::vec::Vec;
 
@@ -9,14 +10,12 @@ use model::{Mode, Timestamp, TopicId, TopicName};
 
 use crate::{Catalog, Command, Topic, TopicSettings};
 
-/// A gossiped topic that the cluster has not agreed on yet.
+/// A gossip topic that is not yet committed to the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProvisionalTopic {
     /// The id, which all nodes derive from the name.
     pub id: TopicId,
-    /// The name.
     pub name: TopicName,
-    /// The time of its creation.
     pub created: Timestamp,
 }
 
@@ -43,8 +42,8 @@ impl Catalog {
         self.topic_by_id(id).is_some() || self.is_deleted(id)
     }
 
-    /// Anticipates the fate of a provisional topic: adds it if its name is free, and marks it deleted otherwise. The
-    /// revision stays, so the result is one node's view and must not be stored or sent.
+    /// Applies the expected outcome for a provisional topic locally: adds it if its name is free, and marks it deleted
+    /// otherwise. The revision does not change, so the result is one node's view and must not be stored or sent.
     pub fn anticipate(&mut self, topic: &ProvisionalTopic) {
         if self.is_id_used(topic.id) {
             return;

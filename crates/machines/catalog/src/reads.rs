@@ -1,4 +1,4 @@
-//! Looking things up in a catalog.
+//! Read-only queries on a catalog.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,77 +8,70 @@ use model::{ClusterId, NodeId, PartitionId, PartitionIndex, Slot, StorageId, Top
 use crate::{AclEntry, Catalog, CopySettings, Load, Node, PartitionState, PublicKey, Topic, User};
 
 impl Catalog {
-    /// The cluster, once it was founded.
+    /// Returns the cluster id, or `None` before the cluster is founded.
     #[must_use]
     pub const fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
-    /// Grows by one with every command that changed anything.
+    /// Returns the revision, which every command that changes the catalog increments.
     #[must_use]
     pub const fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The registered nodes, by id. Those that were removed are not among them.
+    /// Returns the registered nodes, ordered by id.
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes.values()
     }
 
-    /// One node.
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(&id)
     }
 
-    /// How many slots were given to nodes so far, with those of nodes that were removed.
+    /// Returns the number of slots assigned so far, including those of removed nodes.
     #[must_use]
     pub const fn slots(&self) -> u32 {
         self.next_slot
     }
 
-    /// The node that registered with this data directory.
     #[must_use]
     pub fn node_of_storage(&self, storage: StorageId) -> Option<&Arc<Node>> {
         self.nodes.values().find(|node| node.storage == storage)
     }
 
-    /// Whether this id was removed permanently.
     #[must_use]
     pub fn is_removed(&self, id: NodeId) -> bool {
         self.removed.contains_key(&id)
     }
 
-    /// The topics, by name; internal ones too.
+    /// Returns all topics, including internal ones, ordered by name.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
 
-    /// One topic.
     #[must_use]
     pub fn topic(&self, name: &TopicName) -> Option<&Arc<Topic>> {
         self.topics.get(name.as_str())
     }
 
-    /// One topic.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics_by_id.get(&id)
     }
 
-    /// Whether a topic of this identity was deleted.
     #[must_use]
     pub fn is_deleted(&self, id: TopicId) -> bool {
         self.deleted.contains(&id)
     }
 
-    /// One partition.
     #[must_use]
     pub fn partition(&self, id: PartitionId) -> Option<&Arc<PartitionState>> {
         self.topic_by_id(id.topic)?.partition(id.index)
     }
 
-    /// All partitions, by topic's name and index.
+    /// Returns all partitions, ordered by topic name and index.
     pub fn partitions(
         &self,
     ) -> impl Iterator<Item = (&Arc<Topic>, PartitionIndex, &Arc<PartitionState>)> {
@@ -88,7 +81,7 @@ impl Catalog {
         })
     }
 
-    /// The partitions of which this node keeps a copy.
+    /// Returns the partitions that have a replica on `node`.
     pub fn held_by(
         &self,
         node: NodeId,
@@ -97,7 +90,6 @@ impl Catalog {
             .filter(move |(_, _, state)| state.is_held_by(node))
     }
 
-    /// The partitions that this node leads.
     pub fn led_by(
         &self,
         node: NodeId,
@@ -106,79 +98,74 @@ impl Catalog {
             .filter(move |(_, _, state)| state.is_led_by(node))
     }
 
-    /// What a node has.
     #[must_use]
     pub fn load(&self, node: NodeId) -> Load {
         self.loads.of(node)
     }
 
-    /// What each node has, by id; those that have nothing are there too.
+    /// Returns the load of every node, including idle ones, ordered by id.
     pub fn loads(&self) -> impl Iterator<Item = (NodeId, Load)> {
         self.nodes.keys().map(|id| (*id, self.load(*id)))
     }
 
-    /// How many partitions all topics have together.
     #[must_use]
     pub fn partition_count(&self) -> usize {
         self.loads.partitions()
     }
 
-    /// The newest version of commands and messages that all nodes understand. Version 1 knows several copies of a
-    /// partition, version 2 can change how many there are, version 3 knows gossiped topics, version 4 lets topics change
-    /// their mode, version 5 can compact them, version 6 has signed batches, and version 7 can change
-    /// how many partitions a topic has.
+    /// Returns the protocol version that the cluster has enabled, starting at 0. Version 1 adds replication, 2 changes
+    /// of the replication factor, 3 gossip topics, 4 mode switches, 5 compaction, 6 signed batches, and 7 changes of
+    /// the partition count.
     #[must_use]
     pub const fn version(&self) -> u8 {
         self.version
     }
 
-    /// What was set for the copies of a topic.
+    /// Returns a topic's replication settings.
     #[must_use]
     pub fn copies_of(&self, topic: TopicId) -> CopySettings {
         self.copies.get(&topic).copied().unwrap_or_default()
     }
 
-    /// Whether a topic keeps only the newest record of each key.
     #[must_use]
     pub fn is_compacted(&self, topic: TopicId) -> bool {
         self.compacted.contains(&topic)
     }
 
-    /// Whether the batches of a topic are signed while it is gossiped.
+    /// Returns true if the topic's batches are signed while it is in gossip mode.
     #[must_use]
     pub fn is_signed(&self, topic: TopicId) -> bool {
         self.signed.contains(&topic)
     }
 
-    /// Whether there are such topics.
     #[must_use]
     pub fn has_signed(&self) -> bool {
         !self.signed.is_empty()
     }
 
-    /// The keys that the node with this slot has signed with.
+    /// Returns all current and earlier public keys of the node in `slot`.
     pub fn keys_of(&self, slot: Slot) -> impl Iterator<Item = &PublicKey> {
         let keys = self.keys.range((slot, [0; 32])..=(slot, [u8::MAX; 32]));
         keys.map(|(_, key)| key)
     }
 
-    /// The users, by name.
+    /// Returns the users, ordered by name.
     pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.values()
     }
 
-    /// One user.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.users.get(name)
     }
 
-    /// The rules about who may do what, in their order.
+    /// Returns the ACL rules in sorted order.
     pub fn acls(&self) -> impl Iterator<Item = &AclEntry> {
         self.acls.iter()
     }
 
-    /// Whether no user and no rule has changed between the two. Compares pointers only, so equal ones may count as changed.
+    /// Returns true if both catalogs have the same users and rules. Compares pointers only, so it may return false for
+    /// equal contents.
     #[must_use]
     pub fn shares_access_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.users, &other.users) && Arc::ptr_eq(&self.acls, &other.acls)
@@ -186,13 +173,12 @@ impl Catalog {
 }
 
 impl Topic {
-    /// One partition.
     #[must_use]
     pub fn partition(&self, index: PartitionIndex) -> Option<&Arc<PartitionState>> {
         self.partitions.get(usize::try_from(index.0).ok()?)
     }
 
-    /// The nodes that lead partitions of it, each once, from the lowest.
+    /// Returns the distinct leaders of the topic's partitions, in ascending order.
     #[must_use]
     pub fn leaders(&self) -> Vec<NodeId> {
         let mut leaders: Vec<_> = self.partitions.iter().filter_map(|p| p.leader).collect();
@@ -203,26 +189,24 @@ impl Topic {
 }
 
 impl PartitionState {
-    /// Who leads it by preference.
+    /// Returns the preferred leader.
     #[must_use]
     pub fn home(&self) -> Option<NodeId> {
         self.replicas.first().copied()
     }
 
-    /// Whether this node takes appends to it.
     #[must_use]
     pub fn is_led_by(&self, node: NodeId) -> bool {
         self.leader == Some(node)
     }
 
-    /// Whether this node keeps a copy.
     #[inline]
     #[must_use]
     pub fn is_held_by(&self, node: NodeId) -> bool {
         self.replicas.contains(&node)
     }
 
-    /// Whether its leader and its ISR can be these.
+    /// Returns true if `isr` is a non-empty subset of the replicas, has no duplicates, and contains `leader`.
     pub(crate) fn can_be(&self, leader: Option<NodeId>, isr: &[NodeId]) -> bool {
         let is_first =
             |(place, id): (usize, &NodeId)| !isr.iter().take(place).any(|other| other == id);

@@ -1,4 +1,4 @@
-//! The catalog of a cluster that is restarted from one survivor.
+//! Disaster recovery: restarts a cluster from the catalog of one surviving node.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,14 +10,14 @@ use model::{ClusterId, LeaderEpoch, Lineage, NodeId};
 
 use crate::{Catalog, PartitionState, Topic};
 
-/// Producer ids that are skipped. Those that were given out last may be among what was lost, and records
-/// of a producer with a used id would be taken for repetitions.
+/// The number of producer ids that a recovery skips. The latest allocations may have been lost, and the records of a
+/// producer with a reused id would be dropped as duplicates.
 const PRODUCER_IDS_SKIPPED: u64 = 1 << 32;
 
 impl Catalog {
-    /// The catalog with which `survivor` goes on as `cluster`. All other nodes count as down until they
-    /// are back, so that nothing new is given to one that is lost. Partitions of which the survivor has
-    /// everything are its own until then: it must not wait for copies that may be lost.
+    /// Returns the catalog with which `survivor` continues as `cluster`. All other nodes are fenced until they return,
+    /// so that a lost node gets no new partitions. The survivor becomes the only replica of each partition whose ISR
+    /// includes it, so that commits do not wait for lost replicas.
     #[must_use]
     pub fn recovered(mut self, survivor: NodeId, cluster: ClusterId) -> Self {
         self.cluster = Some(cluster);
@@ -53,7 +53,7 @@ impl Catalog {
     }
 }
 
-/// Why a node of cluster `theirs` is not let into `ours`. Either side may read it.
+/// Explains why a node of cluster `theirs` cannot join `ours`. The text must make sense on both sides.
 pub(crate) fn other_cluster(theirs: ClusterId, ours: ClusterId) -> String {
     let (before, after) = match ours.lineage(theirs) {
         Lineage::Later => (ours, theirs),

@@ -1,134 +1,112 @@
-//! Why a command was not taken.
+//! The errors of catalog commands.
 
 use alloc::string::String;
 
 use model::{ClusterId, NodeId, Site, StorageId};
 use thiserror::Error;
 
-/// Why a command was not taken. Nothing has changed.
+/// The reason why a command was refused. A refused command changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// The cluster was founded before, or not yet.
     #[error("the cluster was founded already, or not yet")]
     Founding,
-    /// A node of another cluster, or of this one before or after a recovery.
+    /// The node belongs to another cluster, or to this cluster before or after a recovery.
     #[error("{}", crate::recovery::other_cluster(*theirs, *ours))]
     OtherCluster {
-        /// Its cluster.
         theirs: ClusterId,
-        /// This one.
         ours: ClusterId,
     },
-    /// The id is held by a live process on another disk.
+    /// A live node with another data directory has this id.
     #[error(
         "node id {0} is taken by a node that is alive at {1}; choose another --id, or leave it out to get the lowest free one. With the certificate of node {0}, choose another --cluster-dir instead"
     )]
     IdTaken(NodeId, String),
-    /// The id belongs to another disk.
+    /// The id is registered with another data directory.
     #[error(
         "node id {id} belongs to the data directory {registered}, and this one is {given}; start it with its own directory (--data), or, if that is lost, run `hark node replace {}` first",
         .id.argument()
     )]
     OtherDisk {
-        /// The id.
         id: NodeId,
-        /// The disk that is registered.
         registered: StorageId,
-        /// The disk it came with.
         given: StorageId,
     },
-    /// The data directory is registered under another id.
     #[error(
         "this data directory belongs to node {registered}; start it with --id {}, or without --id",
         .registered.argument()
     )]
     OtherId {
-        /// The id of this disk.
         registered: NodeId,
     },
-    /// The directory is a copy, or was restored from a backup: its original has been started since.
+    /// The data directory is a copy or a restored backup, and the original has booted since.
     #[error(
         "the data directory of node {0} is an old copy: the node has run elsewhere since; use the newer directory, or run `hark node replace {arg}`, empty this one and start it with --id {arg}",
         arg = .0.argument()
     )]
     OldCopy(NodeId),
-    /// The same directory is in use by a live process.
+    /// A live node uses the same data directory.
     #[error(
         "node {0} is running already, at {1}; two processes must not share a data directory or copies of it"
     )]
     AlreadyRunning(NodeId, String),
-    /// The id was removed.
     #[error(
         "node id {0} was removed from the cluster permanently; choose another --id and an empty directory for --data, and another --cluster-dir if its certificate names the id"
     )]
     Removed(NodeId),
-    /// The data directory was given up: another one takes its place.
     #[error(
         "this data directory of node {0} was given up with `hark node replace {arg}`; start the node with an empty one (--data) and --id {arg}",
         arg = .0.argument()
     )]
     DiskForgotten(NodeId),
-    /// The node is up.
     #[error("node {0} is running; stop it first")]
     Running(NodeId),
-    /// Somebody must be left.
     #[error("node {0} is the last one of its cluster and cannot be removed")]
     LastNode(NodeId),
-    /// No free id.
     #[error("all ids of site {0} are taken")]
     SiteFull(Site),
-    /// No such node.
     #[error("there is no node {0}; list them with `hark node list`")]
     UnknownNode(NodeId),
-    /// What was observed is not so any more.
+    /// The command is based on state that has changed since.
     #[error("the state has changed meanwhile; look again")]
     Stale,
-    /// The node holds partitions of topics that can be deleted.
+    /// The node is the only in-sync replica of partitions of users' topics.
     #[error(
         "{partitions} partitions have a copy only on node {id}; their records would be lost. Delete those topics, or accept the loss with --lose-partitions"
     )]
     HoldsPartitions {
-        /// Which.
         id: NodeId,
-        /// How many.
         partitions: usize,
     },
-    /// The node holds nothing but how far consumer groups have read.
+    /// The node is the only in-sync replica of some consumer groups' committed offsets.
     #[error(
         "only node {0} has the commits of some consumer groups, which would start again without it. Accept that with --lose-partitions"
     )]
     HoldsGroups(NodeId),
-    /// Without users the cluster is open to everybody.
     #[error("this is the last user, and without users every client may do everything")]
     LastUser,
     /// The guard of a command does not hold. The proposer must authorize its client again.
     #[error("the users or rules that authorized the change have changed since")]
     AccessChanged,
-    /// One of that name, or of that identity, is there.
+    /// A topic with this name or id exists.
     #[error("topic '{0}' exists already")]
     TopicExists(String),
-    /// No such topic.
     #[error("the topic does not exist")]
     UnknownTopic,
-    /// Not a number of partitions that a topic can have.
     #[error("a topic has 1 to {max} partitions, not {0}", max = model::limits::PARTITIONS_PER_TOPIC_MAX)]
     Partitions(u32),
-    /// More copies than can be kept.
     #[error("replication factor {0} is not possible: each copy needs its own available node")]
     Replication(u16),
-    /// A promise that some nodes do not know yet.
+    /// The cluster's protocol version does not support the mode, or switching to it.
     #[error("mode 'gossip' needs a newer release on all nodes; use 'leader'")]
     Mode,
-    /// No node may hold new partitions.
     #[error("no node can take new partitions: all are draining or down")]
     NoPlace,
-    /// The change does not fit the partition.
     #[error("the leader must be one of the ISR, and the ISR a part of the replicas")]
     InvalidPartition,
-    /// A setting of a topic, a name or a rule that cannot be.
+    /// A topic setting, a name or a rule is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A limit.
+    /// A limit was reached. See [`Self::is_topic_limit`] before changing a message.
     #[error("{0}")]
     Limit(String),
 }

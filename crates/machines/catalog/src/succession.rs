@@ -1,8 +1,8 @@
-//! Topics that go on under their name in another mode.
+//! Superseded topics.
 //!
-//! To change its mode, a topic is succeeded by another one, which takes its name. The old one refuses new records,
-//! and where each of its partitions ended is written down once that is known. So a reader can tell when it has read all of
-//! it, and goes on in the next.
+//! To change its mode or partition count, a topic is superseded by a new topic that takes over its name. The
+//! predecessor rejects new records, and the catalog records the final end offset of each of its partitions. A consumer
+//! that reaches those offsets continues in the successor.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -12,21 +12,21 @@ use model::{Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use crate::{Catalog, Topic};
 
-/// What came after a topic.
+/// The link from a superseded topic to its successor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Succession {
-    /// The topic that has its name now, or had it next.
+    /// The direct successor, which may itself be superseded.
     pub next: TopicId,
-    /// Since when.
+    /// The time of the switch.
     pub since: Timestamp,
-    /// How many partitions the old one has; of a gossiped topic, how many nodes may have written to it.
+    /// The predecessor's partition count. For a gossip topic, the number of nodes that may have an origin log.
     pub partitions: u32,
-    /// One past the last record of each partition that is known to be complete, in the order of their numbers.
+    /// The final end offset of each closed partition, ordered by index.
     pub ends: Vec<(PartitionIndex, Offset)>,
 }
 
 impl Succession {
-    /// Where a partition ended, once that is known.
+    /// Returns the final end offset of a partition, or `None` until it is closed.
     #[must_use]
     pub fn end_of(&self, partition: PartitionIndex) -> Option<Offset> {
         let at = self
@@ -35,7 +35,7 @@ impl Succession {
         self.ends.get(at.ok()?).map(|(_, end)| *end)
     }
 
-    /// Whether all ends are known.
+    /// Returns true if all partitions are closed.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         u32::try_from(self.ends.len()).is_ok_and(|known| known >= self.partitions)
@@ -43,18 +43,18 @@ impl Succession {
 }
 
 impl Catalog {
-    /// What came after a topic, if another one has taken its name.
+    /// Returns the link to the topic's successor, if it was superseded.
     #[must_use]
     pub fn succession(&self, topic: TopicId) -> Option<&Arc<Succession>> {
         self.successions.get(&topic)
     }
 
-    /// All topics that were succeeded, with what came after.
+    /// Returns all superseded topics, each with the link to its successor.
     pub fn successions(&self) -> impl Iterator<Item = (TopicId, &Arc<Succession>)> {
         self.successions.iter().map(|(id, after)| (*id, after))
     }
 
-    /// The topics that this one has succeeded, the oldest first.
+    /// Returns the topic's predecessors, oldest first.
     #[must_use]
     pub fn before(&self, topic: TopicId) -> Vec<TopicId> {
         let mut all = Vec::new();
@@ -67,7 +67,7 @@ impl Catalog {
         all
     }
 
-    /// The name under which users know a topic, also when another one has it now.
+    /// Returns the name that users know a topic by: that of its latest successor, if it was superseded.
     #[must_use]
     pub fn public_name(&self, topic: &Topic) -> TopicName {
         let mut last = topic;
@@ -81,7 +81,7 @@ impl Catalog {
     }
 }
 
-/// The name of a topic that was succeeded.
+/// Returns the internal name that a topic gets when it is superseded.
 pub(crate) fn former_name(topic: TopicId) -> Option<TopicName> {
     format!("{}{topic}", model::FORMER_PREFIX).parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Topics, and where their partitions are.
+//! Topics, their settings, and the state of their partitions.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -15,86 +15,73 @@ use model::{LeaderEpoch, Mode, NodeId, Timestamp, TopicId, TopicName};
 
 use crate::Refusal;
 
-/// A topic as agreed.
+/// A topic's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
-    /// Its identity.
     pub id: TopicId,
-    /// Its name.
     pub name: TopicName,
-    /// Its promise.
     pub mode: Mode,
-    /// When it was made.
     pub created: Timestamp,
-    /// What was set.
     pub settings: TopicSettings,
-    /// The catalog's revision when it was last changed.
+    /// The catalog revision of the topic's last change.
     pub changed: u64,
-    /// By index.
+    /// Ordered by partition index.
     pub partitions: Vec<Arc<PartitionState>>,
 }
 
-/// Who holds a partition.
+/// The replicas, ISR and leader of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionState {
-    /// The nodes with copies; the first is the home.
+    /// The nodes that store the partition, preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// Who is known to have everything that was acknowledged. Never empty.
+    /// The in-sync replicas, which have every acknowledged record. Never empty.
     pub isr: Vec<NodeId>,
-    /// The leader, if there is one.
     pub leader: Option<NodeId>,
-    /// Grows with every change of the leader.
+    /// Incremented on every leader change.
     pub leader_epoch: LeaderEpoch,
-    /// Grows with every change of this state: changes name the epoch that they saw.
+    /// Incremented on every change of this state. Commands carry the expected value, for compare-and-swap.
     pub epoch: u64,
 }
 
-/// What may be set on a topic. `None` means: the default, first the node's and then the built-in one.
+/// A topic's settings. `None` falls back to the node's default, and then to the built-in default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSettings {
-    /// How long records are kept.
+    /// The maximum age of records.
     pub retention: Option<Duration>,
-    /// How many bytes each partition keeps.
+    /// The maximum size of each partition.
     pub retention_bytes: Option<u64>,
-    /// Size of a segment file.
+    /// The size of a segment file.
     pub segment_bytes: Option<u64>,
-    /// Largest batch taken.
+    /// The maximum size of a batch.
     pub max_message_bytes: Option<usize>,
 }
 
-/// A change of settings: `None` leaves a setting, `Some(None)` puts it back to the default.
+/// An update of [`TopicSettings`]: `None` keeps a setting, and `Some(None)` resets it to the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicChanges {
-    /// See [`TopicSettings::retention`].
     pub retention: Option<Option<Duration>>,
-    /// See [`TopicSettings::retention_bytes`].
     pub retention_bytes: Option<Option<u64>>,
-    /// See [`TopicSettings::segment_bytes`].
     pub segment_bytes: Option<Option<u64>>,
-    /// See [`TopicSettings::max_message_bytes`].
     pub max_message_bytes: Option<Option<usize>>,
 }
 
-/// What may be set for the copies of a topic. `None` means the default.
+/// A topic's replication settings. `None` means the default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CopySettings {
-    /// How many copies each partition has.
+    /// The replication factor.
     pub copies: Option<u16>,
-    /// How many of them must be in sync before a record is acknowledged.
+    /// The minimum ISR size for acknowledging a record (Kafka's `min.insync.replicas`).
     pub in_sync_min: Option<u16>,
 }
 
-/// A change of these: `None` leaves a setting, `Some(None)` puts it back to the default.
+/// An update of [`CopySettings`]: `None` keeps a setting, and `Some(None)` resets it to the default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CopyChanges {
-    /// See [`CopySettings::copies`].
     pub copies: Option<Option<u16>>,
-    /// See [`CopySettings::in_sync_min`].
     pub in_sync_min: Option<Option<u16>>,
 }
 
 impl CopySettings {
-    /// These settings with some changed.
     #[must_use]
     pub fn with(&self, changes: &CopyChanges) -> Self {
         Self {
@@ -103,12 +90,9 @@ impl CopySettings {
         }
     }
 
-    /// Whether these can be settings of a topic.
-    ///
-    /// # Errors
-    /// [`Refusal::Replication`], or [`Refusal::Invalid`] with the name of the setting and its bounds.
+    /// Checks that each setting is within its bounds.
     pub fn check(&self) -> Result<(), Refusal> {
-        // Far below the end of its type.
+        // The cast is safe: the limit is far below `u16::MAX`.
         let most = REPLICAS_MAX as u16;
         if let Some(copies) = self.copies.filter(|copies| !(1..=most).contains(copies)) {
             return Err(Refusal::Replication(copies));
@@ -122,7 +106,6 @@ impl CopySettings {
 }
 
 impl TopicSettings {
-    /// These settings with some changed.
     #[must_use]
     pub fn with(&self, changes: &TopicChanges) -> Self {
         Self {
@@ -133,10 +116,7 @@ impl TopicSettings {
         }
     }
 
-    /// Whether these can be settings of a topic, or a node's defaults for topics.
-    ///
-    /// # Errors
-    /// [`Refusal::Invalid`] with the name of the setting and its bounds.
+    /// Checks that each setting is within its bounds. Also used for a node's topic defaults.
     pub fn check(&self) -> Result<(), Refusal> {
         let segment = SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX;
         let message = MESSAGE_BYTES_LIMIT_MIN..=BATCH_BYTES_MAX;

@@ -1,4 +1,4 @@
-//! Which topics the last commands have changed, so that a node need not look at all of them after each.
+//! Tracks recently changed topics, so that a node need not scan all topics after each command.
 
 use core::ops::Bound;
 
@@ -7,18 +7,18 @@ use model::limits::TOPIC_CHANGES_REMEMBERED_MAX;
 
 use crate::{Catalog, Set};
 
-/// The topics that were made, changed or deleted last. Nobody agrees on this: after a snapshot it begins empty. So all
-/// are equal.
+/// The topics most recently created, changed or deleted. This is local state that starts empty after a snapshot, so all
+/// values compare equal.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Touched {
-    /// By the revision of the change.
+    /// Ordered by the revision of the change.
     topics: Set<(u64, TopicId)>,
-    /// Every change after this revision is there.
+    /// `topics` holds every change after this revision.
     since: u64,
 }
 
 impl Touched {
-    /// Knows nothing of what came before this revision.
+    /// Creates an empty history that starts after `revision`.
     pub(crate) fn after(revision: u64) -> Self {
         Self {
             since: revision,
@@ -46,7 +46,8 @@ impl PartialEq for Touched {
 impl Eq for Touched {}
 
 impl Catalog {
-    /// The topics that were made, changed or deleted after this revision; `None` if that was too long ago to know.
+    /// Returns the topics created, changed or deleted after `revision`, or `None` if the history does not go back that
+    /// far.
     #[must_use]
     pub fn touched_since(&self, revision: u64) -> Option<impl Iterator<Item = TopicId>> {
         let after = (Bound::Excluded((revision, LAST)), Bound::Unbounded);

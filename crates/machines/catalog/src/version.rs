@@ -1,14 +1,14 @@
-//! The version of commands and messages that each node understands.
+//! The protocol version that each node supports.
 //!
 //! A node announces its version in its boot id: 9 random bytes, [`MARKER`], and the version. So the catalog records it
-//! with every registration, in bytes that earlier releases store unchanged. Their own boot ids are all random and announce
-//! nothing. See `docs/decisions/2026-12-26-versions.md`.
+//! with every registration, in bytes that earlier releases store unchanged. Their boot ids are entirely random and
+//! announce nothing. See `docs/decisions/2026-12-26-versions.md`.
 
 use model::BootId;
 
 use crate::{Catalog, Node};
 
-/// The newest version of commands and messages that this program understands.
+/// The newest protocol version that this release supports.
 pub const NEWEST_VERSION: u8 = 11;
 
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
@@ -26,7 +26,8 @@ pub fn new_boot_id(random: [u8; 16]) -> BootId {
 }
 
 impl Node {
-    /// Returns the version that the node announced at its last registered start. Releases before version 10 announce none.
+    /// Returns the version that the node announced at its last registered boot. Releases before version 10 announce
+    /// none.
     #[must_use]
     pub fn announced_version(&self) -> Option<u8> {
         let [rest @ .., version] = self.boot.as_bytes();

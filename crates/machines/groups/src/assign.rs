@@ -1,18 +1,16 @@
-//! The sticky assignor: who reads which partitions, as a function of who read them before.
+//! The sticky assignor: assigns partitions to members, based on the previous assignment.
 //!
-//! *Balance.* Members with equal subscriptions differ by at most one partition, in every topic and
-//! in all. Across different subscriptions, no member has two partitions more than another one that
-//! could take one of those its equals hold.
+//! *Balance.* The partition counts of members with equal subscriptions differ by at most one, per topic and in total.
+//! Across different subscriptions, no member has two more partitions than a member that could take over a partition
+//! from its class.
 //!
-//! *Stickiness.* A partition leaves its holder only when the holder is gone, has unsubscribed, or
-//! holds more than its quota of that topic; quotas that balance allows are given first to the
-//! members that fill them already. Assigning a second time changes nothing.
+//! *Stickiness.* A partition moves only when its owner has left, has unsubscribed, or exceeds its quota for the topic.
+//! Larger quotas go first to members that already fill them. Assigning a second time changes nothing.
 //!
-//! *Determinism.* The result depends on the arguments alone, the order of the members included.
+//! *Determinism.* The result depends only on the arguments, including the order of the members.
 //!
-//! The work goes in three steps, from coarse to fine: partitions are shared among *classes* of
-//! members with equal subscriptions (`share`), within a class every member gets a *quota* of each
-//! topic (`quota`), and quotas are filled with partitions (`fill`).
+//! There are three steps. `share` divides partitions among *classes* of members with equal subscriptions, `quota` gives
+//! each member of a class a *quota* per topic, and `fill` picks the partitions for each quota.
 
 mod fill;
 mod quota;
@@ -26,17 +24,17 @@ use model::{PartitionId, TopicId};
 
 use crate::insert::InsertAll;
 
-/// A member as the assignor sees it.
+/// The assignor's input for one member.
 #[derive(Debug, Clone, Copy)]
 pub struct Subscriber<'a> {
-    /// What it wants; topics that do not exist are ignored.
+    /// The subscribed topics. Unknown topics are ignored.
     pub topics: &'a BTreeSet<TopicId>,
-    /// What it has now; of two that claim a partition the first has it.
+    /// The current assignment. If two members claim a partition, the first one owns it.
     pub held: &'a [PartitionId],
 }
 
-/// Assigns all partitions of `topics` (how many each has) that somebody subscribes to. The answer
-/// has one sorted list for each member, in the members' order.
+/// Assigns all partitions of the subscribed topics. `topics` maps each topic to its partition count. Returns one sorted
+/// list per member, in the order of `members`.
 #[must_use]
 pub fn assign(
     topics: &BTreeMap<TopicId, u32>,
@@ -54,13 +52,13 @@ pub fn assign(
     assigned
 }
 
-/// Members, by their place in the argument, that subscribe to the same existing topics.
+/// The indices of the members that subscribe to the same set of existing topics.
 struct Class {
     topics: BTreeSet<TopicId>,
     members: Vec<usize>,
 }
 
-/// Who holds how much of what: topic, member, partitions.
+/// The current assignment: topic → member index → partition indices.
 type Holdings = BTreeMap<TopicId, BTreeMap<usize, BTreeSet<u32>>>;
 
 fn classes(topics: &BTreeMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<Class> {
@@ -81,7 +79,8 @@ fn classes(topics: &BTreeMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<C
         .collect()
 }
 
-/// The claims that still hold: the partition exists, its holder wants it, nobody claimed it before.
+/// Returns the valid part of the current assignment: the partition exists, its owner still subscribes to the topic, and
+/// no earlier member claims it.
 fn holdings(topics: &BTreeMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Holdings {
     let mut holdings = Holdings::new();
     let mut claimed = BTreeSet::new();

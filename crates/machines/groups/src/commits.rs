@@ -1,4 +1,4 @@
-//! How far a group has read, and which writes are still on their way.
+//! A group's committed offsets, and the writes to them that are in flight.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -8,19 +8,18 @@ use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 use crate::insert::InsertAll;
 
-/// Where a group goes on in one partition.
+/// A group's committed position in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commit {
-    /// The next record to read.
+    /// The offset of the next record to read.
     pub offset: Offset,
     /// The leader epoch of the last record read, if the client knew it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The client's note; kept as it is. At most
-    /// [`COMMIT_METADATA_BYTES_MAX`](model::limits::COMMIT_METADATA_BYTES_MAX) bytes.
+    /// Opaque client data of at most [`COMMIT_METADATA_BYTES_MAX`](model::limits::COMMIT_METADATA_BYTES_MAX) bytes.
     pub metadata: Arc<str>,
 }
 
-/// A stored value, and how many writes to it are on their way.
+/// A persisted value, and the number of writes to it that are in flight.
 #[derive(Debug)]
 pub(crate) struct Slot<T> {
     value: Option<T>,
@@ -43,13 +42,13 @@ impl<T> Slot<T> {
         self.in_flight += 1;
     }
 
-    /// The next write is on disk.
+    /// Records that the oldest in-flight write is on disk.
     pub(crate) fn confirm(&mut self, value: Option<T>) {
         self.abandon();
         self.value = value;
     }
 
-    /// A write failed: the value stays.
+    /// Records that a write failed, which leaves the value unchanged.
     pub(crate) fn abandon(&mut self) {
         assert!(
             self.in_flight > 0,
@@ -58,13 +57,12 @@ impl<T> Slot<T> {
         self.in_flight -= 1;
     }
 
-    /// Nothing is stored and nothing is on its way.
+    /// Returns true if there is no value and no write in flight.
     pub(crate) const fn is_vacant(&self) -> bool {
         self.value.is_none() && self.in_flight == 0
     }
 }
 
-/// The commits of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Commits(BTreeMap<PartitionId, Slot<Commit>>);
 
@@ -78,19 +76,19 @@ impl Commits {
         self.0.get(&partition).and_then(Slot::value)
     }
 
-    /// All that are stored, by partition.
+    /// Returns the persisted commits, ordered by partition.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (PartitionId, &Commit)> {
         self.0
             .iter()
             .filter_map(|(partition, slot)| Some((*partition, slot.value()?)))
     }
 
-    /// The partitions that have a commit or may soon have one, for deleting them all.
+    /// Returns the partitions with a persisted or in-flight commit.
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
         self.0.keys().copied().collect()
     }
 
-    /// Likewise, those of one topic.
+    /// Returns the partitions of `topic` with a persisted or in-flight commit.
     pub(crate) fn partitions_of(&self, topic: TopicId) -> Vec<PartitionId> {
         self.0
             .keys()
@@ -99,12 +97,11 @@ impl Commits {
             .collect()
     }
 
-    /// The topics of [`Commits::partitions`].
     pub(crate) fn topics(&self) -> BTreeSet<TopicId> {
         self.0.keys().map(|partition| partition.topic).insert_all()
     }
 
-    /// Whether one more partition may have a commit, given `limit` of them.
+    /// Returns true if a commit for `partition` keeps the number of partitions within `limit`.
     pub(crate) fn has_room_for(&self, partition: PartitionId, limit: usize) -> bool {
         self.0.len() < limit || self.0.contains_key(&partition)
     }

@@ -1,4 +1,4 @@
-//! All groups of a node: finds the group that an input is for, and keeps the time.
+//! Routes each input to its group, and manages the groups' timers.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -15,11 +15,10 @@ use crate::{
     StateRecord, Ticket, Token,
 };
 
-/// The coordinator of all groups of a node. Made by [`Restoring`](crate::Restoring).
+/// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
 ///
-/// The host hands in everything with [`handle`](Self::handle), carries out what
-/// [`poll`](Self::poll) says until it says nothing, and comes back with [`Input::Tick`] at
-/// [`deadline`](Self::deadline) at the latest.
+/// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no
+/// later than [`deadline`](Self::deadline).
 #[derive(Debug)]
 pub struct Coordinator {
     options: Options,
@@ -63,7 +62,8 @@ impl Coordinator {
         this
     }
 
-    /// Takes in what has happened at `now`. A time before the last one is taken for the last one.
+    /// Fires the timers that are due, then handles `input`. Time never goes back: an earlier `now` counts as the
+    /// previous one.
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.now = self.now.max(now);
         self.do_what_is_due();
@@ -78,19 +78,19 @@ impl Coordinator {
         }
     }
 
-    /// The next thing to do, in order.
+    /// Returns the next output, in order.
     pub fn poll(&mut self) -> Option<Output> {
         self.out.pop()
     }
 
-    /// When something will be due. It may turn out that nothing is.
+    /// Returns the time of the next timer, which may turn out to have nothing to do.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Everything that is known to be on disk, for writing the internal topic again. Writes on
-    /// their way are not in it: append them behind.
+    /// Returns all persisted state, for compacting the internal topic. In-flight writes are not included, and must be
+    /// appended after it.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         self.groups.values().flat_map(Group::live_records)
     }
@@ -229,7 +229,7 @@ impl Coordinator {
         }
     }
 
-    /// Makes the group unless it exists. One that stays vacant is gone after the request.
+    /// Creates the group unless it exists. If it is still vacant after the request, it is dropped again.
     fn make_group(&mut self, name: &GroupName) -> Result<(), Error> {
         if self.groups.contains_key(name) {
             return Ok(());
@@ -242,7 +242,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Passes a request on to its group, or refuses it with `missing`.
+    /// Runs `request` on the named group, or replies with `missing` if there is no such group.
     fn ask(
         &mut self,
         token: Token,
@@ -257,7 +257,7 @@ impl Coordinator {
         }
     }
 
-    /// Lets something happen to a group, and keeps the timers in step.
+    /// Runs `event` on a group, then updates the group's timer and drops the group if it is vacant.
     fn with_group(&mut self, name: &GroupName, event: impl FnOnce(&mut Group, &mut Context<'_>)) {
         let (groups, mut cx) = self.context();
         let Some(group) = groups.get_mut(name) else {
@@ -285,7 +285,7 @@ impl Coordinator {
         }
     }
 
-    /// The groups, and what each of them needs from the rest of the coordinator.
+    /// Borrows the groups and their [`Context`] at the same time.
     fn context(&mut self) -> (&mut BTreeMap<GroupName, Group>, Context<'_>) {
         let cx = Context {
             now: self.now,

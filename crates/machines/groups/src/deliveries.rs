@@ -1,11 +1,11 @@
-//! The records that each consumer of one group has received and not committed.
+//! Tracks the records that each consumer of a group has received but not committed.
 //!
-//! - **Handover.** A rebalance assigns a partition at once, but its new owner gets no records while a live
-//!   member *holds* unfinished ones.
-//! - **Pace.** After a timeout, batches shrink and sessions grow until a batch fits into a session.
-//! - **Late commits.** A consumer that is known here has processed what its cursor covers, member or not.
+//! - **Handover.** A rebalance assigns a partition at once, but its new owner gets no records while a live member still
+//!   *holds* uncommitted records of that partition.
+//! - **Pace.** After a session timeout, batches shrink and sessions grow until a batch fits into a session.
+//! - **Late commits.** A known consumer may commit what it has processed, even after its membership has expired.
 //!
-//! Nothing here is stored. After a failover, members that read ahead restore their holds with their next poll.
+//! None of this is persisted. After a failover, members that read ahead restore their holds with their next poll.
 
 mod consumer;
 mod pace;
@@ -23,69 +23,65 @@ use self::consumer::{Consumer, Hold, partitions_of};
 use self::pace::{Batch, Pace};
 use crate::InstanceId;
 
-/// The deliveries of one group.
+/// The uncommitted deliveries of one group.
 #[derive(Debug, Default)]
 pub struct Deliveries {
     consumers: BTreeMap<InstanceId, Consumer>,
-    /// The consumer that last claimed each partition. No other can have a hold on it.
+    /// The consumer that last claimed each partition. No other consumer can hold that partition.
     readers: BTreeMap<PartitionId, InstanceId>,
-    /// The pace that changed last. New consumers start with it.
+    /// The most recently updated pace, which new consumers inherit.
     pace: Option<Pace>,
     has_released: bool,
 }
 
-/// The facts about a group that only its coordinator has.
+/// The coordinator's state that [`Deliveries`] needs to query.
 pub trait GroupState {
     /// Returns whether the consumer's session is alive.
     fn is_member(&self, consumer: &InstanceId) -> bool;
-    /// Returns the group's commit in a partition.
+    /// Returns the group's committed offset in a partition.
     fn commit(&self, partition: PartitionId) -> Option<Offset>;
 }
 
 /// A member's request to read its partitions of one topic.
 #[derive(Debug, Clone, Copy)]
 pub struct Claim<'a> {
-    /// The member.
     pub consumer: &'a InstanceId,
-    /// The topic.
     pub topic: TopicId,
-    /// Its assigned partitions of the topic.
+    /// The member's assigned partitions of the topic.
     pub assigned: &'a [PartitionId],
-    /// The end of the records that it is still processing, if it reads ahead.
+    /// The end of the records that the member is still processing, if it reads ahead.
     pub after: Option<&'a Cursor>,
-    /// The batch size that it asks for.
+    /// The requested batch size.
     pub max_records: usize,
-    /// The most records that it wants to have uncommitted.
+    /// The member's limit on uncommitted records.
     pub max_uncommitted: Option<u32>,
-    /// The session timeout that it asks for.
+    /// The session timeout that the client requested.
     pub requested_session: Duration,
-    /// The session timeout that it has joined with.
+    /// The session timeout in effect, which pacing may have extended.
     pub session: Duration,
 }
 
-/// The answer to a [`Claim`].
+/// The response to a [`Claim`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     /// The assigned partitions that no other member holds, in the order of the claim.
     pub partitions: Vec<PartitionId>,
-    /// The most records to deliver; 0 until the member has committed some.
+    /// The maximum number of records to deliver. 0 while the member is at its limit of uncommitted records.
     pub max_records: usize,
     is_paced: bool,
 }
 
-/// An answer that is about to be sent.
+/// A poll response that is about to be sent.
 #[derive(Debug)]
 pub struct Delivery<'a> {
-    /// The number of its records.
     pub records: usize,
-    /// Their offsets in each partition; empty if no commit will follow.
+    /// The delivered offsets per partition. Empty if no commit will follow.
     pub offsets: BTreeMap<PartitionIndex, Range<Offset>>,
-    /// Its cursor.
     pub cursor: &'a Cursor,
 }
 
 impl Deliveries {
-    /// Notes that a poll has arrived, which ends the previous batch. Returns the session timeout to join with.
+    /// Records the arrival of a poll, which ends the previous batch. Returns the session timeout to join with.
     pub fn begin_poll(&mut self, now: Instant, name: &InstanceId, requested: Duration) -> Duration {
         let pace = match self.consumers.get_mut(name) {
             Some(consumer) => {
@@ -98,7 +94,7 @@ impl Deliveries {
         pace.map_or(requested, |pace| pace.session(now, requested))
     }
 
-    /// Notes that a commit request has arrived.
+    /// Records the arrival of a commit request.
     pub fn begin_commit(&mut self, now: Instant, name: &InstanceId, cursor: &Cursor) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             self.pace = consumer.measure(now).or(self.pace);
@@ -106,14 +102,14 @@ impl Deliveries {
         }
     }
 
-    /// Notes a heartbeat.
+    /// Records a heartbeat.
     pub fn touch(&mut self, now: Instant, name: &InstanceId) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.heard = now;
         }
     }
 
-    /// Gives up a consumer's unfinished records in a topic, except those before `after`. A poll does this before it joins, so
+    /// Releases a consumer's holds in a topic, except on records before `after`. A poll does this before it joins, so
     /// that the new owners find their partitions free when the rebalance ends.
     pub fn give_up(&mut self, name: &InstanceId, topic: TopicId, after: Option<&Cursor>) {
         if let Some(consumer) = self.consumers.get_mut(name) {
@@ -121,7 +117,7 @@ impl Deliveries {
         }
     }
 
-    /// Decides what a member may read now. A poll repeats its claim while it waits.
+    /// Returns the partitions and the number of records that a member may read now. A waiting poll repeats its claim.
     pub fn claim(&mut self, now: Instant, claim: &Claim<'_>, group: &impl GroupState) -> Grant {
         let known = self.consumers.remove(claim.consumer);
         let mut consumer = known.unwrap_or_else(|| Consumer {
@@ -138,7 +134,7 @@ impl Deliveries {
 
         let mut partitions = claim.assigned.to_vec();
         partitions.retain(|id| self.acquire(now, *id, claim.consumer, &mut consumer, group));
-        // A lone member loses nothing by being slow.
+        // Pace only if there is another active consumer: a lone member loses nothing by being slow.
         let is_contended = |_: &Pace| self.consumers.values().any(|it| it.is_active(now));
         let pace = consumer.pace.filter(is_contended);
         let room = claim.max_uncommitted.map_or(usize::MAX, |max| {
@@ -160,7 +156,7 @@ impl Deliveries {
         }
     }
 
-    /// Records an answer. Returns false if it must not be sent, because another member has claimed a partition since.
+    /// Records a delivery. Returns false if it must not be sent, because another member has claimed a partition since.
     pub fn deliver(
         &mut self,
         now: Instant,
@@ -199,7 +195,7 @@ impl Deliveries {
         holds.map(|(id, _)| id.index).collect()
     }
 
-    /// Notes that the group's commits have reached the positions that a consumer sent.
+    /// Records that the positions which a consumer sent are committed.
     pub fn committed(
         &mut self,
         now: Instant,
@@ -216,7 +212,8 @@ impl Deliveries {
         }
     }
 
-    /// Notes that a late commit is about to advance these partitions, so that their readers do not move them back.
+    /// Records that a late commit is about to advance these partitions, so that their current readers do not move them
+    /// back.
     pub fn overtake(&mut self, name: &InstanceId, positions: &[(PartitionId, Offset)]) {
         let readers = positions.iter().filter_map(|(id, _)| self.readers.get(id));
         for reader in readers.filter(|reader| *reader != name) {
@@ -226,7 +223,8 @@ impl Deliveries {
         }
     }
 
-    /// Returns whether a consumer has polled since the group was last reset, and has not left. It may commit late.
+    /// Returns true if the consumer has polled since the group's last reset and has not left. Only such a consumer may
+    /// commit late.
     #[must_use]
     pub fn is_known(&self, name: &InstanceId) -> bool {
         self.consumers.contains_key(name)
@@ -238,13 +236,13 @@ impl Deliveries {
         self.consumers.get(name).is_some_and(|it| it.is_displaced)
     }
 
-    /// Returns whether the consumer's commits may lie behind a late commit of another.
+    /// Returns true if another consumer's late commit may be ahead of this consumer's commits.
     #[must_use]
     pub fn is_overtaken(&self, name: &InstanceId) -> bool {
         self.consumers.get(name).is_some_and(|it| it.is_overtaken)
     }
 
-    /// Returns whether waiting polls should repeat their claims, and resets that.
+    /// Returns and clears the flag that tells waiting polls to repeat their claims.
     pub fn take_released(&mut self) -> bool {
         core::mem::take(&mut self.has_released)
     }
@@ -278,7 +276,7 @@ impl Deliveries {
         !self.consumers.is_empty()
     }
 
-    /// Trusts `after` in partitions that were last read through an earlier coordinator.
+    /// Rebuilds holds from `claim.after`, for partitions that were last read through an earlier coordinator.
     fn restore_holds(
         &mut self,
         claim: &Claim<'_>,

@@ -1,5 +1,5 @@
-//! One group: its state, and what can be read off it. What changes it is split by occasion:
-//! joins, rebalances, the life of a session, commits, storage.
+//! The state of one group, and its read-only queries. The submodules handle joins, rebalances, sessions, commits and
+//! storage.
 
 mod commit;
 mod join;
@@ -26,7 +26,7 @@ use crate::{
     StateName, Summary, Ticket,
 };
 
-/// What a group needs from its surroundings to react to one input.
+/// The coordinator's state that a group needs to handle one input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,
     pub(crate) options: &'a Options,
@@ -46,38 +46,37 @@ pub(crate) struct Group {
     leader: Option<MemberId>,
     members: Members,
     lapsed: Lapsed,
-    /// Ids that were given out but not used yet, and until when they are good.
+    /// Member ids that were issued but not yet used, with their expiry times.
     reserved: BTreeMap<MemberId, Instant>,
     commits: Commits,
-    /// The membership as stored.
+    /// The persisted membership.
     stored: Slot<Arc<Membership>>,
-    /// The latest write of the membership, while it is on its way. Nobody may be told what the
-    /// group has become before it has ended.
+    /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
     unwritten: Option<Ticket>,
-    /// When [`Group::on_time`] is to be called; may be too early, never too late.
+    /// The time to call [`Group::on_timer`]. May be early, but never late.
     wake: Option<Instant>,
-    /// For the coordinator's list of timers: the entry there.
+    /// This group's current entry in the coordinator's timer set.
     pub(crate) armed: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// No members. Forgotten when that has lasted for the retention time.
+    /// No members. The group is deleted after the retention time in this state.
     Empty { since: Instant },
-    /// Members are to join. Complete when all have and `earliest` has come, or at the deadline.
+    /// Waiting for members to join. Ends when all have joined and `earliest` has passed, or at the deadline.
     Preparing {
         earliest: Instant,
         deadline: Instant,
         initial: bool,
     },
-    /// The leader is to assign, until the deadline.
+    /// Waiting until the deadline for the leader's assignment.
     Completing { deadline: Instant },
-    /// Everybody has a share.
+    /// Every member has an assignment.
     Stable,
 }
 
 impl Group {
-    /// A group that nobody has joined yet.
+    /// Creates an empty group.
     pub(crate) fn new(name: GroupName, now: Instant) -> Self {
         Self {
             name,
@@ -98,7 +97,7 @@ impl Group {
         }
     }
 
-    /// Nothing would be lost by forgetting the group.
+    /// Returns true if the group has no state worth keeping.
     pub(crate) fn is_vacant(&self) -> bool {
         let nobody = self.members.is_empty() && self.reserved.is_empty();
         nobody && self.commits.is_vacant() && self.stored.is_vacant()
@@ -158,7 +157,7 @@ impl Group {
         }
     }
 
-    /// Whether the speaker is a member of the present generation.
+    /// Checks that the sender is a member of the current generation.
     fn check(&self, fence: &Fence) -> Result<(), Error> {
         self.members.check(&fence.member, fence.instance.as_ref())?;
         if fence.generation == self.generation {
@@ -183,7 +182,7 @@ impl Group {
         })
     }
 
-    /// Makes sure to be called at `at`.
+    /// Schedules the timer for `at` or earlier.
     fn wake_at(&mut self, at: Instant) {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }

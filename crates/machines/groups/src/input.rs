@@ -1,4 +1,4 @@
-//! What the coordinator is told.
+//! The coordinator's inputs.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -11,135 +11,125 @@ use model::{PartitionId, TopicId, TopicName};
 
 use crate::{Commit, GroupName, InstanceId, MemberId, Ticket};
 
-/// Names one request; the reply carries it back. The host never uses one twice at a time.
+/// A request id, which the reply carries back. It must be unique among pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// Everything that can happen to a coordinator.
 #[derive(Debug, Clone)]
 pub enum Input {
-    /// Somebody asks for something. Each request is answered exactly once, maybe much later.
+    /// A client request. Each gets exactly one reply, possibly much later.
     Request {
-        /// Comes back with the reply.
         token: Token,
-        /// What is asked.
         request: Request,
     },
-    /// A topic was made, got more partitions, or was deleted (`count` = 0), which also deletes its
-    /// commits. Repeating what is known already does nothing.
+    /// A topic was created, enlarged or deleted (`count` = 0). Deletion also deletes its commits. Idempotent.
     PartitionsChanged {
-        /// The topic.
         topic: TopicId,
-        /// Its name, which is what members subscribe to.
+        /// The name that members subscribe to.
         name: TopicName,
-        /// How many partitions it has now.
+        /// The current partition count.
         count: u32,
     },
     /// The records of this ticket are on disk.
     Persisted {
-        /// From [`Output::Persist`](crate::Output::Persist).
         ticket: Ticket,
     },
-    /// The records of this ticket are not known to be on disk, and never will be.
+    /// The write failed, and will never be reported as persisted.
     PersistFailed {
-        /// From [`Output::Persist`](crate::Output::Persist).
         ticket: Ticket,
     },
-    /// Only time has passed. Every other input does what this one does, first.
+    /// Fires the timers that are due. Every other input does this first, too.
     Tick,
 }
 
-/// What can be asked of the coordinator.
+/// A client request to the coordinator.
 #[derive(Debug, Clone)]
 pub enum Request {
-    /// Become a member, or take part in a rebalance: [`Answer::Joined`](crate::Answer::Joined).
+    /// Joins the group or a rebalance. Returns [`Answer::Joined`](crate::Answer::Joined).
     Join(Join),
-    /// Learn one's assignment, or bring everybody's: [`Answer::Synced`](crate::Answer::Synced).
+    /// Fetches the member's assignment; the leader also submits all assignments. Returns
+    /// [`Answer::Synced`](crate::Answer::Synced).
     Sync(Sync),
-    /// Say that one lives: [`Answer::Alive`](crate::Answer::Alive).
+    /// Keeps the session alive. Returns [`Answer::Alive`](crate::Answer::Alive).
     Heartbeat {
-        /// The group.
         group: GroupName,
-        /// The member that is alive.
         fence: Fence,
     },
-    /// Stop being a member: [`Answer::Left`](crate::Answer::Left).
+    /// Removes members. Returns [`Answer::Left`](crate::Answer::Left).
     Leave(Leave),
-    /// Remember how far the group has read: [`Answer::Committed`](crate::Answer::Committed).
+    /// Commits offsets. Returns [`Answer::Committed`](crate::Answer::Committed).
     Commit(CommitRequest),
-    /// Remember where the group begins in partitions that have no commit yet, also those of other members:
+    /// Sets initial offsets in partitions without a commit, including other members' partitions. Returns
     /// [`Answer::Committed`](crate::Answer::Committed).
     Begin(CommitRequest),
-    /// Store a commit without checking its fence or who owns the partitions. The host vouches that it
-    /// only moves forward: [`Answer::Committed`](crate::Answer::Committed).
+    /// Commits offsets without checking the fence or partition ownership. The host guarantees that they only move
+    /// forward. Returns [`Answer::Committed`](crate::Answer::Committed).
     LateCommit(CommitRequest),
-    /// Ask how far the group has read: [`Answer::Commits`](crate::Answer::Commits).
+    /// Returns the committed offsets as [`Answer::Commits`](crate::Answer::Commits).
     FetchCommits(FetchCommits),
-    /// Ask for everything about a group: [`Answer::Description`](crate::Answer::Description).
+    /// Returns [`Answer::Description`](crate::Answer::Description).
     Describe(GroupName),
-    /// Ask for all groups, by name: [`Answer::List`](crate::Answer::List).
+    /// Returns all groups as [`Answer::List`](crate::Answer::List).
     List,
-    /// Forget an empty group and its commits: [`Answer::Deleted`](crate::Answer::Deleted).
+    /// Deletes an empty group and its commits. Returns [`Answer::Deleted`](crate::Answer::Deleted).
     DeleteGroup(GroupName),
 }
 
-/// Asks to become or to stay a member.
+/// A request to join or rejoin a group (Kafka's `JoinGroup`).
 #[derive(Debug, Clone)]
 pub struct Join {
-    /// The group; made when a new member joins it.
+    /// The group is created if a new member joins it.
     pub group: GroupName,
     /// `None` for a process that is not a member yet.
     pub member: Option<MemberId>,
-    /// Makes the member static.
+    /// Set for a static member.
     pub instance: Option<InstanceId>,
-    /// What the client calls itself; begins its member id.
+    /// The client id, used as the prefix of the member id.
     pub client: Arc<str>,
-    /// Where the client is, for people who look.
+    /// The client's address, for display only.
     pub host: Arc<str>,
-    /// How long the member may be silent.
+    /// The time without a heartbeat after which the member is removed.
     pub session_timeout: Duration,
-    /// How long a rebalance waits for this member to join again. Longer than
-    /// [`REBALANCE_TIMEOUT_MAX`](model::limits::REBALANCE_TIMEOUT_MAX) is that.
+    /// The time that a rebalance waits for this member to rejoin. Capped at
+    /// [`REBALANCE_TIMEOUT_MAX`](model::limits::REBALANCE_TIMEOUT_MAX).
     pub rebalance_timeout: Duration,
-    /// What the member wants, and who assigns.
     pub assigns: Assigns,
-    /// Whether a new dynamic member is first only given its id, by
-    /// [`Error::MemberIdRequired`](crate::Error::MemberIdRequired). So a client whose first answer
-    /// is lost does not leave a dead member behind.
+    /// If true, a new dynamic member first gets only its id, through
+    /// [`Error::MemberIdRequired`](crate::Error::MemberIdRequired). A lost response then leaves no dead member behind
+    /// (KIP-394).
     pub member_id_required: bool,
 }
 
 impl Join {
-    /// About how many bytes the member takes in the group's stored record.
+    /// Returns the member's approximate size in the stored membership record.
     pub(crate) fn size(&self) -> usize {
         self.client.len() + self.host.len() + self.assigns.size()
     }
 }
 
-/// What a member wants to read, and who gives it its partitions.
+/// A member's topics, and whether a client or the coordinator assigns partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Assigns {
-    /// A leader among the clients assigns, in a protocol that all clients know.
+    /// The group leader assigns partitions, with a protocol that all clients support.
     ByClient {
-        /// The kind of protocols, such as `consumer` or `connect`.
+        /// The protocol family, such as `consumer` or `connect`.
         protocol_type: Arc<str>,
-        /// Names, the liked best first, each with bytes for the leader. Not empty.
+        /// Protocol names in order of preference, each with opaque metadata for the leader. Not empty.
         protocols: Vec<(Arc<str>, Bytes)>,
-        /// The topics that the bytes speak of, read by the door; used when the coordinator assigns.
+        /// The topics that the door parsed from the metadata. Used if the coordinator assigns.
         topics: BTreeSet<TopicName>,
     },
-    /// The coordinator assigns.
+    /// The coordinator assigns partitions.
     ByServer {
-        /// The topics to share; they need not exist yet.
+        /// The subscribed topics, which need not exist yet.
         topics: BTreeSet<TopicName>,
     },
 }
 
 impl Assigns {
-    /// The protocol type of members that leave assigning to the coordinator.
+    /// The protocol type of `ByServer` members.
     pub const CONSUMER: &'static str = "consumer";
 
-    /// The topics that the member wants.
     #[must_use]
     pub const fn topics(&self) -> &BTreeSet<TopicName> {
         match self {
@@ -165,7 +155,7 @@ impl Assigns {
         }
     }
 
-    /// The same without second mentions of a protocol, which would count twice in the vote.
+    /// Removes duplicate protocols, which would count twice in the vote.
     pub(crate) fn deduplicated(mut self) -> Self {
         if let Self::ByClient { protocols, .. } = &mut self {
             let mut seen = BTreeSet::new();
@@ -174,7 +164,7 @@ impl Assigns {
         self
     }
 
-    /// What the member says to a leader that uses `protocol`.
+    /// Returns the member's metadata for `protocol`.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let found = self
             .protocols()
@@ -183,7 +173,7 @@ impl Assigns {
         found.map(|(_, bytes)| bytes.clone()).unwrap_or_default()
     }
 
-    /// About how many bytes this takes in the group's stored record.
+    /// Returns the approximate size in the stored membership record.
     pub(crate) fn size(&self) -> usize {
         let topics: usize = self
             .topics()
@@ -195,71 +185,64 @@ impl Assigns {
         self.protocol_type().len() + topics + protocols
     }
 
-    /// Whether there are not too many topics and protocols.
+    /// Returns true if the numbers of topics and protocols are within their limits.
     pub(crate) fn is_within_limits(&self) -> bool {
         self.topics().len() <= GROUP_TOPICS_PER_MEMBER_MAX
             && self.protocols().len() <= GROUP_PROTOCOLS_PER_MEMBER_MAX
     }
 }
 
-/// The member that asks, and its generation.
+/// A request's sender and generation, which the coordinator checks to reject stale members.
 #[derive(Debug, Clone)]
 pub struct Fence {
-    /// The member.
     pub member: MemberId,
-    /// Given by static members, which learn by it that they were replaced.
+    /// Set by static members, so that a replaced process gets `FencedInstance`.
     pub instance: Option<InstanceId>,
-    /// The generation that the member believes in.
+    /// The last generation that the member joined.
     pub generation: u32,
 }
 
-/// Asks for one's assignment after a join. The leader's brings everybody's.
+/// A request for the member's assignment after a join (Kafka's `SyncGroup`).
 #[derive(Debug, Clone)]
 pub struct Sync {
-    /// The group.
     pub group: GroupName,
-    /// The member that asks.
     pub fence: Fence,
-    /// Protocol type and name that the member believes in, if it says.
+    /// The protocol type and name that the member expects, if it sent them.
     pub protocol: Option<(Arc<str>, Arc<str>)>,
-    /// From the leader: what each member gets. Ignored from anybody else.
+    /// Every member's assignment. Ignored unless the sender is the leader.
     pub assignments: Vec<(MemberId, Bytes)>,
 }
 
-/// Members that stop.
+/// A request to remove members (Kafka's `LeaveGroup`).
 #[derive(Debug, Clone)]
 pub struct Leave {
-    /// The group.
     pub group: GroupName,
-    /// The members that leave; the answer has one result for each, in this order.
+    /// The response has one result per member, in this order.
     pub members: Vec<Departure>,
 }
 
-/// One member that stops, named by its id, its instance id, or both.
+/// A leaving member, identified by member id, instance id, or both.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Departure {
-    /// `None` to name it by its instance id alone.
     pub member: Option<MemberId>,
-    /// The static member's name.
     pub instance: Option<InstanceId>,
 }
 
-/// Asks that the group's position be remembered.
+/// A request to commit offsets (Kafka's `OffsetCommit`).
 #[derive(Debug, Clone)]
 pub struct CommitRequest {
-    /// The group; made by a commit without a member.
+    /// The group is created by a commit without a fence.
     pub group: GroupName,
-    /// The member that commits; `None` from outside, which only a group without members allows.
+    /// The committing member. `None` for a non-member, which is allowed only while the group is empty.
     pub fence: Option<Fence>,
-    /// Where the group goes on in each partition.
     pub offsets: Vec<(PartitionId, Commit)>,
 }
 
-/// Asks for the group's position.
+/// A request for committed offsets (Kafka's `OffsetFetch`).
 #[derive(Debug, Clone)]
 pub struct FetchCommits {
-    /// The group; one that does not exist has no commits.
+    /// An unknown group is treated as having no commits.
     pub group: GroupName,
-    /// Of which partitions; `None` for all that have a commit.
+    /// `None` means all partitions that have a commit.
     pub partitions: Option<Vec<PartitionId>>,
 }

@@ -1,9 +1,9 @@
 //! Builds maps and sets without `collect`.
 
-/// `collect` into a `BTreeMap` or `BTreeSet` sorts first, and the compiler generates that sort again for each type of
-/// iterator. Inserting needs no further code.
+/// A replacement for `collect` that generates less code. Collecting into a `BTreeMap` or `BTreeSet` sorts first, and
+/// that sort is monomorphized for each iterator type.
 pub(crate) trait InsertAll: Iterator + Sized {
-    /// A new collection of all items.
+    /// Inserts all items into a new collection.
     fn insert_all<C: Default + Extend<Self::Item>>(self) -> C {
         let mut all = C::default();
         all.extend(self);

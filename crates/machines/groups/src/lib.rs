@@ -1,8 +1,7 @@
-//! The consumer-group coordinator as a pure machine.
+//! The consumer group coordinator, as a state machine without I/O.
 //!
-//! A *group* shares the partitions of some topics among its *members*, so that each partition has
-//! one reader at a time, and remembers how far the group has read: its *commits*. One
-//! [`Coordinator`] holds all groups of a node, whichever door their members came through.
+//! A *group* divides the partitions of its topics among its *members*, so that each partition has one reader at a time,
+//! and stores the offsets that they *commit*. One [`Coordinator`] holds all groups of a node, for all doors.
 //!
 //! ```text
 //!   doors ──Request──►┌──────────────────────────────┐──Reply────►  doors
@@ -25,34 +24,28 @@
 //!                        └─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! **Two kinds of member in one group.** A [`Assigns::ByClient`] member speaks Kafka's classic
-//! protocol: one of them, the leader, assigns for all, in bytes the coordinator does not read. A
-//! [`Assigns::ByServer`] member wants to be told. As soon as one of those is in the group, the
-//! coordinator assigns for everybody, stickily ([`assign`]).
+//! **Two kinds of member.** [`Assigns::ByClient`] members use Kafka's classic protocol: the group leader
+//! computes an assignment that is opaque to the coordinator. If a group has any [`Assigns::ByServer`] member,
+//! the coordinator assigns partitions to all members, with the sticky assignor ([`assign`]).
 //!
-//! **Fences.** Every completed rebalance has a new *generation*. A commit, sync or heartbeat of
-//! another generation is refused, so a member that was asleep during a rebalance cannot overwrite
-//! its successor's commits. Where the coordinator assigned, a commit for a partition that the
-//! member does not own is refused too.
+//! **Fencing.** Every completed rebalance starts a new *generation*. Commits, syncs and heartbeats of another generation
+//! are refused, so a member that missed a rebalance cannot overwrite the new owner's commits. If the coordinator
+//! assigned the partitions, it also refuses a commit for a partition that the member does not own.
 //!
 //! **Deliveries.** For members that read through the coordinator, [`Deliveries`] tracks the records
 //! that each has received and not committed. It delays handovers, paces slow members, and decides
 //! which late commits the host stores with [`Request::LateCommit`].
 //!
-//! **Durability.** What the coordinator says was stored first: a commit is answered, and a
-//! generation is told to its members, only after [`Input::Persisted`]. The host appends the
-//! records of every [`Output::Persist`] in the order in which it got them. After a restart
-//! [`Restoring`] takes the records back, and the members go on in the same generation as if
-//! nothing had happened.
+//! **Durability.** The coordinator acknowledges a commit or announces a generation only after [`Input::Persisted`]. The
+//! host appends the records of each [`Output::Persist`] in order. After a restart, [`CoordinatorLoader`] replays them,
+//! and the members continue in the same generation.
 //!
-//! **Time.** All deadlines are monotonic. An empty group is forgotten, commits and all, when it
-//! has been empty and without a new commit for [`Options::commit_retention`]; that age counts
-//! again from zero after a restart, because a monotonic clock does not outlive its process and a
-//! civil clock that jumps ahead would throw commits away. To keep commits for longer than promised
-//! is harmless, to lose them is not.
+//! **Time.** All deadlines are monotonic. A group and its commits are deleted after [`Options::commit_retention`] without
+//! members or new commits. That timer restarts with the process: a monotonic clock does not survive a restart, and a
+//! wall clock that jumps ahead would delete commits early. Keeping commits too long is harmless; losing them is not.
 //!
-//! What is absent: sockets, files, clocks, tasks, log lines and random sources; names of wire
-//! protocols' errors; any knowledge of which partitions exist beyond [`Input::PartitionsChanged`].
+//! The crate has no sockets, files, clocks, tasks, logging or randomness, and no protocol-specific error names. It learns
+//! about partitions only through [`Input::PartitionsChanged`].
 
 #![no_std]
 

@@ -1,4 +1,4 @@
-//! The members of one group, and the sums over them that must not be recounted each time.
+//! A group's members, with running totals over them.
 
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
@@ -25,25 +25,26 @@ pub(crate) struct Member {
     pub(crate) assigns: Assigns,
     pub(crate) assignment: Assignment,
     pub(crate) waiting: Waiting,
-    /// When the member is taken for dead, unless it waits for us.
+    /// The session deadline. It does not apply while the member waits for a reply.
     pub(crate) expires: Instant,
 }
 
-/// What a member waits for. One that waits cannot speak, so its silence is no sign of death.
+/// The event that a member's parked request waits for. A waiting member cannot send heartbeats, so its session does not
+/// expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Waiting {
-    /// Nothing: it must be heard from.
+    /// No parked request, so the session timer runs.
     No,
     /// The end of the join phase.
     Join(Token),
     /// The leader's assignment.
     Sync(Token),
-    /// An answer that is ready and goes out with this write.
+    /// The completion of this write. The reply is already queued.
     Write(Ticket),
 }
 
 impl Waiting {
-    /// The request that is unanswered and would be forgotten.
+    /// Returns the token of a parked request that has no reply queued yet.
     pub(crate) const fn token(self) -> Option<Token> {
         match self {
             Self::Join(token) | Self::Sync(token) => Some(token),
@@ -110,28 +111,27 @@ impl Member {
         }
     }
 
-    /// Whether the member waits in the join phase.
     pub(crate) const fn is_joining(&self) -> bool {
         matches!(self.waiting, Waiting::Join(_))
     }
 
-    /// Whether silence since `expires` means death.
+    /// Returns true if the session deadline has passed and no request is parked.
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
         self.waiting == Waiting::No && self.expires <= now
     }
 
-    /// Like [`Join::size`].
+    /// Returns the approximate stored size, like [`Join::size`].
     pub(crate) fn size(&self) -> usize {
         self.client.len() + self.host.len() + self.assigns.size()
     }
 }
 
-/// All members. Every change goes through here, so the sums stay true.
+/// All members of a group. Every change goes through this type, which keeps the totals correct.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     by_id: BTreeMap<MemberId, Member>,
     statics: BTreeMap<InstanceId, MemberId>,
-    /// How many by-client members offer each protocol.
+    /// The number of `ByClient` members that support each protocol.
     offers: BTreeMap<Arc<str>, usize>,
     by_client: usize,
     joining: usize,
@@ -170,17 +170,16 @@ impl Members {
         self.bytes
     }
 
-    /// How many wait in the join phase.
     pub(crate) const fn joining(&self) -> usize {
         self.joining
     }
 
-    /// Whether the coordinator must assign: somebody wants to be told.
+    /// Returns true if any member is `ByServer`, so that the coordinator must assign.
     pub(crate) fn want_server(&self) -> bool {
         self.by_client < self.len()
     }
 
-    /// The protocols that every by-client member offers.
+    /// Returns the protocols that every `ByClient` member supports.
     pub(crate) fn common_protocols(&self) -> impl Iterator<Item = &Arc<str>> {
         self.offers
             .iter()
@@ -188,14 +187,14 @@ impl Members {
             .map(|(name, _)| name)
     }
 
-    /// Whether somebody with `assigns` can be in one group with all members but `except`.
+    /// Returns true if `subscription` shares a protocol with all members other than `except`.
     pub(crate) fn is_compatible(&self, assigns: &Assigns, except: Option<&MemberId>) -> bool {
         let except = except.and_then(|id| self.get(id));
         let mut others = self.iter().filter(|m| except.is_none_or(|e| e.id != m.id));
         let Some(other) = others.next() else {
             return true;
         };
-        // All members have one protocol type, so any of them speaks for the rest.
+        // All members have the same protocol type, so checking one is enough.
         if other.assigns.protocol_type() != assigns.protocol_type() {
             return false;
         }
@@ -211,7 +210,7 @@ impl Members {
                 .any(|(name, _)| offered(name) == needed)
     }
 
-    /// Who `member` and `instance` name together.
+    /// Checks that the member exists, and that `instance`, if given, belongs to it.
     pub(crate) fn check(
         &self,
         member: &MemberId,
@@ -252,7 +251,7 @@ impl Members {
         Some(member)
     }
 
-    /// What a member that joins again says of itself. Its id, instance and share stay.
+    /// Updates a member from its rejoin request. Keeps its id, instance id and assignment.
     pub(crate) fn update(&mut self, id: &MemberId, join: Join) {
         let Some(old) = self.remove(id) else { return };
         let mut member = Member::new(
@@ -274,7 +273,7 @@ impl Members {
         }
     }
 
-    /// Changes what a member waits for. Returns the request that is thereby given up.
+    /// Sets what a member waits for. Returns the token of the parked request that this replaces.
     pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Option<Token> {
         let member = self.by_id.get_mut(id)?;
         self.joining -= usize::from(member.is_joining());
@@ -283,7 +282,7 @@ impl Members {
         before.token()
     }
 
-    /// The member was heard from. Returns when it will be taken for dead.
+    /// Restarts the member's session timer, and returns the new deadline.
     pub(crate) fn touch(&mut self, id: &MemberId, now: Instant) -> Option<Instant> {
         let member = self.by_id.get_mut(id)?;
         member.expires = now.after(member.session_timeout);

@@ -1,4 +1,4 @@
-//! Names that come from outside: short texts, cheap to copy.
+//! Validated, cheaply cloned names of groups, members and instances.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -9,13 +9,11 @@ use model::Rng;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use thiserror::Error;
 
-/// Why a text cannot be the name of a group, a member or an instance.
+/// The reason why a group name, member id or instance id is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NameError {
-    /// No text at all.
     #[error("a name must not be empty")]
     Empty,
-    /// Longer than [`GROUP_NAME_BYTES_MAX`].
     #[error("a name has at most {GROUP_NAME_BYTES_MAX} bytes")]
     TooLong,
 }
@@ -27,7 +25,6 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// The name as text.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -62,32 +59,31 @@ name! {
 }
 
 name! {
-    /// The name of one member, given by the coordinator: `NAME-HEX`, where `NAME` is the member's
-    /// instance or client id and `HEX` 32 digits that no other member has.
+    /// A member id, issued by the coordinator: `NAME-HEX`, where `NAME` is the instance or client id, and `HEX` is 32
+    /// unique hex digits.
     MemberId
 }
 
 name! {
-    /// The name of a *static* member, given by its operator. It outlives the process: a new
-    /// process with the same instance id takes the old one's place and partitions.
+    /// The operator-assigned id of a *static* member (KIP-345). A new process with the same instance id replaces the
+    /// old one and takes over its partitions.
     InstanceId
 }
 
-/// Gives out member ids: two numbers of a generator started at a seed, so that ids of one process
-/// never meet and those of two processes practically never.
+/// Generates member ids from a seeded generator. Ids never collide within a process, and practically never across
+/// processes.
 #[derive(Debug)]
 pub(crate) struct MemberIds(Rng);
 
 impl MemberIds {
-    /// Digits of an id, and the dash before them.
+    /// The length of the dash and the hex digits.
     const SUFFIX_BYTES: usize = 33;
 
     pub(crate) const fn new(seed: u64) -> Self {
         Self(Rng::new(seed))
     }
 
-    /// The id of a new member, beginning with its instance id or its client's name, cut where it
-    /// must be.
+    /// Returns a new member id. Its prefix is the instance id or the client id, truncated to fit.
     pub(crate) fn next(&mut self, instance: Option<&InstanceId>, client: &str) -> MemberId {
         let name = match instance {
             Some(instance) => instance.as_str(),

@@ -1,4 +1,4 @@
-//! What an operator may choose.
+//! The coordinator's configuration.
 
 use core::time::Duration;
 
@@ -7,18 +7,15 @@ use model::limits;
 /// The coordinator's settings; `default()` is what a node uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// How long the first rebalance of an empty group waits for more members, recounted with
-    /// each member that comes, up to the rebalance timeout. Zero in `default()`.
+    /// The time that the first rebalance of an empty group waits for more members. Restarts with each new member, up to
+    /// the rebalance timeout. Zero by default.
     pub initial_rebalance_delay: Duration,
-    /// Shortest session timeout that a member may ask for.
     pub session_timeout_min: Duration,
-    /// Longest session timeout that a member may ask for.
     pub session_timeout_max: Duration,
-    /// How long an empty group keeps its commits.
+    /// The time that an empty group keeps its commits.
     pub commit_retention: Duration,
-    /// Most groups.
     pub groups_max: usize,
-    /// Most members of one group.
+    /// The maximum number of members per group.
     pub members_max: usize,
 }
 

@@ -1,14 +1,14 @@
-//! What is to be said, and what may be said only once something is on disk.
+//! Queues outputs, and holds back replies until their writes are on disk.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use crate::{Answer, Error, GroupName, Output, StateRecord, Ticket, Token};
 
-/// An answer and whom it is for.
+/// A response, and the token of its request.
 pub(crate) type Reply = (Token, Answer);
 
-/// A write on its way, with the answers that wait for it.
+/// An in-flight write, with the replies that wait for it.
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) group: GroupName,
@@ -19,7 +19,7 @@ pub(crate) struct Write {
 #[derive(Debug)]
 struct InFlight {
     write: Write,
-    /// Whether it was stored, once that is known.
+    /// `Some(true)` if the write was persisted, `Some(false)` if it failed.
     outcome: Option<bool>,
 }
 
@@ -43,7 +43,7 @@ impl Outbox {
         self.reply(token, Err(error));
     }
 
-    /// Answers once `after` is on disk; at once when it is `None`.
+    /// Replies once the write `after` is on disk, or immediately if it is `None`.
     pub(crate) fn reply_after(&mut self, after: Option<Ticket>, reply: Reply) {
         match after.and_then(|ticket| self.writes.get_mut(&ticket)) {
             Some(in_flight) => in_flight.write.replies.push(reply),
@@ -51,7 +51,7 @@ impl Outbox {
         }
     }
 
-    /// Asks for `write` to be stored; its replies wait.
+    /// Requests that the host persist `write`, and holds back its replies.
     pub(crate) fn persist(&mut self, write: Write) -> Ticket {
         self.last_ticket = Ticket(self.last_ticket.0 + 1);
         let records = write.records.clone();
@@ -69,15 +69,15 @@ impl Outbox {
         self.last_ticket
     }
 
-    /// Takes in how a write has ended. A ticket that is not on its way is none of ours.
+    /// Records the outcome of a write. Unknown tickets are ignored.
     pub(crate) fn report(&mut self, ticket: Ticket, stored: bool) {
         if let Some(in_flight) = self.writes.get_mut(&ticket) {
             in_flight.outcome.get_or_insert(stored);
         }
     }
 
-    /// The next write that has ended, in the order of the tickets: one that overtook an earlier one
-    /// waits for it, so that effects and answers come in the order of the log.
+    /// Pops the oldest write if it has completed. Later writes wait for it, so that effects and replies follow log
+    /// order.
     pub(crate) fn pop_ended(&mut self) -> Option<(Ticket, Write, bool)> {
         let first = self.writes.first_entry()?;
         let stored = first.get().outcome?;

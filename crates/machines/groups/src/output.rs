@@ -1,4 +1,4 @@
-//! What the coordinator says.
+//! The coordinator's outputs.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -9,113 +9,96 @@ use model::{PartitionId, TopicName};
 
 use crate::{Commit, Departure, Error, GroupName, InstanceId, MemberId, StateRecord, Token};
 
-/// Names one write; counts up from 1.
+/// The id of a write. Counts up from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ticket(pub u64);
 
-/// Everything a coordinator can want from its host.
+/// An action for the host to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
-    /// Answer a request.
     Reply {
-        /// The request's.
         token: Token,
-        /// What to answer.
         result: Result<Answer, Error>,
     },
-    /// Append these records to the internal topic, behind those of every earlier ticket, and
-    /// report [`Input::Persisted`](crate::Input::Persisted) once they are on disk. Each ticket is
-    /// reported once; a report that overtakes an earlier ticket's waits for it inside.
+    /// Append these records to the internal topic, after those of all earlier tickets, and report
+    /// [`Input::Persisted`](crate::Input::Persisted) once they are on disk. Report each ticket once, in any order.
     Persist {
-        /// Goes into the report.
         ticket: Ticket,
-        /// Each stands for itself, so a long list may be split into batches.
+        /// The records are independent, so a long list may be split into batches.
         records: Vec<StateRecord>,
     },
 }
 
-/// The answer to a request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
-    /// To a join.
     Joined(Joined),
-    /// To a sync.
     Synced(Synced),
-    /// To a heartbeat.
     Alive(Alive),
-    /// To a leave: one result for each member named.
+    /// One result per leaving member.
     Left(Vec<(Departure, Result<(), Error>)>),
-    /// To a commit: one result for each partition named, in the same order.
+    /// One result per partition, in request order.
     Committed(Vec<(PartitionId, Result<(), Error>)>),
-    /// To a fetch of commits; `None` where the group has none.
+    /// The committed offsets, with `None` for a partition without a commit.
     Commits(Vec<(PartitionId, Option<Commit>)>),
-    /// To a describe.
     Description(Description),
-    /// To a list, sorted by name.
+    /// All groups, sorted by name.
     List(Vec<Summary>),
-    /// To a delete.
     Deleted,
 }
 
-/// The member takes part in a generation.
+/// The response to a join.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Joined {
-    /// The member's id from now on.
     pub member: MemberId,
-    /// The generation.
     pub generation: u32,
-    /// The kind of protocols.
     pub protocol_type: Arc<str>,
-    /// The protocol chosen among the clients; `None` when the group has no client that assigns.
+    /// The selected assignment protocol. `None` if the group has no `ByClient` member.
     pub protocol: Option<Arc<str>>,
-    /// The member that assigns. When the coordinator assigns, this is never a
-    /// [`ByClient`](crate::Assigns::ByClient) member, so every client takes itself for a follower.
+    /// The group leader. When the coordinator assigns, this is never a [`ByClient`](crate::Assigns::ByClient) member,
+    /// so all of those act as followers.
     pub leader: MemberId,
-    /// For the leader: all members, itself among them. Empty for others.
+    /// All members, in the response to the leader. Empty for followers.
     pub members: Vec<CandidateMember>,
-    /// The member leads but must not assign: it is a restarted static member, and everybody's
-    /// assignment stands. A protocol version that cannot say so names another leader instead.
+    /// True for a restarted static leader, which must keep the current assignment. For protocol versions without this
+    /// flag, the door must name another leader instead.
     pub skip_assignment: bool,
     /// The member's partitions, when the coordinator assigns.
     pub partitions: Option<Arc<[PartitionId]>>,
 }
 
-/// What a leader is told about a member.
+/// A member's entry in the leader's join response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CandidateMember {
-    /// The member.
     pub member: MemberId,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance: Option<InstanceId>,
-    /// Its bytes for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
-/// The member's share.
+/// The response to a sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synced {
-    /// The kind of protocols.
     pub protocol_type: Arc<str>,
-    /// The protocol chosen among the clients.
+    /// The selected assignment protocol.
     pub protocol: Option<Arc<str>>,
-    /// What to read.
     pub assignment: Assignment,
 }
 
-/// What a member reads.
+/// A member's assigned partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Assignment {
-    /// Not known yet.
+    /// Not assigned yet.
     #[default]
     None,
-    /// As a leader wrote it.
+    /// The bytes that a client leader sent.
     Opaque(Bytes),
-    /// As the coordinator chose; sorted. A door encodes it for its client.
+    /// The coordinator's assignment, sorted. A door encodes it for its client.
     Partitions(Arc<[PartitionId]>),
 }
 
 impl Assignment {
-    /// The partitions, when the coordinator chose them.
+    /// Returns the partitions if the coordinator assigned them.
     #[must_use]
     pub fn partitions(&self) -> Option<&Arc<[PartitionId]>> {
         match self {
@@ -125,30 +108,28 @@ impl Assignment {
     }
 }
 
-/// The member is known and nothing has changed.
+/// The response to a heartbeat of a current member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alive {
-    /// The generation.
     pub generation: u32,
     /// The member's partitions, when the coordinator assigns.
     pub partitions: Option<Arc<[PartitionId]>>,
 }
 
-/// Where a group stands between rebalances.
+/// A group's state, named as in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StateName {
-    /// No members; maybe commits.
+    /// No members, but possibly commits.
     Empty,
-    /// Waits for members to join.
+    /// Waiting for members to join.
     PreparingRebalance,
-    /// Waits for the leader's assignment.
+    /// Waiting for the leader's assignment.
     CompletingRebalance,
-    /// Every member has its share.
+    /// Every member has an assignment.
     Stable,
 }
 
 impl StateName {
-    /// The word for it in every API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -160,55 +141,45 @@ impl StateName {
     }
 }
 
-/// A group in a list.
+/// A group's entry in a list response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// The group.
     pub group: GroupName,
-    /// Where it stands.
     pub state: StateName,
-    /// The kind of protocols; empty when the group never had members.
+    /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
-    /// How many members it has.
     pub members: usize,
 }
 
-/// Everything about a group but its commits.
+/// A group's state and members.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Description {
-    /// The group.
     pub group: GroupName,
-    /// Where it stands.
     pub state: StateName,
-    /// The last generation.
     pub generation: u32,
-    /// The kind of protocols; empty when the group never had members.
+    /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
-    /// The protocol chosen among the clients.
+    /// The selected assignment protocol.
     pub protocol: Option<Arc<str>>,
-    /// The member that assigns.
     pub leader: Option<MemberId>,
-    /// The members, by id.
+    /// Ordered by member id.
     pub members: Vec<MemberDescription>,
-    /// How many partitions have a commit.
+    /// The number of partitions with a commit.
     pub commits: usize,
 }
 
-/// Everything about a member.
+/// A member's entry in a [`Description`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct MemberDescription {
-    /// The member.
     pub member: MemberId,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance: Option<InstanceId>,
-    /// What the client calls itself.
+    /// The client id.
     pub client: Arc<str>,
-    /// Where the client is.
+    /// The client's address.
     pub host: Arc<str>,
-    /// The topics it wants.
     pub topics: BTreeSet<TopicName>,
-    /// Its bytes for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
-    /// What it reads.
     pub assignment: Assignment,
 }

@@ -1,9 +1,8 @@
-//! What the coordinator stores: the records of the internal topic.
+//! The records of the internal topic, in which the coordinator persists its state.
 //!
-//! The topic is compacted: of the records with one key only the last counts, and one without a
-//! value deletes the key. All numbers are big-endian; `text` and `bytes` are a `u32` length and
-//! that many bytes; `option` is a byte 0, or a byte 1 and the thing; `list` is a `u32` count and
-//! the things.
+//! The topic is compacted: only the last record of each key counts, and a record without a value is a tombstone. All
+//! numbers are big-endian. `text` and `bytes` are a `u32` length and that many bytes; `option` is a byte 0, or a byte 1
+//! and the value; `list` is a `u32` count and the items.
 //!
 //! ```text
 //! key of a commit      01 · group: text · topic: 16 bytes · partition: u32
@@ -23,8 +22,7 @@
 //! share       topic: 16 bytes · partitions: list of u32
 //! ```
 //!
-//! The first byte of a value is its version. A reader refuses what it does not know, and bytes
-//! left over at the end.
+//! The first byte of a value is its version. Decoding rejects unknown versions and trailing bytes.
 
 mod codec;
 
@@ -38,29 +36,23 @@ use wire::codec::DecodeError;
 
 use crate::{Assignment, Assigns, Commit, GroupName, InstanceId, MemberId};
 
-/// One record of the internal topic. `None` deletes the key.
+/// A record of the internal topic. A `value` of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StateRecord {
-    /// How far a group has read one partition.
+    /// A group's committed offset in one partition.
     Commit {
-        /// The group.
         group: GroupName,
-        /// The partition.
         partition: PartitionId,
-        /// Where to go on.
         value: Option<Commit>,
     },
     /// The members of a group, as of its last rebalance.
     Membership {
-        /// The group.
         group: GroupName,
-        /// The members.
         value: Option<Arc<Membership>>,
     },
 }
 
 impl StateRecord {
-    /// The group that it is about.
     #[must_use]
     pub const fn group(&self) -> &GroupName {
         match self {
@@ -68,72 +60,59 @@ impl StateRecord {
         }
     }
 
-    /// The record's key.
     #[must_use]
     pub fn key(&self) -> Bytes {
         codec::key(self)
     }
 
-    /// The record's value, `None` when it deletes the key.
+    /// Encodes the record's value. Returns `None` for a tombstone.
     #[must_use]
     pub fn value(&self) -> Option<Bytes> {
         codec::value(self)
     }
 
-    /// Reads back what [`Self::key`] and [`Self::value`] wrote.
-    ///
-    /// # Errors
-    /// [`DecodeError`] when the bytes are not of this format or of a newer version of it.
+    /// Decodes the output of [`Self::key`] and [`Self::value`].
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         codec::record(key, value)
     }
 }
 
-/// The members of a group and what they agreed on.
+/// A group's persisted generation, members and assignment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Membership {
-    /// The generation.
     pub generation: u32,
-    /// Who assigned in it.
     pub assigner: Assigner,
-    /// The kind of protocols.
     pub protocol_type: Arc<str>,
-    /// The protocol chosen among the clients.
+    /// The selected assignment protocol.
     pub protocol: Option<Arc<str>>,
-    /// The member that assigns.
     pub leader: Option<MemberId>,
-    /// The members, by id.
+    /// Ordered by member id.
     pub members: Vec<StoredMember>,
 }
 
-/// Who assigned the partitions of a generation.
+/// The party that assigned the partitions of a generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assigner {
-    /// Nobody yet: the leader is to do it.
+    /// The leader's assignment is still pending.
     Nobody,
-    /// The leader.
     Leader,
-    /// The coordinator.
     Coordinator,
 }
 
-/// A member that survives a restart.
+/// The persisted state of a member.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StoredMember {
-    /// Its id.
     pub member: MemberId,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance: Option<InstanceId>,
-    /// What the client calls itself.
+    /// The client id.
     pub client: Arc<str>,
-    /// Where the client is.
+    /// The client's address.
     pub host: Arc<str>,
-    /// How long it may be silent; whole milliseconds.
+    /// Stored in whole milliseconds.
     pub session_timeout: Duration,
-    /// How long a rebalance waits for it; whole milliseconds.
+    /// Stored in whole milliseconds.
     pub rebalance_timeout: Duration,
-    /// What it wants.
     pub assigns: Assigns,
-    /// What it reads.
     pub assignment: Assignment,
 }

@@ -1,4 +1,4 @@
-//! From stored records back to a coordinator.
+//! Rebuilds a coordinator from the internal topic.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -9,15 +9,14 @@ use model::{Instant, PartitionId, TopicId, TopicName};
 use crate::insert::InsertAll;
 use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord};
 
-/// A coordinator that has not started: it takes the stored records, in the order in which they
-/// were written, and answers nobody. So no member is told that it is unknown before the group it
-/// belongs to has been read.
+/// Replays the stored records in log order, before the coordinator starts. It handles no requests, so no member gets
+/// `UnknownMember` merely because its group is not loaded yet.
 #[derive(Debug, Default)]
 pub struct Restoring {
     groups: BTreeMap<GroupName, StoredGroup>,
 }
 
-/// What is stored of one group.
+/// The persisted state of one group.
 #[derive(Debug, Default)]
 pub(crate) struct StoredGroup {
     pub(crate) membership: Option<Arc<Membership>>,
@@ -25,13 +24,12 @@ pub(crate) struct StoredGroup {
 }
 
 impl Restoring {
-    /// Nothing stored yet.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes the next record.
+    /// Applies the next record of the log.
     pub fn apply(&mut self, record: StateRecord) {
         match record {
             StateRecord::Membership { group, value } => {
@@ -60,12 +58,11 @@ impl Restoring {
         }
     }
 
-    /// The coordinator that goes on from here. Members have a whole session timeout from `now` to
-    /// report; groups whose `topics` (id, name, partitions) have changed meanwhile rebalance, and
-    /// commits in topics that are none of these are erased: their deletion was never stored.
+    /// Starts the coordinator. Each member gets a full session timeout from `now` to reconnect. Groups rebalance if
+    /// their `topics` (id, name, partition count) have changed. Commits in any other topic are deleted, because that
+    /// topic is gone.
     ///
-    /// `seed` makes the ids of new members differ from those of every earlier process: draw it at
-    /// random.
+    /// `seed` must be random, so that new member ids differ from those of earlier processes.
     #[must_use]
     pub fn start(
         self,
@@ -80,8 +77,8 @@ impl Restoring {
         self.start_keeping(now, options, seed, topics, is_lost)
     }
 
-    /// The same for a host that may not know every topic yet: commits are erased in those topics only
-    /// of which `is_lost` says that they are gone permanently.
+    /// Starts the coordinator on a host that may not know every topic yet. Unlike [`Self::start`], it deletes commits
+    /// only in topics for which `is_lost` returns true.
     #[must_use]
     pub fn start_keeping(
         self,

@@ -1,10 +1,10 @@
-//! Which topics there are, as far as subscriptions need to know.
+//! Resolves subscribed topic names to ids and partition counts.
 
 use alloc::collections::BTreeMap;
 
 use model::{TopicId, TopicName};
 
-/// The topics by name. A name means one topic at a time: the latest.
+/// The latest topic of each name, with its partition count.
 #[derive(Debug, Default)]
 pub(crate) struct Topics(BTreeMap<TopicName, (TopicId, u32)>);
 
@@ -13,7 +13,7 @@ impl Topics {
         self.0.get(name).copied()
     }
 
-    /// Takes in what a topic has become; whether the name now means something else.
+    /// Records a topic's partition count, where 0 means deleted. Returns true if the entry for `name` changed.
     pub(crate) fn set(&mut self, topic: TopicId, name: &TopicName, count: u32) -> bool {
         let known = self.get(name);
         if count > 0 {
@@ -23,7 +23,7 @@ impl Topics {
             self.0.remove(name);
             true
         } else {
-            // Deleted, but its name already belongs to a newer topic or to none.
+            // The topic was deleted, but its name is already unused or belongs to a newer topic.
             false
         }
     }

@@ -1,4 +1,4 @@
-//! What the catalog stores of a user. Values are encoded as in [`wire::codec`].
+//! The credential that the catalog stores for a user. Values are encoded as in [`wire::codec`].
 //!
 //! ```text
 //! account    01 · is admin: bool · password: option keys · tokens: list of token
@@ -15,7 +15,7 @@ use crate::{Hash, PasswordKeys, ScramKeys};
 
 const VERSION: u8 = 1;
 
-/// How a user logs in, and whether rules apply to it.
+/// A user's password keys, tokens and administrator flag.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Account {
     /// An administrator may do everything, whatever the rules say.
@@ -26,16 +26,14 @@ pub struct Account {
     pub tokens: Vec<TokenEntry>,
 }
 
-/// One token of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenEntry {
     /// Unique among the user's tokens.
     pub name: String,
     /// See [`Token::hash`](crate::Token::hash).
     pub hash: Hash,
-    /// When it was created.
     pub created: Timestamp,
-    /// From when on it is refused.
+    /// The time from which the token is rejected.
     pub expires: Option<Timestamp>,
 }
 
@@ -59,18 +57,17 @@ coded! { Stored:
 }
 
 impl Account {
-    /// The credential for the catalog.
+    /// Encodes the account as a catalog credential.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         Writer::<Stored>::default().u8(VERSION).put(self).finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
     pub fn decode(credential: &[u8]) -> Result<Self, DecodeError> {
         Reader::<Stored>::new(credential).version(VERSION)?.last()
     }
 
-    /// The token with this hash, expired or not.
+    /// Returns the token with this hash, even if it has expired.
     #[must_use]
     pub fn token(&self, hash: &Hash) -> Option<&TokenEntry> {
         self.tokens.iter().find(|token| token.hash == *hash)
@@ -78,7 +75,6 @@ impl Account {
 }
 
 impl TokenEntry {
-    /// Whether its time is over.
     #[must_use]
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|end| end <= now)

@@ -1,8 +1,8 @@
-//! Who a client is, and what it may do. Pure: time and randomness are parameters.
+//! Authentication and authorization of clients. Time and randomness are parameters, and there is no I/O.
 //!
-//! A door turns what a client sent into a [`Proof`]. It is checked against the user's [`Account`], which the catalog
-//! stores as the credential. [`Verified`] and [`Rejected`] spare a second check of a password, and a [`Throttle`] slows
-//! down guessing. [`Rules`] say what the user may do.
+//! A door parses a client's credentials into a [`Proof`], which is checked against the user's [`Account`] in the
+//! catalog. [`VerifiedLogins`] and [`RejectedLogins`] cache the results of password checks, and a [`Throttle`] slows
+//! down guessing. [`Rules`] evaluates the ACL rules.
 
 mod account;
 mod advice;
@@ -30,7 +30,7 @@ pub use throttle::Throttle;
 pub use token::Token;
 pub use verified::Verified;
 
-/// The result of SHA-256.
+/// A SHA-256 digest.
 pub type Hash = [u8; 32];
 
 fn array<const N: usize>(digest: impl AsRef<[u8]>) -> [u8; N] {
@@ -43,7 +43,7 @@ fn sha256(bytes: &[u8]) -> Hash {
     array(ring::digest::digest(&ring::digest::SHA256, bytes))
 }
 
-/// Randomness from a seed.
+/// A deterministic entropy source for tests.
 #[cfg(test)]
 #[derive(Debug, Default)]
 struct Counting(std::sync::atomic::AtomicU8);

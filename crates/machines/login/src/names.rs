@@ -1,4 +1,4 @@
-//! The words of rules, and which names, passwords and rules are valid.
+//! Parses the keywords of ACL rules, and validates names, passwords and rules.
 
 use model::TopicName;
 use model::limits::{
@@ -28,12 +28,12 @@ const OPERATIONS: [Operation; 12] = [
     All,
 ];
 
-/// Why a name, a password or a rule cannot be used.
+/// The reason why a name, a password or a rule is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct Invalid(pub String);
 
-/// The word for an operation in every interface.
+/// Returns the name of an operation, as used in every API.
 #[must_use]
 pub const fn operation_name(operation: Operation) -> &'static str {
     match operation {
@@ -52,14 +52,14 @@ pub const fn operation_name(operation: Operation) -> &'static str {
     }
 }
 
-/// Reads that word, also as Kafka writes it: `DescribeConfigs`, `DESCRIBE_CONFIGS`.
+/// Parses an operation name. Also accepts Kafka's spellings: `DescribeConfigs`, `DESCRIBE_CONFIGS`.
 pub fn parse_operation(text: &str) -> Result<Operation, Invalid> {
     let mut all = OPERATIONS.into_iter();
     all.find(|it| letters(operation_name(*it)) == letters(text))
         .ok_or_else(|| Invalid(format!("an operation is one of {}", listed(|_| true))))
 }
 
-/// The kind of a pattern, and its name unless it is the cluster.
+/// Returns a pattern's resource kind, and its name unless the kind is `cluster`.
 #[must_use]
 pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
     match pattern {
@@ -70,7 +70,7 @@ pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
     }
 }
 
-/// Reads what [`pattern_parts`] gives.
+/// Parses the output of [`pattern_parts`].
 pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invalid> {
     let why = match (letters(kind).as_str(), name) {
         ("cluster", None) => return Ok(Pattern::Cluster),
@@ -84,7 +84,7 @@ pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invali
     Err(Invalid(why.to_owned()))
 }
 
-/// Whether a resource of this kind has this operation.
+/// Returns true if the operation exists for the pattern's resource kind.
 #[must_use]
 pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
     match pattern {
@@ -121,14 +121,14 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
         Pattern::Cluster => Ok(()),
         Pattern::Topic(pattern) => check_topics(pattern),
         Pattern::Group(name) | Pattern::TransactionalId(name) => {
-            // The star of a prefix, or the backslash of a literal star, is no part of a name.
+            // Allow one extra byte for a prefix's star, or for the backslash of a literal star.
             let max = GROUP_NAME_BYTES_MAX + usize::from(name.ends_with('*'));
             check_length("the name in a rule", name, max)
         }
     }
 }
 
-/// Refuses a name that is reserved, or that could not be sent or told from another.
+/// Refuses a user name that is reserved, cannot be sent in a login or a URL, or is easily confused with another.
 pub fn check_user_name(name: &str) -> Result<(), Invalid> {
     check_length("a user's name", name, USER_NAME_BYTES_MAX)?;
     let why = match name {
@@ -152,7 +152,7 @@ pub fn check_password(password: &str) -> Result<(), Invalid> {
     }
 }
 
-/// Refuses a name that a token cannot have.
+/// Refuses an invalid token name.
 pub fn check_token_name(name: &str) -> Result<(), Invalid> {
     check_length("a token's name", name, TOKEN_NAME_BYTES_MAX)?;
     check_no_credential(name)
@@ -170,7 +170,7 @@ pub fn check_no_credential(name: &str) -> Result<(), Invalid> {
 
 fn check_topics(pattern: &str) -> Result<(), Invalid> {
     check_length("the topic of a rule", pattern, TOPIC_NAME_BYTES_MAX + 1)?;
-    // One of the names that it stands for.
+    // Validate the pattern through a topic name that it matches.
     let example = match pattern.strip_suffix('*') {
         Some(prefix @ ("" | "." | "..")) => format!("{prefix}a"),
         prefix => prefix.unwrap_or(pattern).to_owned(),
@@ -187,7 +187,8 @@ fn check_length(what: &str, text: &str, max: usize) -> Result<(), Invalid> {
     Err(Invalid(why))
 }
 
-/// No known word is as long as what this gives at most.
+/// Normalizes a keyword: lower case, without `-` and `_`, and at most 32 characters, which is more than any keyword
+/// has.
 fn letters(word: &str) -> String {
     let letters = word.chars().take(32).filter(|c| !['-', '_'].contains(c));
     letters.map(|c| c.to_ascii_lowercase()).collect()

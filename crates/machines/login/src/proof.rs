@@ -1,4 +1,4 @@
-//! What a client offers to prove who it is.
+//! The credentials that a client presents.
 
 use std::fmt;
 
@@ -13,34 +13,30 @@ use crate::Token;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
-/// A client's claim, not checked yet.
+/// A client's credentials, not yet checked against an account.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Proof {
-    /// It offers nothing.
+    /// The client sent no credentials.
     #[default]
     None,
-    /// A name and a password.
     Password {
-        /// The name.
         user: String,
-        /// The password.
         password: Secret,
     },
-    /// A token.
     Token(Token),
     /// A certificate that TLS has verified.
     Certificate {
-        /// Its common name.
+        /// The certificate's common name.
         user: String,
-        /// The end of its validity.
+        /// The certificate's expiry time.
         expires: Timestamp,
     },
-    /// An invalid login, with the reason.
+    /// Credentials that could not be parsed, with the reason.
     Malformed(&'static str),
 }
 
 impl Proof {
-    /// Reads an `authorization` header: `Basic` (RFC 7617) or `Bearer` (RFC 6750).
+    /// Parses an `authorization` header: `Basic` (RFC 7617) or `Bearer` (RFC 6750).
     #[must_use]
     pub fn of_header(value: &[u8]) -> Self {
         let text = str::from_utf8(value).unwrap_or_default().trim();
@@ -56,14 +52,14 @@ impl Proof {
         }
     }
 
-    /// Reads the text of a token.
+    /// Parses a token.
     #[must_use]
     pub fn of_token(text: &str) -> Self {
         let why = "this is not a whole token: one begins with 'hark_'";
         Token::parse(text).map_or(Self::Malformed(why), Self::Token)
     }
 
-    /// A name and a password. A token works as a password, with any name.
+    /// Creates a proof from a user name and a password. A token is accepted as the password, with any name.
     #[must_use]
     pub fn of_password(user: &str, password: &str) -> Self {
         match Token::parse(password.trim()) {
@@ -75,7 +71,7 @@ impl Proof {
         }
     }
 
-    /// The user that it claims to be.
+    /// Returns the claimed user name.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         match self {
@@ -106,7 +102,6 @@ fn from_windows_1252(byte: u8) -> char {
 }
 
 impl Secret {
-    /// The text itself.
     #[must_use]
     pub fn exposed(&self) -> &str {
         &self.0

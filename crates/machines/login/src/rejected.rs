@@ -1,7 +1,7 @@
-//! Logins that were refused, so that repeating one is not treated as a new guess.
+//! A cache of rejected logins, so that a repeated login does not count as a new guess.
 //!
-//! Programs that still have an old password send it again and again. Counting each attempt would keep the
-//! [`Throttle`](crate::Throttle) closed for all clients that share their address, also for those with the right password.
+//! Programs with an outdated password retry it constantly. Counting each retry would make the
+//! [`Throttle`](crate::Throttle) delay every client at the same address, including clients with the right password.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -14,7 +14,7 @@ use ring::hmac;
 use crate::throttle::network_of;
 use crate::{Hash, PasswordKeys, Proof, array};
 
-/// How often a repeated failure is logged.
+/// The interval between log lines for a repeated failure.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A bounded cache of refused logins, as keyed hashes, each with the time when it was last logged.
@@ -22,22 +22,20 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Rejected {
     key: hmac::Key,
     recent: HashMap<Hash, Instant>,
-    /// Dropped when `recent` is full again.
+    /// The previous generation, dropped when `recent` fills up again.
     older: HashMap<Hash, Instant>,
 }
 
 /// One login attempt. Two are the same if they have the same network, proof and password keys.
 #[derive(Debug, Clone, Copy)]
 pub struct Attempt<'a> {
-    /// The client's address.
     pub client: IpAddr,
-    /// The client's claim.
     pub proof: &'a Proof,
     /// The current keys of the claimed user, so that a wrong password is checked again after a password change.
     pub keys: Option<&'a PasswordKeys>,
 }
 
-/// How a failure relates to earlier ones.
+/// The classification of a failed login as new or repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
     /// A new guess, which counts against the throttle.

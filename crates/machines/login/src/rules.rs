@@ -1,4 +1,4 @@
-//! What the rules allow. A question costs a few lookups, however many rules there are.
+//! Evaluates ACL rules. A check costs a few hash lookups, regardless of the number of rules.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,14 +12,12 @@ use crate::Operation::{
 };
 use crate::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Pattern};
 
-/// What an operation applies to. Its name is never a pattern.
+/// The concrete resource of a request. Its name is never a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// The cluster, its nodes, users and rules.
     Cluster,
-    /// One topic.
     Topic(&'a TopicName),
-    /// One group.
     Group(&'a str),
 }
 
@@ -39,18 +37,18 @@ struct Rights {
 struct Names {
     exact: HashMap<String, Verdict>,
     prefixes: HashMap<String, Verdict>,
-    /// Of the prefixes, each once.
+    /// The distinct lengths of the keys of `prefixes`.
     lengths: Vec<usize>,
 }
 
-/// Two sets of operations, as bits.
+/// The allowed and the denied operations, as bit sets.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Verdict {
     allowed: u16,
     denied: u16,
 }
 
-/// The names that the name in a rule matches.
+/// The names that a rule matches: one exact name, or all names with a prefix.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Scope<'a> {
     Exact(Cow<'a, str>),
@@ -67,7 +65,7 @@ impl Rules {
                 Pattern::Cluster => &mut rights.cluster,
                 Pattern::Topic(pattern) => rights.topics.entry(pattern),
                 Pattern::Group(pattern) => rights.groups.entry(pattern),
-                // No operation uses these.
+                // No operation uses transactional ids.
                 Pattern::TransactionalId(_) => continue,
             };
             *verdict = verdict.and(Verdict::of(rule));
@@ -97,7 +95,7 @@ impl Rules {
             .is_some_and(|rights| rights.has_allowance)
     }
 
-    /// `create` on the cluster counts for every topic.
+    /// Returns the combined verdict for an operation. A `create` rule on the cluster applies to every topic.
     fn verdict_on(
         &self,
         user: Option<&str>,
@@ -164,7 +162,8 @@ impl Names {
 impl Verdict {
     pub(crate) fn of(rule: &AclEntry) -> Self {
         let covered = covered_by(rule.operation);
-        // A client that may use something may see it. Creating topics or producers reveals nothing of the cluster.
+        // Any allowed operation implies `describe`, except that creating topics or producer ids does not reveal the
+        // cluster.
         let shows = rule.resource != Pattern::Cluster
             || matches!(rule.operation, Alter | AlterConfigs | DescribeConfigs);
         let implied = if shows { bit(Describe) } else { 0 };
@@ -193,7 +192,7 @@ impl Verdict {
     }
 }
 
-/// Returns the operations that one in a rule stands for.
+/// Returns the bit set of operations that a rule for `operation` covers.
 const fn covered_by(operation: Operation) -> u16 {
     match operation {
         All => u16::MAX,
@@ -203,7 +202,8 @@ const fn covered_by(operation: Operation) -> u16 {
     }
 }
 
-/// A description includes the settings, so both are one right.
+/// Returns the operation's bit. `Describe` and `DescribeConfigs` share a bit, because descriptions include the
+/// settings.
 const fn bit(operation: Operation) -> u16 {
     match operation {
         DescribeConfigs => bit(Describe),
@@ -245,7 +245,7 @@ pub(crate) mod tests {
         deny * write topic public
         allow anonymous write topic inbox";
 
-    /// `+` if it is allowed; `-` for a user is a client that has not logged in.
+    /// One check per line: `+` expects it to be allowed, `-` denied. The user `-` is an anonymous client.
     const QUESTIONS: &str = "
         + ann write topic orders
         - ann write topic orders2

@@ -1,4 +1,4 @@
-//! What is stored of a password: the keys of SCRAM (RFC 5802, section 3). Passwords are not normalised, as in Kafka.
+//! Password storage as SCRAM keys (RFC 5802, section 3). As in Kafka, passwords are not normalised.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -9,10 +9,10 @@ use zeroize::Zeroizing;
 
 use crate::array;
 
-/// Rounds of PBKDF2 for a new password. Kafka's clients take 4,096 to 16,384, and compute them for each connection.
+/// PBKDF2 iterations for a new password. Kafka clients accept 4,096 to 16,384, and compute them for each connection.
 const ITERATIONS: u32 = 8192;
 
-/// Checks a password for HTTP Basic, SASL PLAIN and both kinds of SCRAM.
+/// The keys that verify a password for HTTP Basic, SASL PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordKeys {
     /// Random for each password.
@@ -25,12 +25,12 @@ pub struct PasswordKeys {
     pub sha512: ScramKeys<64>,
 }
 
-/// The keys of one hash function, whose result has `N` bytes.
+/// The SCRAM keys for a hash function with an `N`-byte digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScramKeys<const N: usize> {
-    /// Checks the client.
+    /// `StoredKey`, which verifies the client's proof.
     pub stored: [u8; N],
-    /// Proves the server to the client.
+    /// `ServerKey`, which authenticates the server to the client.
     pub server: [u8; N],
 }
 
@@ -40,7 +40,7 @@ static SHA256: Function = Function(pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256
 static SHA512: Function = Function(pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512);
 
 impl PasswordKeys {
-    /// The keys of a new password. Takes some milliseconds.
+    /// Derives the keys of a new password. Takes a few milliseconds.
     pub fn new(password: &str, entropy: &dyn Entropy) -> Self {
         let salt = entropy.id();
         Self {
@@ -51,13 +51,13 @@ impl PasswordKeys {
         }
     }
 
-    /// Whether this is the password. Without keys it never is, but that takes as long to find out: the time must not
-    /// tell which users exist.
+    /// Returns true if `password` matches `keys`. Without keys it returns false after the same work, so that timing
+    /// does not reveal which users exist.
     #[must_use]
     pub fn accept(keys: Option<&Self>, password: &str) -> bool {
         let (salt, iterations) = keys.map_or(([0; 16], ITERATIONS), |it| (it.salt, it.iterations));
         let derived = SHA256.derive(password, &salt, iterations);
-        // The client cannot choose the bytes that are compared, so the time of the comparison tells it nothing.
+        // The client cannot choose the compared bytes, so the comparison need not be constant-time.
         keys.is_some_and(|keys| keys.sha256 == derived)
     }
 }
@@ -77,7 +77,7 @@ impl Function {
     }
 }
 
-/// Never the keys: they allow guessing offline.
+/// Omits the keys, which would allow offline guessing.
 impl fmt::Debug for PasswordKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PasswordKeys({} iterations)", self.iterations)
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use crate::Counting;
 
-    /// The exchange in section 3 of RFC 7677.
+    /// Uses the example exchange in section 3 of RFC 7677.
     #[test]
     fn the_keys_are_those_of_scram() {
         let bytes = |text| STANDARD.decode(text).unwrap();

@@ -1,7 +1,7 @@
-//! Slows down clients whose logins fail, and no others.
+//! Delays the logins of clients that have failed repeatedly.
 //!
-//! The pause comes before the next check, not after a failed one: a client could hang up on a late answer and know that it
-//! was a refusal.
+//! The delay comes before the next check, not after a failed one. Otherwise a client could infer failure from a slow
+//! response, and disconnect without waiting.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,22 +12,22 @@ use model::limits::LOGINS_REMEMBERED_MAX;
 
 use crate::{Hash, sha256};
 
-/// Failures without a pause, for one name from one address. After a restart each old password that is still in use
-/// fails once, and that must not hold up the right one.
+/// Failures allowed without a delay, per user name and address. After a restart, each outdated password still in use
+/// fails once, which must not delay the right password.
 const FREE_FOR_NAME: u32 = 10;
-/// The same for all names from one address, which many clients may share.
+/// Failures allowed without a delay across all user names at one address, which many clients may share.
 const FREE_FOR_ADDRESS: u32 = 100;
-/// The pause doubles with each further failure.
+/// The first delay, which doubles with each further failure.
 const PAUSE_FIRST: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// Failures are forgotten after this time without another.
+/// A failure count resets after this time without a new failure.
 const MEMORY: Duration = Duration::from_secs(600);
 
 /// Recent failures, by client.
 #[derive(Debug, Default)]
 pub struct Throttle(HashMap<Key, Failures>);
 
-/// A network, and the hash of a name unless all names count.
+/// A network and the hash of a user name, or `None` for the count across all names.
 type Key = (Ipv6Addr, Option<Hash>);
 
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +37,7 @@ struct Failures {
 }
 
 impl Throttle {
-    /// How long this client must wait before its login is checked.
+    /// Returns the time that this client must wait before its login is checked.
     #[must_use]
     pub fn pause(&self, now: Instant, client: IpAddr, name: &str) -> Duration {
         let pauses = keys(client, name).map(|(key, free)| {

@@ -1,4 +1,4 @@
-//! Tokens: `hark_`, then in base64url without padding 32 random bytes and the name of the user.
+//! API tokens: `hark_`, followed by 32 random bytes and the user name in unpadded base64url.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -7,21 +7,21 @@ use zeroize::Zeroizing;
 
 use crate::{Hash, Secret, sha256};
 
-/// Lets scanners for leaked secrets find tokens, and a node tell them from passwords.
+/// Lets secret scanners find leaked tokens, and lets a node distinguish tokens from passwords.
 const PREFIX: &str = "hark_";
 const RANDOM_BYTES: usize = 32;
 
-/// What a node needs of a token. The token cannot be derived from it.
+/// A parsed token. The secret text cannot be recovered from it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    /// Whose it claims to be; empty for the token in a data directory.
+    /// The claimed user. Empty for the token in a node's data directory.
     pub user: String,
-    /// Of all its bytes.
+    /// The SHA-256 of the random bytes and the user name.
     pub hash: Hash,
 }
 
 impl Token {
-    /// A new token, and its text.
+    /// Generates a token, and returns it with its secret text.
     pub fn generate(user: &str, entropy: &dyn Entropy) -> (Self, Secret) {
         let mut bytes = Zeroizing::new(vec![0; RANDOM_BYTES]);
         entropy.fill(&mut bytes);
@@ -34,7 +34,7 @@ impl Token {
         (token, text.into())
     }
 
-    /// The token that this text is, if it has the form of one.
+    /// Parses a token, or returns `None` if `text` does not have the form of one.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = Zeroizing::new(URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?);

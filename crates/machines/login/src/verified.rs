@@ -1,4 +1,4 @@
-//! Passwords that were right, so that each request does not cost milliseconds.
+//! A cache of successful password checks, which saves milliseconds of PBKDF2 per request.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -9,18 +9,19 @@ use ring::hmac;
 
 use crate::{Hash, PasswordKeys, array};
 
-/// Successful logins, as keyed hashes. Each holds for one client address: otherwise a guess from anywhere could get around
-/// the [`Throttle`](crate::Throttle) here. It also holds for one set of keys, and so ends with a change of the password.
+/// Successful logins, as keyed hashes. An entry is bound to the client's address, so that guesses from elsewhere cannot
+/// use the cache to bypass the [`Throttle`](crate::Throttle). It is also bound to the keys, so a password change
+/// invalidates it.
 #[derive(Debug)]
 pub struct Verified {
     key: hmac::Key,
     recent: HashSet<Hash>,
-    /// Dropped when `recent` is full again.
+    /// The previous generation, dropped when `recent` fills up again.
     older: HashSet<Hash>,
 }
 
 impl Verified {
-    /// None so far.
+    /// Creates an empty cache with a random key.
     pub fn new(entropy: &dyn Entropy) -> Self {
         let mut key = [0; 32];
         entropy.fill(&mut key);
@@ -31,14 +32,14 @@ impl Verified {
         }
     }
 
-    /// Whether this password fitted these keys when this client sent it.
+    /// Returns true if this password from this client has already been verified against these keys.
     #[must_use]
     pub fn contains(&self, client: IpAddr, keys: &PasswordKeys, password: &str) -> bool {
         let hash = self.hash(client, keys, password);
         self.recent.contains(&hash) || self.older.contains(&hash)
     }
 
-    /// Notes that it did.
+    /// Records a successful check.
     pub fn insert(&mut self, client: IpAddr, keys: &PasswordKeys, password: &str) {
         if self.recent.len() >= LOGINS_REMEMBERED_MAX / 2 {
             self.older = std::mem::take(&mut self.recent);

@@ -1,4 +1,4 @@
-//! The nodes that keep a gossiped topic even while nobody reads it.
+//! The assigned replicas of a gossip topic: the nodes that store it even while it has no consumers.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -7,8 +7,8 @@ use model::{NodeId, PartitionId, PartitionIndex, TopicId};
 
 use crate::hash;
 
-/// The homes of a topic among these nodes, the best first. Every node finds the same ones by itself, and one node more or
-/// less changes at most one of them.
+/// Picks `count` assigned replicas by rendezvous hashing, best first. Every node computes the same result, and adding
+/// or removing one node changes at most one replica.
 #[must_use]
 pub fn homes(topic: TopicId, nodes: impl IntoIterator<Item = NodeId>, count: usize) -> Vec<NodeId> {
     let index = PartitionIndex(0);
@@ -35,7 +35,7 @@ mod tests {
             assert_eq!(kept == 3, !after.contains(&NodeId(9)));
             after.iter().for_each(|node| led[usize::from(node.0)] += 1);
         }
-        // 60 each, were it even.
+        // A perfectly even distribution would give each node 60.
         assert!(led.iter().all(|count| (30..=90).contains(count)), "{led:?}");
         assert_eq!(
             homes(TopicId::from_bytes([1; 16]), [NodeId(4)], 3),

@@ -1,10 +1,10 @@
-//! The hypercube: where each node is, who its neighbours are, and where replicas are placed.
+//! The hypercube overlay: node neighbourhoods, replica placement, and dissemination of gossip topics.
 //!
-//! Pure: no clock, no randomness, no input or output.
+//! The crate has no clock, randomness or I/O.
 //!
-//! Where to start: [`Cube`] is the map, [`placement::place`] puts a new topic on it,
-//! [`placement::plan`] says what must move when nodes come and go. [`Members`] are those who take part in a gossiped
-//! topic, [`spread::Spread`] is what one of them does.
+//! [`Cube`] holds the node ids. [`placement::place`] places a new topic's replicas, and [`placement::plan`] moves
+//! replicas when nodes join or leave. [`Members`] defines a gossip topic's broadcast tree, and [`spread::Spread`] is
+//! the state machine that each member runs.
 
 #![no_std]
 

@@ -1,15 +1,15 @@
-//! Who takes part in a topic, and the tree in which each of them gets a record.
+//! The members of a gossip topic, and the broadcast tree over them.
 //!
-//! A node that covers a part of the cube hands each smaller part across from it to one member there, and that one does
-//! the same. So everybody gets one copy, over at most as many hops as ids have binary digits. Ids that are
-//! empty, down or not interested make no difference: any member of a part will do.
+//! A node's *subcube at level n* holds the ids whose highest bit that differs from the node's id is bit n, counted from
+//! 1. A node that is responsible for levels up to n forwards a record to one member of each of those subcubes, which
+//! does the same for its lower levels. So each member receives the record once, in at most one hop per id bit. Ids that
+//! are unused, down or not subscribed do no harm, because any member of a subcube can serve it.
 
 use alloc::vec::Vec;
 
 use model::NodeId;
 
-/// A node as the tree sees it: its id in binary. Wider than an id, for simulations of more nodes than there are
-/// ids.
+/// A node id in the broadcast tree. It is wider than [`NodeId`], so that simulations can have more nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer(pub u32);
 
@@ -20,31 +20,30 @@ impl From<NodeId> for Peer {
 }
 
 impl Peer {
-    /// The node with this id, if there can be one.
+    /// Returns the node id, or `None` if the value is too large for one.
     #[must_use]
     pub fn node(self) -> Option<NodeId> {
         u16::try_from(self.0).ok().map(NodeId)
     }
 }
 
-/// The highest binary digit in which two ids differ, counted from 1; 0 for the same id. Across it lies the
-/// smallest part of the cube that holds one and not the other.
+/// Returns the level of `a`'s subcube that contains `b`: the highest differing bit, counted from 1, or 0 for equal ids.
 pub(crate) const fn level_between(a: Peer, b: Peer) -> u32 {
     u32::BITS - (a.0 ^ b.0).leading_zeros()
 }
 
-/// The members of a topic.
+/// The sorted members of a gossip topic.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Members(Vec<Peer>);
 
-/// How a record gets from one member to another.
+/// A member's position in the broadcast tree of one origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Route {
-    /// From whom.
+    /// The member that forwards records to this one.
     pub parent: Peer,
-    /// Up to which level the receiver hands it on.
+    /// The highest level to which this member forwards.
     pub scope: u32,
-    /// Over how many hops.
+    /// The number of hops from the origin.
     pub depth: u32,
 }
 
@@ -58,30 +57,27 @@ impl FromIterator<Peer> for Members {
 }
 
 impl Members {
-    /// All of them, from the lowest id.
+    /// Returns the members in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Peer> {
         self.0.iter().copied()
     }
 
-    /// How many there are.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether this node is one of them.
     #[must_use]
     pub fn contains(&self, peer: Peer) -> bool {
         self.0.binary_search(&peer).is_ok()
     }
 
-    /// The highest level at which there is anybody across from this id.
+    /// Returns the highest level at which `from` has a non-empty subcube.
     #[must_use]
     pub fn levels(&self, from: Peer) -> u32 {
         let ends = self.0.first().into_iter().chain(self.0.last());
@@ -89,8 +85,7 @@ impl Members {
         levels.max().unwrap_or(0)
     }
 
-    /// The members in the part of the cube across from this id at a level, the nearest to the opposite id
-    /// first. Levels count from 1.
+    /// Returns the members of `from`'s subcube at `level`, ordered by XOR distance to `from` with that bit flipped.
     #[must_use]
     pub fn across(&self, from: Peer, level: u32) -> Across<'_> {
         let digit = level.saturating_sub(1).min(u32::BITS - 1);
@@ -105,7 +100,7 @@ impl Members {
         }
     }
 
-    /// How a record of `root` gets to `to`, if all members answer.
+    /// Returns the position of `to` in the tree rooted at `root`, assuming that all members are reachable.
     #[must_use]
     pub fn place(&self, root: Peer, to: Peer) -> Option<Route> {
         let (mut parent, mut depth) = (root, 1);
@@ -125,11 +120,11 @@ impl Members {
     }
 }
 
-/// Members of a part of the cube, the nearest to one id first.
+/// An iterator over the members of a subcube, ordered by XOR distance to one id.
 #[derive(Debug)]
 pub struct Across<'a> {
     opposite: u32,
-    /// What is left, the nearest part last, and how many digits are free in each.
+    /// A stack of unvisited ranges, nearest on top, each with the number of low bits in which its ids may differ.
     parts: Vec<(&'a [Peer], u32)>,
 }
 

@@ -1,21 +1,20 @@
-//! Where the copies of partitions are placed.
+//! Replica placement.
 //!
-//! Each partition has a **home**, the node that leads it by preference, and perhaps followers.
+//! Each partition has a **preferred leader** and zero or more followers.
 //!
-//! - The home is drawn by rendezvous hashing with bounded load: every node has an affinity to every
-//!   partition, a hash of both, and the home is the node of the highest affinity that is not full. A node
-//!   is full when it has its share of all homes, rounded up; within one topic too, so that a topic is
-//!   spread evenly whatever else there is. Where all are full, the one with the least.
-//! - Every node has a share of the copies, of one topic and of all: the same for all nodes, except where
-//!   racks forbid it. Copies of a partition lie in as many racks as can be.
-//! - The followers are near the home, of those equally near the nodes of the highest affinity, within
-//!   their share and in a rack without a copy. Where there is none, a node that could be one hands on a
-//!   copy of another partition: that is how shares become exact.
+//! - The leader is chosen by rendezvous hashing with bounded load. A node's *affinity* to a partition is a hash of
+//!   both, and the leader is the node with the highest affinity that is not full. A node is full when it leads its
+//!   share of partitions, rounded up, either overall or within the topic. If all nodes are full, the least loaded wins.
+//! - Every node has a *share* of the replicas, per topic and overall. Shares are equal unless racks prevent it. A
+//!   partition's replicas span as many racks as possible.
+//! - Followers are the nodes nearest to the leader that are below their share and in a rack without a replica. Affinity
+//!   breaks ties. If there is no such node, an eligible node passes a replica of another partition on, which keeps the
+//!   shares exact.
 //!
-//! The home comes before the followers, so that a topic of one copy each is placed by the first rule alone.
+//! Leaders are chosen before followers, so only the first rule applies to an unreplicated topic.
 //!
-//! All of it is integers and has one answer: every node that replays a log places alike. So the rules
-//! above must not change for what a log may hold.
+//! Placement is deterministic and uses only integers, so every node that replays the Raft log gets the same result.
+//! These rules must therefore never change for existing commands.
 
 mod chain;
 mod fill;
@@ -35,35 +34,30 @@ use home::Homes;
 use layout::Layout;
 pub use plan::{Move, plan};
 
-/// A node on which copies can lie.
+/// A node that can hold replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member<'a> {
-    /// Its id.
     pub id: NodeId,
-    /// What breaks together: two copies of a partition avoid sharing one. A node without is alone in its
-    /// own.
+    /// The failure domain. A node without a rack counts as a rack of its own.
     pub rack: Option<&'a str>,
 }
 
-/// A node that may be given partitions, and what it has.
+/// A node that may get new replicas, with its current load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate<'a> {
-    /// The node.
     pub member: Member<'a>,
-    /// How many partitions it is the home of.
+    /// The number of partitions whose preferred leader is this node.
     pub leads: usize,
-    /// How many copies it keeps, those of which it is the home among them.
+    /// The number of replicas on this node, including those it leads.
     pub holds: usize,
-    /// How many more copies it may be given.
+    /// The number of additional replicas that this node can accept.
     pub room: usize,
 }
 
-/// Places new partitions, those of one topic or whichever need a place at once: for each, in their order,
-/// the nodes that keep a copy, the home first. `None` when there are not enough candidates with room, or
-/// no copies are asked for.
+/// Places new partitions. Returns the replicas of each partition, preferred leader first, or `None` if `copies` is 0 or
+/// too few candidates have room.
 ///
-/// Takes about `partitions` × `copies` × candidates steps, and a few more times as many where copies have
-/// to be handed on.
+/// Takes about `partitions` × `copies` × candidates steps, and a few times more if replicas must be passed on.
 #[must_use]
 pub fn place(
     partitions: &[PartitionId],

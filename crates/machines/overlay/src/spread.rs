@@ -1,19 +1,17 @@
-//! Spreading the logs of gossiped topics: what one node hands on, to whom, and what it asks for.
+//! Disseminates the origin logs of gossip topics, as a state machine without I/O.
 //!
-//! A pure machine. The host tells what is on this node's disk and what others say; the machine says what to send.
+//! The host reports local writes and incoming messages as [`Input`]s, and sends the [`Output`]s.
 //!
-//! - **Push**: a record that is new here goes to one member of each part of the cube that is this node's to cover,
-//!   see [`Members`]. An answer acknowledges that it is on the other disk. A node that does not answer is passed over, and
-//!   another member of the same part gets the same scope, and is told where in it nobody answered.
-//! - **Tell**: while a log grows, neighbours hear every moment how far it is here. What the tree has missed is
-//!   found that way.
-//! - **Pull**: who is behind for a moment asks the one who told it, and hands on what it gets like a record that was
-//!   pushed.
+//! - **Push**: new records go to one member of each subcube that this node is responsible for; see [`Members`]. The
+//!   response acknowledges that they are on disk. If the member times out, another member of the subcube gets the same
+//!   scope, with a hint about where the failure was.
+//! - **Announce** (anti-entropy): while a log grows, a node regularly sends its end offsets to its neighbours, which
+//!   detects records that the tree missed.
+//! - **Pull**: a node that stays behind fetches from the neighbour that announced more, and forwards those records like
+//!   pushed ones.
 //!
-//! The log is the cache: there are no message ids, and no queue for each child. Who is slow gets the next piece when it has
-//! taken the last one, and nobody waits for it.
-//!
-//! Where to start: [`Input`] and [`Output`].
+//! The log itself is the send buffer, so there are no message ids and no per-child record queues. A slow peer gets the
+//! next range after it acknowledges the previous one, and does not block other peers.
 
 mod links;
 mod pushing;
@@ -32,150 +30,135 @@ use links::{Duty, Link};
 use pushing::Level;
 use telling::{Telling, Wanted};
 
-/// How far logs of one topic are.
+/// The end offsets of a topic's origin logs.
 pub type Heads = Vec<(PartitionIndex, Offset)>;
 
-/// How patient a node is.
+/// The timeouts and intervals of [`Spread`].
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
-    /// A node that has not acknowledged for this long is passed over.
+    /// The time without an acknowledgement after which a peer becomes a suspect.
     pub patience: Duration,
-    /// For this long.
+    /// The time for which a suspect is bypassed.
     pub suspicion: Duration,
-    /// How often neighbours are told of a log that grows.
+    /// The interval between announcements while a log grows.
     pub tell_interval: Duration,
-    /// The same when nothing has changed for long.
+    /// The upper limit of the announcement interval, which doubles while nothing changes.
     pub tell_interval_max: Duration,
-    /// How long a node that is behind waits for the tree before it asks.
+    /// The time per tree hop that a lagging node waits for a push before it pulls.
     pub pull_after: Duration,
 }
 
-/// What happens.
 #[derive(Debug)]
 pub enum Input {
-    /// Who takes part in a topic, as far as is known here, without those that are down.
+    /// The topic's live members have changed.
     Members {
-        /// Which topic.
         topic: TopicId,
-        /// This node may be one of them.
+        /// May include this node.
         members: Arc<Members>,
     },
-    /// A topic is no longer this node's.
+    /// This node no longer handles the topic.
     Forget(TopicId),
-    /// A log is on this node's disk up to here.
+    /// A log is on the local disk up to `end`.
     Stored {
-        /// Which log.
         log: PartitionId,
-        /// One past its last record.
         end: Offset,
-        /// How the last part came.
+        /// The source of the newest records.
         came: Came,
     },
-    /// A node has answered an [`Output::Push`]: how far each log is on its disk.
+    /// A peer has responded to an [`Output::Push`].
     Acknowledged {
-        /// Who.
         by: Peer,
-        /// One for each part, in their order.
+        /// One result per part, in order.
         answers: Vec<Answer>,
     },
-    /// A node does not answer, or its connection broke.
+    /// A peer has timed out, or its connection broke.
     Silent(Peer),
-    /// A node gives a sign of life.
+    /// A peer has shown that it is alive.
     Heard(Peer),
-    /// A node has answered an [`Output::Tell`].
+    /// A peer has responded to an [`Output::Tell`].
     Told {
-        /// Who.
         by: Peer,
-        /// Which topic.
         topic: TopicId,
-        /// Logs that are further there.
+        /// The logs in which the peer is ahead.
         heads: Heads,
     },
-    /// An [`Output::Pull`] has ended; what it brought was [stored](Self::Stored) before.
+    /// An [`Output::Pull`] has finished. Any records it fetched were already reported as [`Self::Stored`].
     Pulled(PartitionId),
-    /// Time has passed.
     Tick,
 }
 
-/// What a node says to a [`Part`] of a push.
+/// The result of pushing one [`Part`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
-    /// The log is on its disk up to here.
+    /// The log is on the peer's disk up to this offset.
     Has(Offset),
-    /// There was no room for it; nothing was sent.
+    /// The part did not fit into the request and was not sent.
     Unsent,
-    /// It does not take the log.
+    /// The peer does not accept this log.
     Refuses,
 }
 
-/// How records came to this node.
+/// The way in which records reached this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Came {
-    /// They were there when it started.
+    /// The records were on disk at startup.
     Found,
-    /// It is their origin.
+    /// This node is the origin.
     Written,
-    /// Another node pushed them, with this [scope](Part::scope).
+    /// A peer pushed the records with this [scope](Part::scope).
     Pushed(u32),
-    /// It asked for them.
+    /// This node fetched the records.
     Pulled,
 }
 
-/// What the host is to do.
+/// An action for the host to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// Send these records. One push to a node is under way at a time.
+    /// Send records. At most one push per peer is in flight.
     Push {
-        /// To whom.
         to: Peer,
-        /// Of each log, what comes behind an offset.
         parts: Vec<Part>,
     },
-    /// Tell how far logs are here.
+    /// Announce the local end offsets.
     Tell {
-        /// Whom.
         to: Peer,
-        /// Which topic.
         topic: TopicId,
-        /// Those that have changed since the last time, or all.
+        /// The logs that have grown since the last announcement to this peer, or all logs.
         heads: Heads,
-        /// Whether it is all.
+        /// True if `heads` lists all logs.
         is_all: bool,
     },
-    /// Ask for what comes behind an offset.
+    /// Fetch a log's records from offset `at`.
     Pull {
-        /// Whom.
         from: Peer,
-        /// Which log.
         log: PartitionId,
-        /// How far it is here.
+        /// The local end offset.
         at: Offset,
     },
-    /// Find out whether a node lives.
+    /// Check whether a peer is alive.
     Probe(Peer),
 }
 
-/// What to send of one log.
+/// The range of one log in a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
-    /// Which log.
     pub log: PartitionId,
-    /// From here on.
+    /// The first offset to send.
     pub from: Offset,
-    /// What the receiver hands on, as a number below 256 that it gives to its machine.
+    /// The receiver's forwarding scope, below 256. The receiver passes it to [`Arrival::Pushed`].
     pub scope: u32,
-    /// Whether it is known that the receiver needs all of it. If not, much would perhaps be sent in vain.
+    /// True if the receiver is known to lack everything from `from`. Otherwise a large push might be redundant.
     pub is_sure: bool,
 }
 
-/// One node.
+/// The dissemination state of one node.
 #[derive(Debug)]
 pub struct Spread {
     me: Peer,
     timings: Timings,
     topics: BTreeMap<TopicId, Topic>,
     links: BTreeMap<Peer, Link>,
-    /// What is owed to parts of the cube where nobody answers just now.
+    /// Forwarding tasks whose subcube currently has no responsive member.
     unassigned: BTreeSet<Duty>,
     outputs: VecDeque<Output>,
 }
@@ -187,19 +170,19 @@ struct Topic {
     telling: Telling,
 }
 
-/// A log on this node's disk.
+/// The state of one origin log on this node.
 #[derive(Debug, Default)]
 struct Log {
     end: Offset,
-    /// The topic's [change](Telling::changes) with which it came so far.
+    /// The value of [`Announcer::changes`] when this log last grew.
     change: u64,
-    /// From level 1.
+    /// The forwarding state of each subcube, starting at level 1.
     levels: Vec<Level>,
     wanted: Option<Wanted>,
 }
 
 impl Spread {
-    /// A node that knows nobody.
+    /// Creates the state of a node without topics.
     #[must_use]
     pub const fn new(me: Peer, timings: Timings) -> Self {
         Self {
@@ -212,7 +195,6 @@ impl Spread {
         }
     }
 
-    /// Takes note of what has happened.
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Members { topic, members } => self.set_members(now, topic, members),
@@ -232,24 +214,23 @@ impl Spread {
         }
     }
 
-    /// What to do next, if anything.
+    /// Returns the next output.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// Whether there is anything to do.
     #[must_use]
     pub fn has_output(&self) -> bool {
         !self.outputs.is_empty()
     }
 
-    /// Whether it was told who takes part in a topic.
+    /// Returns true if the topic's members have been set.
     #[must_use]
     pub fn knows(&self, topic: TopicId) -> bool {
         self.topics.contains_key(&topic)
     }
 
-    /// When time matters next.
+    /// Returns the time at which the host must send [`Input::Tick`].
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let links = self
@@ -266,7 +247,7 @@ impl Spread {
         links.chain(topics).min()
     }
 
-    /// How far a log is on this node's disk, as the host has said.
+    /// Returns a log's local end offset, as last reported by the host.
     #[must_use]
     pub fn end(&self, log: PartitionId) -> Offset {
         let log = self
@@ -304,10 +285,10 @@ impl Spread {
         let members = Arc::clone(&topic.members);
         let is_new = |peer: Peer| peer != me && !before.contains(peer);
         topic.telling.start_over(now, members.iter().any(is_new));
-        // Only nodes that this one has dealt with: it knows nothing of the others.
+        // Only peers with a link have state to update.
         for (peer, link) in &mut self.links {
             if is_new(*peer) && members.contains(*peer) {
-                // What it missed while it was away is found by telling it.
+                // Announcements will reveal what the peer missed while it was away.
                 link.trust();
             }
         }

@@ -1,7 +1,6 @@
-//! Many nodes on a network that is not there: to see how records spread, and what goes wrong.
+//! A simulated network of many nodes, for measuring how records spread under failures.
 //!
-//! Runs the machine that nodes run, [`Spread`], in simulated time and from a seed: the same options give the same
-//! result.
+//! It runs the production state machine, [`Spread`], in simulated time. The same options and seed give the same result.
 
 mod network;
 mod queue;
@@ -17,37 +16,35 @@ use crate::{Members, Peer};
 use network::Event;
 use queue::Queue;
 
-/// What is simulated.
+/// The parameters of a simulation.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// How many nodes.
     pub nodes: u32,
-    /// Where chance begins.
+    /// The seed of the random number generator.
     pub seed: u64,
-    /// The share of messages that is lost at first, and comes late.
+    /// The probability that a transmission is lost. Lost messages are retransmitted, so they arrive late.
     pub loss: f64,
-    /// How long a message takes, at least and at most.
+    /// The minimum and maximum one-way latency.
     pub latency: (Duration, Duration),
-    /// How patient nodes are.
     pub timings: Timings,
 }
 
-/// What became of one record.
+/// The measurements for one published record.
 #[derive(Debug, Clone, Default)]
 pub struct Outcome {
-    /// When each node had it, from the moment it was written; none if it never had.
+    /// The time from publishing until each node had the record, or `None` if it never arrived.
     pub reached: Vec<Option<Duration>>,
-    /// From whom each node had it, and over how many hops.
+    /// For each node, the peer that sent it the record and the hop count.
     pub paths: Vec<Option<(Peer, u32)>>,
-    /// How often it was sent.
+    /// The total number of times that the record was sent.
     pub sends: u64,
-    /// How often the node that sent it most did.
+    /// The highest number of sends by one node.
     pub sends_max: u64,
-    /// Messages without a record.
+    /// The number of messages that carried no record.
     pub others: u64,
 }
 
-/// The nodes and their network.
+/// The simulated nodes and their network.
 #[derive(Debug)]
 pub struct Swarm {
     options: Options,
@@ -63,25 +60,24 @@ pub struct Swarm {
 struct Node {
     machine: Spread,
     is_up: bool,
-    /// When it is woken next.
+    /// The time of the next scheduled tick.
     wakes: Option<Instant>,
     sends: u64,
-    /// Over how many hops the last record of each log came.
+    /// The hop count of the last record received.
     hops: u32,
 }
 
-/// A node lengthens the pause between its comparisons up to a maximum. After this many maximum pauses it has
-/// reached it.
+/// The warm-up time, in maximum announcement intervals. After it, every node's interval has reached the maximum.
 const WARM_UP: u32 = 4;
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
 impl Swarm {
-    /// Nodes that all take part in one topic, know each other, and have been quiet for long.
+    /// Creates idle nodes that are all members of one topic.
     #[must_use]
     pub fn new(options: Options) -> Self {
         let members: Arc<Members> = Arc::new((0..options.nodes).map(Peer).collect());
         let mut random = Rng::new(options.seed);
-        // Each started at another moment, so that they do not all talk at once.
+        // Stagger the start times, so that the nodes do not all announce at once.
         let mut started =
             || Instant::ZERO.after(options.timings.tell_interval_max.mul_f64(random.fraction()));
         let warmed_up = Instant::ZERO.after(options.timings.tell_interval_max * WARM_UP);
@@ -107,7 +103,7 @@ impl Swarm {
         swarm
     }
 
-    /// This many nodes, as a share, end at once and without a word. `spared` does not.
+    /// Crashes each node except `spared` with probability `share`.
     pub fn kill(&mut self, share: f64, spared: Peer) {
         for id in 0..self.options.nodes {
             if Peer(id) != spared && self.chance(share) {
@@ -116,13 +112,12 @@ impl Swarm {
         }
     }
 
-    /// Whether a node runs.
     #[must_use]
     pub fn is_up(&self, peer: Peer) -> bool {
         self.node(peer).is_some_and(|node| node.is_up)
     }
 
-    /// Stops a node, or lets it go on with what it has.
+    /// Stops a node, or resumes it with its state intact.
     pub fn set_up(&mut self, peer: Peer, is_up: bool) {
         if let Some(node) = self.node_mut(peer) {
             node.is_up = is_up;
@@ -132,8 +127,7 @@ impl Swarm {
         }
     }
 
-    /// A node writes the next record of its log. Gives what becomes of it until everybody has it or the patience
-    /// ends.
+    /// Appends a record at `origin`, and runs until all live nodes have it or `timeout` has passed.
     pub fn publish(&mut self, origin: Peer, patience: Duration) -> Outcome {
         let count = self.nodes.len();
         self.outcome = Outcome {
@@ -163,7 +157,7 @@ impl Swarm {
         core::mem::take(&mut self.outcome)
     }
 
-    /// Lets time pass.
+    /// Advances the simulation by `time`.
     pub fn run(&mut self, time: Duration) {
         let until = self.now.after(time);
         while let Some((at, event)) = self.events.pop_until(until) {
@@ -177,7 +171,7 @@ impl Swarm {
         self.now = until;
     }
 
-    /// How far a node has the log of another.
+    /// Returns the end offset of `origin`'s log on `peer`.
     #[must_use]
     pub fn has(&self, peer: Peer, origin: Peer) -> Offset {
         self.end(
@@ -203,7 +197,7 @@ impl Swarm {
     }
 }
 
-/// A node that has long compared with its neighbours that there is nothing: what they said is left out.
+/// Creates a state machine that has idled through the warm-up. Its outputs are discarded.
 fn quiet_machine(
     me: Peer,
     timings: &Timings,
@@ -224,13 +218,13 @@ fn quiet_machine(
 }
 
 impl Outcome {
-    /// How many nodes have it, besides its origin.
+    /// Returns the number of nodes that received the record, excluding the origin.
     #[must_use]
     pub fn deliveries(&self) -> u64 {
         self.reached.iter().flatten().count() as u64
     }
 
-    /// When the last of them had it.
+    /// Returns the time until the last delivery.
     #[must_use]
     pub fn last(&self) -> Duration {
         self.reached
@@ -241,7 +235,7 @@ impl Outcome {
             .unwrap_or_default()
     }
 
-    /// Over how many hops the farthest had it.
+    /// Returns the highest hop count.
     #[must_use]
     pub fn hops_max(&self) -> u32 {
         self.paths
@@ -252,7 +246,7 @@ impl Outcome {
             .unwrap_or(0)
     }
 
-    /// How many copies were sent for each that was needed, less that one.
+    /// Returns the relative message redundancy: sends per delivery, minus one.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "far below 2⁵²")]
     pub fn redundancy(&self) -> f64 {

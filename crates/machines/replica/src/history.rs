@@ -1,61 +1,51 @@
-//! Where two logs part.
+//! Finds where a follower's log diverges from the leader's, by leader epoch (Kafka's KIP-101 and KIP-279).
 //!
-//! Every record carries the epoch of the leader that took it, epochs never go down in a log, and one epoch
-//! has one leader. So two logs whose records at one offset have the same epoch are equal up to there.
+//! Every record carries the epoch of the leader that appended it, epochs never decrease within a log, and each epoch
+//! has one leader. So two logs with the same epoch at one offset are identical up to that offset.
 
 use model::{LeaderEpoch, Offset};
 
-/// A log, as far as epochs tell.
+/// A log's offsets and leader epochs.
 pub trait History {
-    /// Why it could not be read.
     type Error;
 
-    /// The first offset kept, and one past the last record.
+    /// Returns the log's start offset and end offset.
     fn bounds(&self) -> (Offset, Offset);
 
-    /// The epoch of the record before this offset, which is above the start and not above the end.
-    ///
-    /// # Errors
-    /// It could not be read.
+    /// Returns the epoch of the record before `offset`, which must be in `start + 1..=end`.
     fn epoch_before(&self, offset: Offset) -> Result<LeaderEpoch, Self::Error>;
 
-    /// One past the last record whose epoch is not above this one: the start, if there is none.
-    ///
-    /// # Errors
-    /// It could not be read.
+    /// Returns the offset after the last record whose epoch is at most `epoch`, or the start offset if there is none.
     fn end_of(&self, epoch: LeaderEpoch) -> Result<Offset, Self::Error>;
 }
 
-/// How a log ends.
+/// The end of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tip {
-    /// One past the last record.
+    /// The log end offset.
     pub end: Offset,
-    /// The epoch of that record; none if no record is kept.
+    /// The epoch of the last record, or `None` if the log is empty.
     pub epoch: Option<LeaderEpoch>,
 }
 
-/// How a follower's log goes with that of its leader.
+/// The result of comparing a follower's log with the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Joint {
-    /// It is the beginning of the leader's.
+    /// The follower's log is a prefix of the leader's.
     Fits,
-    /// They part at `end` or before: the follower [cuts](cut_at) and asks again.
+    /// The logs diverge at or before `end`. The follower [truncates](truncation_offset) and fetches again.
     Parts {
-        /// One past the last record of the leader that the follower may have.
+        /// The offset after the last record that both logs may share.
         end: Offset,
-        /// The epoch of that record.
+        /// The epoch of that record in the leader's log.
         epoch: LeaderEpoch,
     },
-    /// The leader keeps nothing that the follower has: it starts over here.
+    /// The logs have no record in common. The follower discards its log and restarts at this offset.
     Begins(Offset),
 }
 
-/// Compares the log of a leader, as far as it is on disk, with the end of a follower's. What is still in
-/// memory may be gone after a crash, and others stand at its offsets then, of the same epoch.
-///
-/// # Errors
-/// The leader's log could not be read.
+/// Compares the end of a follower's log with the leader's log. `leader` must cover only records on disk: after a crash,
+/// unsynced records may be replaced by different ones with the same offsets and epoch.
 pub fn compare<H: History>(leader: &H, follower: Tip) -> Result<Joint, H::Error> {
     let (start, end) = leader.bounds();
     let Some(epoch) = follower.epoch else {
@@ -66,7 +56,7 @@ pub fn compare<H: History>(leader: &H, follower: Tip) -> Result<Joint, H::Error>
             Joint::Begins(start)
         });
     };
-    // Nothing is left to compare its last record with.
+    // The leader has already deleted the follower's last record, so the epochs cannot be compared.
     if follower.end <= start {
         return Ok(Joint::Begins(start));
     }
@@ -81,10 +71,7 @@ pub fn compare<H: History>(leader: &H, follower: Tip) -> Result<Joint, H::Error>
     Ok(Joint::Parts { end, epoch })
 }
 
-/// Where a follower's log has to end so that it can fit one that [parts](Joint::Parts) from it here.
-///
-/// # Errors
-/// It could not be read.
+/// Returns the offset to which a follower must truncate after [`LogMatch::Diverges`].
 pub fn cut_at<H: History>(
     follower: &H,
     end: Offset,

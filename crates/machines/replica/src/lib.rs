@@ -1,20 +1,19 @@
-//! One copy of a partition, as a pure machine.
+//! The replication state machine of one partition replica.
 //!
-//! The **leader** gives records their offsets. The other nodes of the partition, its **followers**, copy
-//! what it has on disk. A record is **committed** once every copy in the ISR (the in-sync replicas) has
-//! it on disk; only then is it acknowledged and shown to readers. So whichever member of the ISR leads next has
-//! everything that was acknowledged.
+//! The **leader** assigns offsets, and the **followers** fetch the records that it has on disk. A record is
+//! **committed** once every in-sync replica (the ISR) has it on disk. Only then is it acknowledged and visible to
+//! consumers, so any ISR member can become leader without losing an acknowledged record.
 //!
 //! ```text
-//!   catalog ──leader, epoch, ISR──► Replica ──committed end──► who waits for an acknowledgement
-//!     store ──on disk up to here──►    │
-//! followers ──on disk up to here──►    └──another ISR, please──► catalog
+//!   catalog ──leader, epoch, ISR──► Replica ──high watermark──► waiting producers
+//!     store ──synced end offset───►    │
+//! followers ──synced end offset───►    └──ISR change request──► catalog
 //! ```
 //!
-//! A new leader may lack records that were never committed, and a follower may have them. [`compare`]
-//! finds where the two logs part, by the leader epochs in them, and the follower cuts there.
+//! A follower may have uncommitted records that a new leader lacks. [`compare`] finds where the logs diverge, and the
+//! follower truncates there.
 //!
-//! Pure: no clock, no randomness, no input or output.
+//! The crate has no clock, randomness or I/O.
 
 #![no_std]
 
@@ -33,55 +32,55 @@ pub use history::{History, Joint, Tip, compare, cut_at};
 
 use progress::Followers;
 
-/// How long a copy may be behind and still count as in sync.
+/// The time that a follower may lag before it leaves the ISR (Kafka's `replica.lag.time.max.ms`).
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How far a follower is behind, as its leader knows.
+/// A follower's replication lag, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lag {
-    /// The follower.
     pub node: NodeId,
-    /// How many records it lacks.
+    /// The number of records that the follower lacks.
     pub records: u64,
-    /// How long it has lacked some; none if this leader has never seen it with everything.
+    /// The time since the follower was last caught up, or `None` if it never was under this leader.
     pub time: Option<Duration>,
 }
 
-/// One copy of a partition.
+/// The replication state of a partition on this node.
 #[derive(Debug, Clone)]
 pub struct Replica {
     me: NodeId,
-    /// One past the last record on disk here.
+    /// The end offset of the records on disk.
     end: Offset,
-    /// One past the last record that is known to be committed.
+    /// The high watermark: the offset after the last record known to be committed.
     committed: Offset,
     term: Option<Term>,
     epoch: LeaderEpoch,
-    /// See [`Self::require`].
     in_sync_min: Option<usize>,
 }
 
-/// What only a leader knows.
+/// The leader's state for one leader epoch.
 #[derive(Debug, Clone)]
 struct Term {
     began: Instant,
-    /// All that it had then must be committed before it serves anybody: readers have seen some of it.
+    /// The log end offset at election. The leader serves no client until the high watermark reaches it, because
+    /// consumers may have seen some of those records.
     inherited: Offset,
     replicas: Vec<NodeId>,
     isr: Vec<NodeId>,
-    /// The ISR that was asked for last. It may hold already, so its members count too.
+    /// The members of pending ISR requests. A request may already have taken effect, so commits wait for them too.
     asked: Vec<NodeId>,
-    /// Whether a request for `asked` got no answer, so that it may still take effect.
+    /// True if an ISR request got no response, so that it may still take effect.
     is_request_in_doubt: bool,
-    /// Those that keep up and lack a little. Commits wait for them, or under load they would never have all.
+    /// Followers outside the ISR that keep up but are below the high watermark. Commits wait for them; otherwise they
+    /// would never reach it under load.
     joining: Vec<NodeId>,
     followers: Followers,
-    /// Since when the ISR is as it is.
+    /// The time of the last ISR change.
     steady_since: Instant,
 }
 
 impl Replica {
-    /// A copy as it was found on disk. What of it is committed is not known yet.
+    /// Creates a replica whose log on disk ends at `end`. The high watermark starts at zero.
     #[must_use]
     pub const fn new(me: NodeId, end: Offset) -> Self {
         Self {
@@ -94,7 +93,7 @@ impl Replica {
         }
     }
 
-    /// Takes note of what the cluster has agreed on. `reach` is the end with what is on its way to the disk.
+    /// Applies the partition's state from the catalog. `reach` is the log end offset, including unsynced records.
     pub fn agree(&mut self, agreed: &PartitionState, reach: Offset, now: Instant) {
         let is_new = agreed.leader_epoch != self.epoch || self.term.is_none();
         self.epoch = agreed.leader_epoch;
@@ -118,7 +117,7 @@ impl Replica {
             term.steady_since = now;
             term.asked.clear();
             term.is_request_in_doubt = false;
-            // One that was put out may come back with another disk.
+            // Forget the progress of followers that left the ISR: they may return with another disk.
             let left = |node: &NodeId| term.isr.contains(node) && !agreed.isr.contains(node);
             term.followers.forget(left);
         }
@@ -128,25 +127,25 @@ impl Replica {
         self.commit();
     }
 
-    /// Sets how many copies must be in sync before anything new is committed; `None` for half of them.
+    /// Sets the minimum ISR size for committing new records. `None` means half of the replicas, rounded up.
     pub fn require(&mut self, in_sync_min: Option<usize>) {
         self.in_sync_min = in_sync_min;
         self.commit();
     }
 
-    /// This copy is on disk up to here.
+    /// Records that the local log is on disk up to `end`.
     pub fn synced(&mut self, end: Offset) {
         self.end = end;
         self.commit();
     }
 
-    /// This copy ends here now: what came behind was not committed.
+    /// Records that the local log was truncated to `end`.
     pub fn cut(&mut self, end: Offset) {
         self.end = end;
         self.committed = self.committed.min(end);
     }
 
-    /// A follower has everything up to here on disk, and agrees with this leader that far.
+    /// Records that a follower's log is on disk and matches the leader's up to `end`.
     pub fn follower_synced(&mut self, node: NodeId, end: Offset, now: Instant) {
         let own_end = self.end;
         if let Some(term) = &mut self.term {
@@ -155,14 +154,15 @@ impl Replica {
         }
     }
 
-    /// The first offset that a follower keeps.
+    /// Records a follower's log start offset.
     pub fn follower_begins(&mut self, node: NodeId, start: Offset) {
         if let Some(term) = &mut self.term {
             term.followers.begins(node, start);
         }
     }
 
-    /// Whether no copy in sync keeps anything before this offset, so that nothing of it can come back.
+    /// Returns true if every in-sync follower has deleted the records before `start`, so that a failover cannot restore
+    /// them.
     #[must_use]
     pub fn is_deleted_before(&self, start: Offset) -> bool {
         let Some(term) = &self.term else {
@@ -172,7 +172,7 @@ impl Replica {
         others.all(|node| term.followers.start(*node) >= start)
     }
 
-    /// How far the followers are behind, in the order of the replicas; `start` is the first offset that this copy keeps.
+    /// Returns the lag of each follower, in replica order. `start` is the local log start offset.
     #[must_use]
     pub fn lags(&self, now: Instant, start: Offset) -> Vec<Lag> {
         let Some(term) = &self.term else {
@@ -194,40 +194,39 @@ impl Replica {
         others.map(lag).collect()
     }
 
-    /// How long this node has led with the same ISR.
+    /// Returns the time that this node has led with an unchanged ISR.
     #[must_use]
     pub fn steady_for(&self, now: Instant) -> Duration {
         let term = self.term.as_ref();
         term.map_or(Duration::ZERO, |term| now.since(term.steady_since))
     }
 
-    /// The leader says that everything up to here is committed.
+    /// Advances a follower's high watermark to the one that the leader reported.
     pub fn heard_committed(&mut self, committed: Offset) {
         if self.term.is_none() {
             self.committed = self.committed.max(committed.min(self.end));
         }
     }
 
-    /// One past the last committed record.
+    /// Returns the high watermark.
     #[must_use]
     pub const fn committed(&self) -> Offset {
         self.committed
     }
 
-    /// Whether this is the leader.
     #[must_use]
     pub const fn leads(&self) -> bool {
         self.term.is_some()
     }
 
-    /// Whether this is the leader, and all that it began with is committed.
+    /// Returns true if this is the leader, and all records that it had at its election are committed.
     #[must_use]
     pub fn serves(&self) -> bool {
         let term = self.term.as_ref();
         term.is_some_and(|term| self.committed >= term.inherited)
     }
 
-    /// How many copies are in sync, and how many have to be before anything is committed, if there are too few.
+    /// Returns the actual and the minimum ISR size, if the ISR is too small to commit new records.
     #[must_use]
     pub fn lacks_copies(&self) -> Option<(usize, usize)> {
         let term = self.term.as_ref()?;
@@ -235,16 +234,16 @@ impl Replica {
         (there < needed).then_some((there, needed))
     }
 
-    /// On how many disks everything up to here is, as far as the leader knows.
+    /// Returns the number of replicas that the leader knows to have synced up to `end`, including itself.
     #[must_use]
     pub fn copies(&self, end: Offset) -> usize {
         let term = self.term.as_ref();
         1 + term.map_or(0, |term| term.followers.with(end))
     }
 
-    /// Whether a follower whose log ends like this can go on without a look at the leader's, which starts
-    /// there: its log was found to fit since this leader began, and has not changed, or ends with a record of
-    /// this leader. A request may come late, and tell of records that the follower has given up since.
+    /// Returns true if a follower's fetch can skip [`compare`]: its log already matched in this epoch, and either is
+    /// unchanged or ends with a record of this epoch. Any other fetch may be delayed and describe records that the
+    /// follower has since truncated. `start` is the leader's log start offset.
     #[must_use]
     pub fn knows(&self, follower: NodeId, tip: Tip, start: Offset) -> bool {
         let Some(term) = &self.term else {
@@ -254,7 +253,7 @@ impl Replica {
         tip.end >= start && term.followers.has(follower) && is_same
     }
 
-    /// Returns the followers that commits wait for, and that this leader has not heard for this long.
+    /// Returns the followers that commits wait for, and that have not fetched for at least `since`.
     #[must_use]
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         let Some(term) = &self.term else {
@@ -271,12 +270,12 @@ impl Replica {
         counted.filter(is_silent).copied().collect()
     }
 
-    /// Another ISR to ask the cluster for, if there should be one: without those that are behind for long,
-    /// and with those that have caught up. From now on its members count, for one of them may lead as soon
-    /// as it is agreed on, and this leader may hear that late.
+    /// Returns the ISR to request from the catalog, if it should change: lagging followers leave and caught-up
+    /// followers join. Commits wait for the new members at once, because one of them may be elected before this leader
+    /// learns that the request was committed.
     ///
-    /// A fenced node is left out (as in Kafka's KIP-841). One that shuts down fences itself while it still
-    /// follows, and commits would wait for it after it has gone.
+    /// A fenced node is left out (as in Kafka's KIP-841). A node that shuts down fences itself while it still fetches,
+    /// and commits would otherwise wait for it after it has exited.
     pub fn next_isr(
         &mut self,
         now: Instant,
@@ -287,8 +286,8 @@ impl Replica {
         wanted
     }
 
-    /// Records that the cluster has answered the last request of [`Self::next_isr`] and left the partition unchanged.
-    /// Commits stop waiting for the nodes that were to join, unless an earlier request may still take effect.
+    /// Records that the catalog rejected the last request of [`Self::next_isr`]. Commits stop waiting for the nodes
+    /// that were to join, unless an earlier request may still take effect.
     pub fn isr_request_rejected(&mut self) {
         if let Some(term) = self.term.as_mut().filter(|term| !term.is_request_in_doubt) {
             term.asked.clear();
@@ -296,7 +295,7 @@ impl Replica {
         self.commit();
     }
 
-    /// Records that the last request of [`Self::next_isr`] got no answer.
+    /// Records that the last request of [`Self::next_isr`] got no response.
     pub fn isr_request_unanswered(&mut self) {
         if let Some(term) = &mut self.term {
             term.is_request_in_doubt = true;
@@ -341,7 +340,8 @@ impl Replica {
         let Some(term) = &self.term else {
             return;
         };
-        // What the leader began with may have been acknowledged, however few copies are left now.
+        // Inherited records may already be acknowledged, so they are committed even below a configured minimum ISR
+        // size, provided that half of the replicas are in sync.
         let needed = self.needed(term);
         let has_enough = term.isr.len() >= needed;
         if !has_enough && term.isr.len() < half(term.replicas.len()).min(needed) {
@@ -361,14 +361,14 @@ impl Replica {
         }
     }
 
-    /// How many copies must be in sync before anything new is committed.
+    /// Returns the minimum ISR size for committing new records.
     fn needed(&self, term: &Term) -> usize {
         self.in_sync_min
             .unwrap_or_else(|| half(term.replicas.len()))
     }
 }
 
-/// Half of the copies, so that of two either may fail.
+/// Returns the default minimum ISR size: half, rounded up, so that either of two replicas may fail.
 const fn half(copies: usize) -> usize {
     copies.div_ceil(2)
 }

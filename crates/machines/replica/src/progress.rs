@@ -1,4 +1,4 @@
-//! How far the followers have come.
+//! The leader's view of each follower's progress.
 
 use alloc::collections::BTreeMap;
 
@@ -6,27 +6,27 @@ use model::{Instant, NodeId, Offset};
 
 use crate::PATIENCE;
 
-/// The followers that were heard since the leader began.
+/// The followers that have fetched in the current leader epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Followers(BTreeMap<NodeId, Follower>);
 
 #[derive(Debug, Clone, Copy)]
 struct Follower {
-    /// The first offset on its disk.
+    /// The follower's log start offset.
     start: Offset,
-    /// One past the last record there.
+    /// The end offset of the follower's records on disk.
     end: Offset,
-    /// When it last had all that the leader had.
+    /// The last time that the follower had all of the leader's records.
     caught_up: Option<Instant>,
-    /// When it was last heard, and where the leader's log ended then.
+    /// The time of the last fetch, and the leader's end offset at that time.
     heard: (Instant, Offset),
-    /// Whether it must be heard again before it counts as keeping up.
+    /// True if the follower must fetch again before it counts as keeping up.
     is_disqualified: bool,
 }
 
 impl Followers {
-    /// A follower that has what the leader had when it last asked was caught up then, however much has
-    /// come since: under load it never has the very last record.
+    /// Records a fetch. A follower that has reached the leader's end offset as of its previous fetch counts as caught
+    /// up at that time, because under load it never has the very last record.
     pub(crate) fn note(&mut self, node: NodeId, end: Offset, own_end: Offset, now: Instant) {
         let before = self.0.get(&node).copied();
         let caught_up = match before {
@@ -58,7 +58,7 @@ impl Followers {
         self.0.retain(|node, _| !is_gone(node));
     }
 
-    /// Stops counting a follower as keeping up until it is heard again.
+    /// Stops counting a follower as keeping up until its next fetch.
     pub(crate) fn disqualify(&mut self, node: NodeId) {
         if let Some(follower) = self.0.get_mut(&node) {
             follower.is_disqualified = true;
@@ -81,19 +81,19 @@ impl Followers {
         self.0.get(&node).map_or(Offset::ZERO, |it| it.end)
     }
 
-    /// When a node last had all that there was.
+    /// Returns the last time that the follower was caught up.
     pub(crate) fn caught_up(&self, node: NodeId) -> Option<Instant> {
         self.0.get(&node).and_then(|it| it.caught_up)
     }
 
-    /// Whether a node has lately had all that there was.
+    /// Returns true if the follower was caught up within [`LAG_TIME_MAX`].
     pub(crate) fn keeps_up(&self, node: NodeId, now: Instant) -> bool {
         let follower = self.0.get(&node).filter(|it| !it.is_disqualified);
         let caught_up = follower.and_then(|it| it.caught_up);
         caught_up.is_some_and(|at| now.since(at) < PATIENCE)
     }
 
-    /// How many have everything up to here.
+    /// Returns the number of followers that have synced up to `end`.
     pub(crate) fn with(&self, end: Offset) -> usize {
         self.0.values().filter(|it| it.end >= end).count()
     }

@@ -1,4 +1,4 @@
-//! Users and rules that are added and removed.
+//! Commands that add and remove users and ACL rules.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -65,7 +65,7 @@ impl Catalog {
         if self.users.len() == 1 && !may_be_last {
             return Err(Refusal::LastUser);
         }
-        // A later user of the same name must not inherit them.
+        // A later user of the same name must not inherit these rules.
         Arc::make_mut(&mut self.acls).retain(|rule| rule.principal != name);
         self.delete_user(name)
     }
@@ -76,7 +76,7 @@ impl Catalog {
             &entry.principal,
             USER_NAME_BYTES_MAX,
         )?;
-        // One more than a name, for the '*' at its end.
+        // The limits allow one extra byte for a trailing '*'.
         match &entry.resource {
             Resource::Cluster => Ok(()),
             Resource::Topic(name) => {

@@ -1,4 +1,4 @@
-//! Which nodes keep copies, and who leads when one of them is down.
+//! Commands that change a partition's replicas, ISR and leader, and leader election when a node is fenced.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -12,7 +12,7 @@ use super::{limit, loss};
 use crate::{Catalog, Outcome, PartitionChange, PartitionState, Refusal, Topic};
 
 impl Catalog {
-    /// From now on commands and messages of this version may be used.
+    /// Enables the commands and messages of protocol `version`.
     pub(super) fn raise_version(&mut self, version: u8) -> Outcome {
         if version > self.version {
             self.version = version;
@@ -21,7 +21,7 @@ impl Catalog {
         Outcome::Done
     }
 
-    /// Whether these nodes can keep the copies of one partition.
+    /// Checks that `replicas` is a valid replica set of known nodes with room for another partition.
     pub(super) fn check_place(&self, replicas: &[NodeId]) -> Result<(), Refusal> {
         if replicas.is_empty() || replicas.len() > REPLICAS_MAX || !are_distinct(replicas) {
             return Err(Refusal::InvalidPartition);
@@ -38,7 +38,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Changes each partition that is still as the caller has seen it, and can be as is asked.
+    /// Applies each change that is valid and whose expected epoch is current. Skips the other changes.
     pub(super) fn change_partitions(&mut self, changes: &[PartitionChange]) -> Outcome {
         let mut by_topic: BTreeMap<TopicId, Vec<&PartitionChange>> = BTreeMap::new();
         for change in changes {
@@ -74,7 +74,7 @@ impl Catalog {
         Outcome::Done
     }
 
-    /// The partition after a change, if that is news and possible.
+    /// Returns the partition's state after `change`, or `None` if the change is stale, invalid or a no-op.
     fn changed_to(
         &self,
         state: &PartitionState,
@@ -95,7 +95,7 @@ impl Catalog {
             || !(is_placed || self.check_place(&change.replicas).is_ok())
             || !next.can_be(change.leader, &change.isr)
             || !change.isr.iter().any(|id| state.isr.contains(id))
-            // It was in sync a moment ago, and is down.
+            // A node that was fenced after it caught up must not join the ISR.
             || change.isr.iter().any(|id| is_down(id) && !state.isr.contains(id))
         {
             return None;
@@ -107,8 +107,8 @@ impl Catalog {
         Some(next)
     }
 
-    /// A node that is down leaves the ISR of every partition of which another node has everything, and what
-    /// it led is led by one of those. Says whether anything has changed.
+    /// Removes a fenced node from every ISR that has another member, and elects new leaders where it led. Returns true
+    /// if anything changed.
     pub(super) fn step_back(&mut self, id: NodeId) -> bool {
         let is_shared = |state: &PartitionState| state.isr.contains(&id) && state.isr.len() > 1;
         let shared = self.held_by(id).filter(|(_, _, state)| is_shared(state));
@@ -130,7 +130,7 @@ impl Catalog {
     }
 }
 
-/// The home leads, if it has everything; else the highest id that has.
+/// Elects the preferred leader if it is in the ISR, and otherwise the ISR member with the highest id.
 fn elect(state: &mut PartitionState) {
     let home = state.home().filter(|home| state.isr.contains(home));
     state.leader = home.or_else(|| state.isr.iter().copied().max());

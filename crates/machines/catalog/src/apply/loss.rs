@@ -1,4 +1,4 @@
-//! What becomes of the partitions of a node that is gone, or of its disk.
+//! Reassigns partitions when a node is removed or loses its disk.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -9,13 +9,13 @@ use model::{LeaderEpoch, NodeId, PartitionId, PartitionIndex};
 use crate::{Catalog, PartitionState, Refusal, Topic};
 
 impl Catalog {
-    /// Refuses when records would be lost with the node that are nowhere else.
+    /// Refuses if the node is the only in-sync replica of a partition, unless the loss is `accepted`.
     pub(super) fn check_loss(&self, id: NodeId, accepted: bool) -> Result<(), Refusal> {
         if accepted {
             return Ok(());
         }
         let held = self.only_on(id);
-        // Nobody can delete the internal topic, whose partitions stand for what their leaders keep.
+        // The internal topic of consumer groups cannot be deleted, so it gets a different error.
         let of_users = held.iter().filter(|topic| topic.name.is_of_users());
         match (of_users.count(), held.len()) {
             (0, 0) => Ok(()),
@@ -24,7 +24,7 @@ impl Catalog {
         }
     }
 
-    /// Takes a node out of all partitions. Those that lay nowhere else get a new home, without records.
+    /// Removes a node from all replica sets. A partition that had no other replica restarts empty on another node.
     pub(super) fn move_away(&mut self, id: NodeId) -> Result<(), Refusal> {
         let nowhere_else = |state: &PartitionState| state.replicas.iter().all(|other| *other == id);
         let homeless = self.held_where(id, nowhere_else);
@@ -42,21 +42,21 @@ impl Catalog {
         Ok(())
     }
 
-    /// Forgets what the disk of a node had. Its partitions are led by others, or again and empty.
+    /// Removes a node that lost its disk from every ISR. Its partitions get another leader, or restart empty.
     pub(super) fn start_over(&mut self, id: NodeId) {
         for topic in self.topics_on(id) {
             self.alter_partitions(&topic, |_, state| leave_isr(state, id));
         }
     }
 
-    /// The topics of the partitions of which no other node has everything, once for each.
+    /// Returns the topic of each partition whose only in-sync replica is this node.
     fn only_on(&self, id: NodeId) -> Vec<&Arc<Topic>> {
         let is_only = |state: &PartitionState| state.isr.iter().all(|other| *other == id);
         let held = self.held_by(id).filter(|(_, _, state)| is_only(state));
         held.map(|(topic, _, _)| topic).collect()
     }
 
-    /// The partitions of a node for which this holds, by topic's name and index.
+    /// Returns the node's partitions that match the predicate, ordered by topic name and index.
     fn held_where(&self, id: NodeId, holds: impl Fn(&PartitionState) -> bool) -> Vec<PartitionId> {
         let held = self.held_by(id).filter(|(_, _, state)| holds(state));
         let ids = held.map(|(topic, index, _)| PartitionId {
@@ -75,8 +75,7 @@ impl Catalog {
             .collect()
     }
 
-    /// Changes partitions of a topic, in the order of their indices, as part of the command whose
-    /// revision is next.
+    /// Applies `change` to each partition of a topic, in index order. The caller must increment the revision.
     pub(crate) fn alter_partitions(
         &mut self,
         topic: &Topic,
@@ -100,8 +99,8 @@ impl Catalog {
     }
 }
 
-/// What the node had of a partition is gone. If it alone had everything, another copy begins a new leader epoch
-/// with what it has; if there is no other, the same node with nothing.
+/// Removes a replica that lost its data from the ISR. If it was the only member, another replica starts a new leader
+/// epoch with the records it has (an unclean election). Without another replica, the same node restarts empty.
 fn leave_isr(state: &mut PartitionState, id: NodeId) {
     let was_in = state.isr.contains(&id);
     state.isr.retain(|replica| *replica != id);

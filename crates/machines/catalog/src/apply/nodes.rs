@@ -1,4 +1,4 @@
-//! Nodes that are watched, drained, removed, or get another disk.
+//! Commands that fence, drain and remove nodes, or replace their disks.
 
 use alloc::sync::Arc;
 
@@ -55,7 +55,7 @@ impl Catalog {
         lose_partitions: bool,
     ) -> Result<Outcome, Refusal> {
         let node = self.known(id)?;
-        // A late repeat must not give up the directory that came after.
+        // A delayed retry must not discard the replacement disk.
         if node.incarnation != seen {
             return Err(Refusal::Stale);
         }
@@ -82,7 +82,7 @@ impl Catalog {
         }
     }
 
-    /// Changes a node, and the revision if that makes a difference.
+    /// Updates a node, and increments the revision if the node changed.
     fn put_node(&mut self, before: &Node, change: impl FnOnce(&mut Node)) {
         let mut node = before.clone();
         change(&mut node);

@@ -1,4 +1,4 @@
-//! Who a node is that has started.
+//! Registers a node at boot, and checks its id against its data directory.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -19,7 +19,7 @@ impl Catalog {
         }
     }
 
-    /// The data directory is known. It may be the node's own, or an older copy of it.
+    /// Registers a known data directory, unless it is a stale copy or is in use.
     fn register_again(&mut self, node: &Node, start: &Registration) -> Result<Outcome, Refusal> {
         if start.id.is_some_and(|id| id != node.id) {
             let registered = node.id;
@@ -41,7 +41,7 @@ impl Catalog {
         self.start(node, start)
     }
 
-    /// The data directory is new, and wants this id.
+    /// Registers a new data directory under the requested id.
     fn register_as(&mut self, id: NodeId, start: &Registration) -> Result<Outcome, Refusal> {
         if self.is_removed(id) {
             return Err(Refusal::Removed(id));
@@ -84,7 +84,7 @@ impl Catalog {
         Ok(answer)
     }
 
-    /// Writes down a start that was found to be right.
+    /// Records a validated boot as the node's next incarnation.
     fn start(&mut self, node: &Node, start: &Registration) -> Result<Outcome, Refusal> {
         let node = Node {
             storage: start.storage,

@@ -1,4 +1,4 @@
-//! Topics whose batches are signed, and the keys of the nodes that sign.
+//! Commands for signed topics and the nodes' signing keys.
 
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -8,7 +8,7 @@ use model::{NodeId, TopicId};
 use super::choose;
 use crate::{Catalog, Outcome, PublicKey, Refusal};
 
-/// A node gets a new key with a new disk, which is rare.
+/// A node gets a new key only with a new disk, so this limit is generous.
 const KEYS_PER_NODE_MAX: usize = 64;
 
 impl Catalog {
@@ -16,7 +16,7 @@ impl Catalog {
         if self.is_signed(id) == is_on {
             return Ok(Outcome::Done);
         }
-        // Batches that are there have no signature, and nobody would take them.
+        // The existing batches are unsigned, so every node would reject them.
         if self.topic_by_id(id).is_some() || self.is_deleted(id) {
             return Err(Refusal::Invalid(
                 "whether a topic is signed is chosen when it is made".to_string(),

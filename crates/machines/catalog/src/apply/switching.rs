@@ -1,4 +1,4 @@
-//! Topics that change their mode.
+//! Commands that replace a topic by a successor with another mode or partition count.
 
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -10,13 +10,13 @@ use super::topics::{NewTopic, Placement};
 use crate::succession::former_name;
 use crate::{Catalog, Outcome, Refusal, Succession, Topic};
 
-/// The first version of commands and messages in which a topic can change its mode.
+/// The first protocol version in which a topic can change its mode.
 const VERSION_OF_SWITCHING: u8 = 4;
 
-/// The first in which a topic can go on with another number of partitions in the same mode.
+/// The first protocol version in which a topic can change its partition count.
 const VERSION_OF_REPARTITIONING: u8 = 7;
 
-/// The topic that is to go on in the place of another.
+/// The parameters of a successor topic.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Next<'a> {
     pub(super) id: TopicId,
@@ -26,7 +26,7 @@ pub(super) struct Next<'a> {
 }
 
 impl Catalog {
-    /// Another topic of this name goes on in this mode. All or nothing.
+    /// Atomically replaces topic `id` by a successor with the same name.
     pub(super) fn switch_mode(&mut self, id: TopicId, next: Next<'_>) -> Result<Outcome, Refusal> {
         if let Some(after) = self.succession(id) {
             let successor = self.topic_by_id(after.next).filter(|it| it.id == next.id);
@@ -69,12 +69,12 @@ impl Catalog {
         Ok(made)
     }
 
-    /// Takes the name from a topic.
+    /// Renames a superseded topic, which frees its name, and records its successor.
     fn retire(&mut self, topic: &Topic, next: TopicId, since: Timestamp) -> Result<(), Refusal> {
         let invalid = || Refusal::Invalid("the topic cannot be renamed".to_string());
         let name = former_name(topic.id).ok_or_else(invalid)?;
         let partitions = match topic.mode {
-            // At most PARTITIONS_PER_TOPIC_MAX.
+            // The cast is safe: the length is at most PARTITIONS_PER_TOPIC_MAX.
             Mode::Leader => topic.partitions.len() as u32,
             Mode::Gossip => self.next_slot,
         };
@@ -89,14 +89,14 @@ impl Catalog {
         self.preceded.insert_mut(next, topic.id);
         self.put_topic(Topic {
             name,
-            // With the command that makes the next one.
+            // Creating the successor increments the revision.
             changed: self.revision.saturating_add(1),
             ..topic.clone()
         });
         Ok(())
     }
 
-    /// A partition of a topic that was succeeded is complete, as its leader of this epoch says.
+    /// Records the final end offset of a partition of a superseded topic, as reported by the leader of `epoch`.
     pub(super) fn close_partition(
         &mut self,
         partition: PartitionId,

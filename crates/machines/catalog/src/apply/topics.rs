@@ -1,4 +1,4 @@
-//! Topics that are made, changed and deleted.
+//! Commands that create, configure and delete topics.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -21,10 +21,10 @@ use crate::{
     TopicChanges, TopicSettings,
 };
 
-/// The first version of commands and messages with gossiped topics.
+/// The first protocol version with gossip topics.
 const VERSION_OF_GOSSIP: u8 = 3;
 
-/// A topic that is asked for, as [`crate::Command::CreateTopic`] has it.
+/// The parameters of a topic to create.
 #[derive(Debug)]
 pub(super) struct NewTopic<'a> {
     pub(super) id: TopicId,
@@ -35,27 +35,23 @@ pub(super) struct NewTopic<'a> {
     pub(super) settings: &'a TopicSettings,
     pub(super) created: Timestamp,
     pub(super) places: Placement<'a>,
-    /// How many copies it is to have, if that was said.
+    /// The replication factor, if the request set one explicitly.
     pub(super) fixed: Option<u16>,
 }
 
-/// Where the partitions of a new topic go.
+/// The way to assign a new topic's partitions to nodes.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Placement<'a> {
-    /// All to this node.
+    /// All partitions on this node.
     AllOn(NodeId),
-    /// Where there is least, by the rules of `overlay`.
+    /// On the least loaded nodes, as chosen by [`overlay::placement`].
     Drawn,
-    /// Where the command says.
+    /// The replica sets given in the command.
     Chosen(&'a [Vec<NodeId>]),
 }
 
 impl Catalog {
-    /// On which nodes the partitions of a new topic would be placed now: for each those that keep a
-    /// copy, the home first.
-    ///
-    /// # Errors
-    /// [`Refusal::Partitions`], [`Refusal::NoPlace`] or [`Refusal::Limit`].
+    /// Returns the replica set that each partition of a new topic would get now, preferred leader first.
     pub fn preview(
         &self,
         topic: TopicId,
@@ -154,11 +150,11 @@ impl Catalog {
         choose(&mut self.compacted, id, false);
         choose(&mut self.signed, id, false);
         self.deleted.insert_mut(id);
-        // With the command that deletes it.
+        // The caller increments the revision.
         self.touched.note(self.revision.saturating_add(1), id);
     }
 
-    /// With the topics that had its name before.
+    /// Turns compaction on or off for a topic and its predecessors.
     pub(super) fn compact(&mut self, id: TopicId, is_on: bool) -> Result<Outcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         if self.is_compacted(id) == is_on {
@@ -246,7 +242,7 @@ impl Catalog {
             if !state.can_be(leader, isr) {
                 return Err(Refusal::InvalidPartition);
             }
-            // It was in sync a moment ago, and is down.
+            // A node that was fenced after it caught up must not join the ISR.
             let is_down = |id: &NodeId| catalog.node(*id).is_some_and(|node| node.fenced);
             if isr.iter().any(|id| is_down(id) && !state.isr.contains(id)) {
                 return Err(Refusal::Stale);
@@ -260,7 +256,7 @@ impl Catalog {
         })
     }
 
-    /// Changes one partition, if it is still as the caller has seen it.
+    /// Changes one partition if its epoch is still `expected_epoch`.
     pub(super) fn change_partition(
         &mut self,
         partition: PartitionId,
@@ -285,7 +281,7 @@ impl Catalog {
         Ok(Outcome::Topic(self.put_topic(topic)))
     }
 
-    /// Where these partitions would be placed, by the nodes' present loads.
+    /// Chooses replica sets for `partitions` based on the nodes' current load.
     pub(super) fn places(
         &self,
         partitions: &[PartitionId],
@@ -362,7 +358,7 @@ impl Catalog {
 
 impl NewTopic<'_> {
     fn check(&self, version: u8) -> Result<(), Refusal> {
-        // The logs of a gossiped topic are those of the nodes that publish, and nobody agrees on them.
+        // A gossip topic has no partitions in the catalog, only an origin log on each node that publishes.
         let is_possible = match self.mode {
             Mode::Leader => (1..=PARTITIONS_PER_TOPIC_MAX).contains(&self.partitions),
             Mode::Gossip if version < VERSION_OF_GOSSIP => return Err(Refusal::Mode),
@@ -382,7 +378,7 @@ impl NewTopic<'_> {
     }
 }
 
-/// The same command has come before, or another one that drew the same identity.
+/// Handles a creation whose topic id exists: a retry if the name matches, otherwise an id collision.
 fn made_already(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
     if present.name == *new.name {
         Ok(Outcome::Topic(Arc::clone(present)))
@@ -391,7 +387,7 @@ fn made_already(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Ref
     }
 }
 
-/// A partition as it begins: empty, so all of its nodes have everything.
+/// Returns the state of a new partition. It is empty, so all replicas are in sync.
 fn first_state(replicas: Vec<NodeId>) -> PartitionState {
     PartitionState {
         isr: replicas.clone(),

@@ -1,4 +1,4 @@
-//! A whole catalog, and what must hold in each.
+//! Encodes catalog snapshots, and validates them when decoding.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -73,7 +73,8 @@ impl Coded<Compact> for Catalog {
 }
 
 impl Catalog {
-    /// The oldest version of the format that can say all of this, so that older nodes can read it for as long as possible.
+    /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
+    /// possible.
     pub(super) fn format(&self) -> u8 {
         if !self.signed.is_empty() || !self.keys.is_empty() {
             VERSION_OF_SIGNING
@@ -90,7 +91,7 @@ impl Catalog {
         }
     }
 
-    /// What the later versions of the format have beyond the first.
+    /// Writes the fields that formats after the first have added.
     pub(super) fn write_additions(&self, format: u8, to: &mut Writer) {
         self.version.write(to);
         self.copies.size().write(to);
@@ -161,7 +162,7 @@ impl Catalog {
         from.check(is_sound, "catalog")
     }
 
-    /// Whether what came after a topic is there, and its ends are in order.
+    /// Returns true if a superseded topic and its successor both exist, and the end offsets are sorted by partition.
     fn is_followed(&self, (id, after): (&TopicId, &Arc<Succession>)) -> bool {
         let numbers = || after.ends.iter().map(|(index, _)| index);
         let is_former = |topic: &Arc<Topic>| topic.name.is_former();
@@ -182,7 +183,7 @@ impl PartitionState {
 }
 
 impl Catalog {
-    /// What holds after any commands, and is not written down by the form of the encoding alone.
+    /// Checks the invariants that commands preserve but the encoding does not enforce.
     fn is_sound(&self) -> bool {
         let mut topic_ids = self.topics_by_id.keys();
         let slots = self.nodes.values().map(|node| &node.slot);
@@ -202,7 +203,7 @@ fn are_distinct<'a, T: Ord + 'a>(mut things: impl Iterator<Item = &'a T>) -> boo
     things.all(|thing| seen.insert(thing))
 }
 
-/// A list that must be strictly ascending by `key`.
+/// Reads a list that must be strictly ascending by `key`.
 fn ascending<T: Coded<Compact>, K: Ord>(
     from: &mut Reader<'_>,
     key: fn(&T) -> &K,

@@ -1,5 +1,5 @@
-//! Every type field by field, in the order of its bytes; kinds of an enum by their first byte. What is
-//! written here must never change its meaning: logs and snapshots hold it. New kinds get new numbers.
+//! The field order of every type, and the tag byte of every enum variant. Raft logs and snapshots depend on these, so
+//! existing entries must never change. New variants get new tags.
 
 use alloc::string::ToString;
 use core::time::Duration;
@@ -106,10 +106,10 @@ coded! { Compact:
     struct PartitionState { replicas, isr, leader, leader_epoch, epoch => Self::is_sound }
 }
 
-/// The kind of [`Command::Guarded`] in the table above.
+/// The tag of [`Command::Guarded`] in the table above.
 const GUARDED: u8 = 27;
 
-/// Basis, digest and command. Guards do not nest, which bounds the recursion.
+/// Encoded as basis, digest and command. Guards do not nest, which bounds the recursion.
 impl Coded<Compact> for Guarded {
     fn write(&self, to: &mut Writer) {
         to.put(&self.basis).put(&self.digest).put(&self.command);
@@ -128,7 +128,7 @@ impl Coded<Compact> for Guarded {
     }
 }
 
-/// Exactly the text that it displays.
+/// Encoded as its `Display` text.
 impl Coded<Compact> for Site {
     fn write(&self, to: &mut Writer) {
         to.put(&self.to_string());
@@ -141,7 +141,7 @@ impl Coded<Compact> for Site {
     }
 }
 
-/// Seconds and nanoseconds.
+/// Encoded as seconds and nanoseconds.
 impl Coded<Compact> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&self.as_secs()).put(&self.subsec_nanos());

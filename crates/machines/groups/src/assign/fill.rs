@@ -1,4 +1,4 @@
-//! Third step: which partitions fill a quota.
+//! Step 3: picks the partitions that fill each quota.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -7,10 +7,10 @@ use model::{PartitionId, PartitionIndex, TopicId};
 
 use super::quota::Quotas;
 
-/// Lets every member keep what it holds up to its quota, and fills the rest in order.
+/// Lets each member keep its partitions up to its quota, and assigns the rest in index order.
 ///
 /// # Panics
-/// When the quotas are not as many as the partitions: then one would have no reader, or two.
+/// If the quotas do not add up to `count`, which would leave a partition with no owner or with two.
 pub(super) fn fill(
     topic: TopicId,
     count: u32,

@@ -1,9 +1,8 @@
-//! Second step: how many partitions of each topic every member of a class gets.
+//! Step 2: decides how many partitions of each topic each member of a class gets.
 //!
-//! A class of *n* members that gets *p* partitions of a topic gives `p / n` of them to everybody
-//! and one *extra* to `p % n` members. So every topic is even, and all topics together are when
-//! the extras are. What remains is to choose who gets the extras: members that hold more than
-//! `p / n` already, as far as evenness allows.
+//! If a class of *n* members gets *p* partitions of a topic, every member gets `p / n`, and `p % n` members get one
+//! *extra*. So each topic is balanced, and the totals are balanced if the extras are. As far as balance allows, extras
+//! go to members that already own more than `p / n`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,7 +13,7 @@ use super::share::Shares;
 use super::{Class, Holdings};
 use crate::insert::InsertAll;
 
-/// How many partitions of a topic each member gets; members that get none may be missing.
+/// The number of a topic's partitions for each member index. Members with none may be absent.
 pub(super) type Quotas = BTreeMap<usize, u32>;
 
 pub(super) fn quotas(
@@ -44,12 +43,12 @@ pub(super) fn quotas(
     quotas
 }
 
-/// One topic's extras that look for members.
+/// One topic's partition counts within a class.
 struct Demand {
     topic: TopicId,
     everybody: u32,
     extras: usize,
-    /// The members that hold more than everybody gets: an extra saves them a partition.
+    /// The members that own more than the base quota. An extra lets them keep a partition.
     keen: BTreeSet<usize>,
 }
 
@@ -79,11 +78,11 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
     class.topics.iter().filter_map(demand).collect()
 }
 
-/// Who gets an extra of which topic.
+/// The distribution of extra partitions among a class's members.
 struct Extras {
-    /// For each demand, the members that get one.
+    /// For each demand, the members that get an extra.
     of_topic: Vec<BTreeSet<usize>>,
-    /// How many extras each member has, the fewest first.
+    /// Pairs of (number of extras, member), fewest first.
     ranking: BTreeSet<(usize, usize)>,
     counts: BTreeMap<usize, usize>,
 }
@@ -103,7 +102,7 @@ impl Extras {
         extras
     }
 
-    /// First the keen, those with the fewest extras before others.
+    /// Gives extras to preferred members, starting with those that have the fewest.
     fn give_keen(&mut self, demand: &Demand) {
         let ranked = demand
             .keen
@@ -119,7 +118,7 @@ impl Extras {
         self.of_topic.push(lucky);
     }
 
-    /// Then the members with the fewest.
+    /// Gives the remaining extras to the members that have the fewest.
     fn give_rest(&mut self, place: usize, demand: &Demand) {
         let Some(receivers) = self.of_topic.get_mut(place) else {
             return;
@@ -134,8 +133,9 @@ impl Extras {
         lucky.into_iter().for_each(|member| self.change(member, 1));
     }
 
-    /// Moves one extra from the member with the most to the one with the fewest, while they are
-    /// two apart: the one that costs the fewest partitions. Each lowers the sum of the squares.
+    /// Moves one extra from the member with the most to the member with the fewest, if they differ by at least two.
+    /// Picks the topic that reassigns the fewest partitions. Each move lowers the sum of squares, so repeating it
+    /// terminates.
     fn even_out(&mut self, demands: &[Demand]) -> Option<()> {
         let (fewest, taker) = *self.ranking.first()?;
         let (most, giver) = *self.ranking.last()?;

@@ -1,4 +1,4 @@
-//! First step: how many partitions of each topic go to each class.
+//! Step 1: decides how many partitions of each topic go to each class.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -8,20 +8,19 @@ use model::TopicId;
 use super::{Class, Holdings};
 use crate::insert::InsertAll;
 
-/// How many partitions of a topic each class gets.
+/// Each class's share of each topic.
 pub(super) type Shares = BTreeMap<TopicId, Vec<Share>>;
 
-/// The part of one class in one topic.
+/// The number of a topic's partitions that one class gets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Share {
-    /// The class, by its place.
+    /// The index of the class.
     pub(super) class: usize,
-    /// How many partitions it gets.
     pub(super) partitions: u32,
 }
 
-/// Starts from what the classes hold, gives away what nobody holds, and moves single partitions
-/// from a class to another as long as that evens out the members' loads.
+/// Starts from the current assignment, distributes the unowned partitions, and then moves single partitions between
+/// classes while that improves the balance.
 pub(super) fn share(
     topics: &BTreeMap<TopicId, u32>,
     classes: &[Class],
@@ -29,7 +28,7 @@ pub(super) fn share(
 ) -> Shares {
     let mut loads: Vec<Load> = classes.iter().map(Load::of).collect();
     let mut shares = held(topics, classes, holdings, &mut loads);
-    // Topics that few can take come first: there is less choice for them.
+    // Handle the topics with the fewest subscribing classes first, because they leave the least choice.
     let mut by_choice: Vec<TopicId> = shares.keys().copied().collect();
     by_choice.sort_unstable_by_key(|topic| (shares.get(topic).map_or(0, Vec::len), *topic));
     for topic in by_choice {
@@ -49,7 +48,7 @@ pub(super) fn share(
     shares
 }
 
-/// The load of a class: its partitions over its members, one partition at most from even.
+/// A class's partition count. Its members' counts differ by at most one.
 struct Load {
     partitions: usize,
     members: usize,
@@ -63,12 +62,12 @@ impl Load {
         }
     }
 
-    /// What its least loaded member has.
+    /// Returns the partition count of the least loaded member.
     const fn least(&self) -> usize {
         self.partitions / self.members
     }
 
-    /// What its most loaded member has.
+    /// Returns the partition count of the most loaded member.
     const fn most(&self) -> usize {
         self.partitions.div_ceil(self.members)
     }
@@ -114,7 +113,7 @@ fn held(
     shares
 }
 
-/// Gives each partition that nobody holds to the class with the lightest member.
+/// Gives each unowned partition to the class with the least loaded member.
 fn give_rest(of_topic: &mut [Share], count: u32, loads: &mut [Load]) {
     let given: u32 = of_topic.iter().map(|share| share.partitions).sum();
     let least = |loads: &[Load], class: usize| loads.get(class).map_or(0, Load::least);
@@ -137,8 +136,8 @@ fn give_rest(of_topic: &mut [Share], count: u32, loads: &mut [Load]) {
     }
 }
 
-/// Moves partitions of one topic from the heaviest to the lightest class until their members are
-/// within one. Each move lowers the sum of the squares of all loads, so this comes to an end.
+/// Moves a topic's partitions from the most to the least loaded class, until their members differ by at most one. Each
+/// move lowers the sum of the squared loads, so the loop terminates.
 fn even_out(of_topic: &mut [Share], loads: &mut [Load]) -> bool {
     let mut moved = false;
     while move_one(of_topic, loads).is_some() {

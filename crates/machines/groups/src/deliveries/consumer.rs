@@ -1,4 +1,4 @@
-//! One consumer's unfinished records.
+//! One consumer's uncommitted records and session.
 
 use alloc::collections::BTreeMap;
 use core::ops::{Range, RangeInclusive};
@@ -14,23 +14,23 @@ use super::pace::{Batch, Pace};
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Consumer {
     pub(super) holds: BTreeMap<PartitionId, Hold>,
-    /// The last answer with records and its cursor, unless the consumer reads ahead.
+    /// The batch in progress and its cursor. `None` if the consumer reads ahead.
     pub(super) batch: Option<(Batch, Cursor)>,
     /// Set once this consumer or its group has had a timeout.
     pub(super) pace: Option<Pace>,
     pub(super) heard: Instant,
-    /// The time of its last commit.
+    /// The time of the last commit.
     pub(super) progressed: Instant,
     pub(super) requested_session: Duration,
     /// The session timeout in effect.
     pub(super) session: Duration,
-    /// Whether it has committed before, or limits its uncommitted records.
+    /// True if the consumer has committed before, or limits its uncommitted records.
     pub(super) will_commit: bool,
-    /// Whether another member has taken its unfinished records since its last poll.
+    /// True if another member has taken over this consumer's uncommitted records since its last poll.
     pub(super) is_displaced: bool,
-    /// Whether a late commit has moved a partition that it is reading.
+    /// True if another consumer's late commit has advanced a partition that this consumer reads.
     pub(super) is_overtaken: bool,
-    /// Whether its poll waits for its own commits.
+    /// True if the consumer's poll is blocked by its limit on uncommitted records.
     pub(super) is_throttled: bool,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Consumer {
 #[derive(Debug)]
 pub(super) struct Hold {
     pub(super) offsets: Range<Offset>,
-    /// The time at which the partition's new owner first asked for it.
+    /// The time at which the partition's new owner first claimed it.
     pub(super) wanted: Option<Instant>,
 }
 
@@ -56,7 +56,8 @@ impl Consumer {
         self.pace
     }
 
-    /// Shortens the holds in a topic to what `after` covers. Returns whether an awaited hold has ended.
+    /// Shortens the holds in a topic to end at `after`. Returns true if this ends a hold that another member is waiting
+    /// for.
     pub(super) fn keep_up_to(&mut self, topic: TopicId, after: Option<&Cursor>) -> bool {
         let mut is_awaited = false;
         let ended = self.holds.extract_if(partitions_of(topic), |id, hold| {
@@ -68,7 +69,7 @@ impl Consumer {
         is_awaited
     }
 
-    /// Shortens a hold by a commit. Returns whether a poll was waiting for that.
+    /// Removes the committed records from a hold. Returns true if a waiting poll can now proceed.
     pub(super) fn commit(&mut self, partition: PartitionId, next: Offset) -> bool {
         let hold = self.holds.get_mut(&partition);
         let Some(hold) = hold.filter(|hold| next > hold.offsets.start) else {
@@ -83,7 +84,7 @@ impl Consumer {
         is_awaited | core::mem::take(&mut self.is_throttled)
     }
 
-    /// Notes that another member wants a held partition. Returns whether that member must still wait.
+    /// Records that another member claims a held partition. Returns true if that member must keep waiting.
     pub(super) fn defends(&mut self, now: Instant, partition: PartitionId) -> bool {
         // A consumer that has never committed may not intend to.
         let timeout = match self.will_commit {
@@ -103,7 +104,7 @@ impl Consumer {
         counts.fold(0, u64::saturating_add)
     }
 
-    /// Returns whether the consumer may be processing records, or about to ask for some.
+    /// Returns true if the consumer may be processing records or about to poll.
     pub(super) fn is_active(&self, now: Instant) -> bool {
         self.batch.is_some() || now.since(self.heard) < self.session
     }

@@ -9,9 +9,9 @@ use core::time::Duration;
 use model::Instant;
 use model::limits::{POLL_RECORDS_MAX, SESSION_TIMEOUT_MAX};
 
-/// The first batch of a member that takes over from one that timed out.
+/// The maximum size of the first batch after taking over from a member that timed out.
 const TAKEOVER_RECORDS: usize = 16;
-/// The factor by which the limit grows at most from one batch to the next.
+/// The maximum factor by which the batch limit grows from one batch to the next.
 const GROWTH_MAX: usize = 8;
 /// An extended session stays in effect for this many times its length.
 const EXTENSION_LIFETIME: u32 = 10;
@@ -20,7 +20,7 @@ const EXTENSION_LIFETIME: u32 = 10;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Batch {
     pub(super) records: usize,
-    /// Whether a pace limited its size.
+    /// True if pacing limited the batch's size.
     pub(super) is_paced: bool,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Pace {
     fastest: Duration,
     /// The expected processing time of the next batch.
     expected: Duration,
-    /// A session that covers the longest recent batch, and when it stops applying.
+    /// A session timeout long enough for the slowest recent batch, and the time when it stops applying.
     extension: (Duration, Instant),
 }
 
@@ -47,23 +47,24 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Returns the session timeout for a consumer that asked for `requested`.
+    /// Returns the session timeout to use instead of `requested`, which may be longer.
     pub(super) fn session(&self, now: Instant, requested: Duration) -> Duration {
         let needed = self.extended(now).max(2 * self.expected);
         if needed <= requested {
             return requested;
         }
-        // Whole seconds, so that jitter does not change the membership at every poll.
+        // Round up to whole seconds, so that jitter does not change the membership at every poll.
         Duration::from_secs(needed.as_secs() + 1).min(SESSION_TIMEOUT_MAX)
     }
 
-    /// Returns the pace that a new member starts with. One long pause of another member does not extend its session.
+    /// Returns the pace for a new member. It omits the session extension, so one member's long pause does not affect
+    /// others.
     pub(super) fn inherited(self) -> Self {
         let extension = Self::default().extension;
         Self { extension, ..self }
     }
 
-    /// Starts small after another member did not finish `lost` within its session.
+    /// Lowers the batch limit after another member failed to finish `lost` within its session.
     pub(super) fn take_over(&mut self, lost: Batch) {
         let records = match lost.is_paced {
             true => (lost.records / 4).clamp(1, TAKEOVER_RECORDS),
@@ -72,7 +73,7 @@ impl Pace {
         self.records_max = self.records_max.min(records);
     }
 
-    /// Adapts to a batch that outlasted the session. The next one is small, to measure the fixed cost.
+    /// Adapts to a batch that outlasted the session. The next batch is small, to measure the fixed cost.
     pub(super) fn time_out(
         &mut self,
         now: Instant,
@@ -122,7 +123,8 @@ impl Pace {
     }
 }
 
-/// Returns how many records take `target` if `records` took `took`, rounded to the nearest.
+/// Returns the number of records that can be processed in `target`, given that `records` needed `took`. Rounds to the
+/// nearest.
 fn fitting(records: usize, took: Duration, target: Duration) -> usize {
     let took = took.as_nanos().max(1);
     let fitting = (records as u128 * target.as_nanos() + took / 2) / took;

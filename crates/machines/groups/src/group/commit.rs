@@ -1,4 +1,4 @@
-//! How far the group has read.
+//! Handles offset commits.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::outbox::Write;
 use crate::{Answer, Commit, CommitRequest, Error, Fence, StateRecord, Token};
 
 impl Group {
-    /// Remembers where the group goes on, and answers when it is on disk.
+    /// Stores committed offsets, and replies once they are on disk.
     pub(crate) fn commit(&mut self, cx: &mut Context<'_>, token: Token, request: CommitRequest) {
         let fence = request.fence.as_ref();
         if let Err(error) = self.check_committer(cx, fence) {
@@ -46,8 +46,8 @@ impl Group {
         self.write_commits(cx, token, records, Answer::Committed(results));
     }
 
-    /// Remembers where the group begins where it has no commit, nor one on its way. What that is must not depend on who
-    /// reads first, nor on when.
+    /// Stores initial offsets for partitions without a persisted or in-flight commit. This makes the group's starting
+    /// point independent of which member reads first, and when.
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>, token: Token, mut request: CommitRequest) {
         if let Err(error) = self.check_committer(cx, request.fence.as_ref()) {
             return cx.out.refuse(token, error);
@@ -102,7 +102,7 @@ impl Group {
             (Some(fence), _) if self.lapsed.has(fence) => Ok(()),
             (Some(fence), state) => {
                 self.check(fence)?;
-                // A member that has joined but not synced does not know what it may commit.
+                // A member that has joined but not synced does not know its partitions yet.
                 if matches!(state, State::Completing { .. }) {
                     return Err(Error::RebalanceInProgress);
                 }
@@ -129,7 +129,8 @@ impl Group {
         }
     }
 
-    /// A leader's assignment cannot be read here, so its members are taken at their word.
+    /// Returns true if the member owns the partition. A client leader's assignment is opaque, so its members are
+    /// trusted.
     fn may_commit(&self, fence: &Fence, partition: PartitionId) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
             return self.lapsed.held(fence, partition);

@@ -1,4 +1,4 @@
-//! Members come, and come again.
+//! Handles join requests.
 
 use model::Instant;
 use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX};
@@ -8,7 +8,7 @@ use crate::member::{Member, Waiting};
 use crate::{Answer, CandidateMember, Error, Join, Joined, MemberId, Token};
 
 impl Group {
-    /// Lets somebody join. A refusal changes nothing, but that an id may have been reserved.
+    /// Handles a join. A refused join changes nothing, except that it may reserve a member id.
     pub(crate) fn join(&mut self, cx: &mut Context<'_>, token: Token, join: Join) {
         if let Err(error) = self.try_join(cx, token, join) {
             cx.out.refuse(token, error);
@@ -80,7 +80,7 @@ impl Group {
             .is_some_and(|m| m.assigns == join.assigns);
         let answered_at_once = match self.state {
             State::Completing { .. } => unchanged,
-            // A leader that joins again in peace asks to assign again.
+            // When the leader rejoins a stable group, it is requesting a rebalance.
             State::Stable => unchanged && !self.is_leading_client(id),
             State::Empty { .. } | State::Preparing { .. } => false,
         };
@@ -97,7 +97,7 @@ impl Group {
         Ok(())
     }
 
-    /// A new process takes a static member's place. The old one is fenced from now on.
+    /// Replaces a static member by a new process with the same instance id, and fences the old process.
     fn replace_static(
         &mut self,
         cx: &mut Context<'_>,
@@ -134,7 +134,8 @@ impl Group {
         Ok(())
     }
 
-    /// Whether the group can take what `join` brings, instead of what `except` has.
+    /// Checks that the joining member's protocols are compatible and its metadata fits. `except` is the member it
+    /// replaces.
     fn check_room(&self, join: &Join, except: Option<&MemberId>) -> Result<(), Error> {
         if !self.members.is_compatible(&join.assigns, except) {
             return Err(Error::InconsistentProtocol);
@@ -150,7 +151,7 @@ impl Group {
         }
     }
 
-    /// What a member is told that takes part in the present generation.
+    /// Builds the join response for a member of the current generation.
     pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> Answer {
         let member = self.members.get(id);
         let leads = self.is_leading_client(id);
@@ -176,7 +177,7 @@ impl Group {
         })
     }
 
-    /// Tells it, as soon as it is stored.
+    /// Sends the join response once the membership is persisted.
     fn tell_joined(&mut self, cx: &mut Context<'_>, token: Token, id: &MemberId, skip: bool) {
         let answer = self.joined(id, skip);
         if let Some(ticket) = self.unwritten {
@@ -185,8 +186,8 @@ impl Group {
         cx.out.reply_after(self.unwritten, (token, answer));
     }
 
-    /// Lets a member wait. A request of its that waited before is told to come again: its client
-    /// has asked again and does not wait for it any more.
+    /// Parks a member's request. An earlier parked request, which the client has abandoned, fails with
+    /// `RebalanceInProgress`.
     pub(super) fn wait(&mut self, cx: &mut Context<'_>, id: &MemberId, waiting: Waiting) {
         if let Some(given_up) = self.members.set_waiting(id, waiting) {
             cx.out.refuse(given_up, Error::RebalanceInProgress);

@@ -1,7 +1,7 @@
-//! Members whose session has ended while nobody has taken their partitions over.
+//! Members whose session has expired, but whose partitions have not been reassigned.
 //!
-//! Such a member was only slow. What it says it has finished is true, and nobody else has begun with it: its commits
-//! count until somebody else is given its partitions, or the group's position is set from outside.
+//! Such a member may merely be slow, and no other member has started on its records. So its commits are accepted until
+//! its partitions are reassigned or the group's offsets are reset.
 
 use alloc::collections::BTreeMap;
 
@@ -10,28 +10,28 @@ use model::PartitionId;
 use crate::member::Member;
 use crate::{Fence, MemberId};
 
-/// Silent members of the present assignment, each with the generation that it was last told.
+/// The expired members of the current assignment, each with its last generation.
 #[derive(Debug, Default)]
 pub(super) struct Lapsed(BTreeMap<MemberId, (u32, Member)>);
 
 impl Lapsed {
-    /// This member's session has ended.
+    /// Records a member whose session has expired.
     pub(super) fn add(&mut self, generation: u32, member: Member) {
         self.0.insert(member.id.clone(), (generation, member));
     }
 
-    /// Others have the partitions now, or the group begins elsewhere.
+    /// Forgets all expired members, after a reassignment or an offset reset.
     pub(super) fn forget(&mut self) {
         self.0.clear();
     }
 
-    /// Whether the speaker is such a member.
+    /// Returns true if the sender is an expired member.
     pub(super) fn has(&self, fence: &Fence) -> bool {
         self.get(fence).is_some()
     }
 
-    /// Whether the speaker held the partition. A client leader's assignment cannot be read here, so its members are
-    /// taken at their word.
+    /// Returns true if the sender owned the partition. A client leader's assignment is opaque, so its members are
+    /// trusted.
     pub(super) fn held(&self, fence: &Fence, partition: PartitionId) -> bool {
         self.get(fence).is_some_and(|member| {
             let held = member.assignment.partitions();

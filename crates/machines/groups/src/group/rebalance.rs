@@ -1,4 +1,4 @@
-//! From one generation to the next.
+//! Rebalances: the transition from one generation to the next.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -18,11 +18,11 @@ use crate::record::Assigner;
 use crate::topics::Topics;
 use crate::{Assignment, MemberId};
 
-/// The wire writes a generation as a signed 32-bit number.
+/// The wire protocol encodes a generation as a signed 32-bit integer.
 const GENERATION_MAX: u32 = i32::MAX as u32;
 
 impl Group {
-    /// Begins a rebalance, unless one has begun.
+    /// Starts a rebalance, unless one is in its join phase.
     pub(super) fn prepare(&mut self, cx: &mut Context<'_>) {
         let initial = match self.state {
             State::Preparing { .. } => return,
@@ -45,8 +45,7 @@ impl Group {
         self.wake_at(deadline);
     }
 
-    /// The first rebalance of an empty group waits a little after each member that comes, because
-    /// more will follow.
+    /// Extends the first rebalance of an empty group after each new member, because more members are likely to follow.
     pub(super) fn delay_initial(&mut self, cx: &Context<'_>) {
         let State::Preparing {
             deadline,
@@ -70,7 +69,7 @@ impl Group {
         }
     }
 
-    /// Ends the join phase when nobody is missing.
+    /// Ends the join phase if all members have joined or the deadline has passed.
     pub(super) fn complete_if_joined(&mut self, cx: &mut Context<'_>) {
         let State::Preparing {
             earliest, deadline, ..
@@ -87,7 +86,7 @@ impl Group {
         }
     }
 
-    /// Topics were made, deleted or enlarged: rebalances if the assignment no longer fits.
+    /// Rebalances if created, deleted or enlarged topics make the assignment incomplete or stale.
     pub(crate) fn on_topics_changed(&mut self, cx: &mut Context<'_>) {
         if self.is_assigned_by_server() && self.assigned() != self.assignable(cx.topics) {
             self.prepare(cx);
@@ -95,7 +94,7 @@ impl Group {
         }
     }
 
-    /// How many partitions of each topic are assigned.
+    /// Returns the number of assigned partitions per topic.
     fn assigned(&self) -> BTreeMap<TopicId, u32> {
         let mut counts = BTreeMap::new();
         let shares = self
@@ -108,7 +107,7 @@ impl Group {
         counts
     }
 
-    /// How many partitions of each topic that somebody wants there are.
+    /// Returns the partition count of each subscribed topic.
     fn assignable(&self, topics: &Topics) -> BTreeMap<TopicId, u32> {
         let wanted = self
             .members
@@ -117,7 +116,8 @@ impl Group {
         wanted.filter_map(|name| topics.get(name)).insert_all()
     }
 
-    /// Static members may be slow: they keep their place until their session ends.
+    /// Removes the dynamic members that missed the deadline, and ends the join phase. Static members stay until their
+    /// session expires.
     fn complete_without_laggards(&mut self, cx: &mut Context<'_>) {
         let laggards = self
             .members
@@ -162,7 +162,8 @@ impl Group {
         self.store(cx, Vec::new());
     }
 
-    /// The coordinator assigns. The leader is one that assigns nothing.
+    /// Assigns partitions on the coordinator. A `ByServer` member becomes the nominal leader, so that no client
+    /// assigns.
     fn assign_all(&mut self, cx: &mut Context<'_>) {
         self.state = State::Stable;
         self.assigner = Assigner::Coordinator;
@@ -178,7 +179,7 @@ impl Group {
         self.tell_all_joined(cx);
     }
 
-    /// One of the clients is to assign: the last leader, if it is still here.
+    /// Elects the client that will assign partitions, preferring the previous leader.
     fn elect(&mut self, cx: &mut Context<'_>) {
         let deadline = cx.now.after(self.rebalance_timeout());
         self.state = State::Completing { deadline };
@@ -198,7 +199,7 @@ impl Group {
         self.tell_all_joined(cx);
     }
 
-    /// Stores the new generation, and then tells it to everybody who has joined.
+    /// Persists the new generation, then replies to all waiting joins.
     fn tell_all_joined(&mut self, cx: &mut Context<'_>) {
         if let Some(member) = self.members.iter().next() {
             self.protocol_type = Arc::from(member.assigns.protocol_type());
@@ -214,7 +215,7 @@ impl Group {
         }
     }
 
-    /// The protocol that all clients know and most like best; of equals the first by name.
+    /// Returns the protocol that all clients support and most prefer. Ties go to the first by name.
     pub(super) fn vote(&self) -> Option<Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = self
             .members
@@ -234,7 +235,7 @@ impl Group {
             .map(|(name, _)| name.clone())
     }
 
-    /// The coordinator's assignment.
+    /// Runs the sticky assignor on the members' subscriptions.
     fn computed(&self, cx: &Context<'_>) -> Vec<(MemberId, Arc<[PartitionId]>)> {
         let ids = |member: &Member| {
             let found = member

@@ -1,4 +1,4 @@
-//! Members live, leave and die.
+//! Handles heartbeats, leave requests, session expiry and group deletion.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -10,7 +10,6 @@ use crate::member::{Member, Waiting};
 use crate::{Answer, Departure, Error, Fence, Leave, MemberId, Token};
 
 impl Group {
-    /// A member says that it lives.
     pub(crate) fn heartbeat(&mut self, cx: &mut Context<'_>, token: Token, fence: &Fence) {
         let result = self.try_heartbeat(cx, fence);
         cx.out.reply(token, result);
@@ -31,7 +30,7 @@ impl Group {
         }
     }
 
-    /// Some members stop; the rest rebalance once.
+    /// Removes the listed members, and starts a single rebalance.
     pub(crate) fn leave(&mut self, cx: &mut Context<'_>, token: Token, leave: Leave) {
         let members_before = self.members.len();
         let mut results = Vec::with_capacity(leave.members.len());
@@ -62,7 +61,7 @@ impl Group {
         Ok(())
     }
 
-    /// Removes a member. What it waits for is refused.
+    /// Removes a member, and fails its parked request.
     pub(super) fn remove(&mut self, cx: &mut Context<'_>, id: &MemberId) {
         self.take_out(cx, id);
     }
@@ -75,7 +74,7 @@ impl Group {
         Some(member)
     }
 
-    /// Rebalances when there were more members before.
+    /// Starts a rebalance if members were removed.
     fn after_loss(&mut self, cx: &mut Context<'_>, members_before: usize) {
         if self.members.len() < members_before {
             self.prepare(cx);
@@ -83,7 +82,7 @@ impl Group {
         self.complete_if_joined(cx);
     }
 
-    /// Does what is due.
+    /// Expires reserved ids, sessions, rebalance deadlines and the retention of an empty group.
     pub(crate) fn on_time(&mut self, cx: &mut Context<'_>) {
         let members_before = self.members.len();
         self.reserved.retain(|_, until| *until > cx.now);
@@ -123,14 +122,14 @@ impl Group {
             .min()
     }
 
-    /// Forgets everything. If that cannot be stored, it is tried again after another retention.
+    /// Deletes an expired group's state. If the write fails, it is retried after another retention period.
     fn expire(&mut self, cx: &mut Context<'_>) {
         self.state = State::Empty { since: cx.now };
         self.lapsed.forget();
         self.erase(cx, Vec::new());
     }
 
-    /// Somebody wants the group gone.
+    /// Deletes the group if it has no members.
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, token: Token) {
         if self.members.is_empty() && self.reserved.is_empty() {
             self.lapsed.forget();
@@ -141,8 +140,8 @@ impl Group {
     }
 }
 
-/// How long an empty group is remembered; long enough that one being forgotten is not forgotten
-/// again before its deletion is stored.
+/// Returns the retention time of an empty group. It is at least a second, so that a group does not expire again while
+/// its deletion is in flight.
 pub(super) fn retention(cx: &Context<'_>) -> Duration {
     cx.options.commit_retention.max(Duration::from_secs(1))
 }

@@ -1,4 +1,4 @@
-//! What the group stores, and what it does when that has worked or failed.
+//! Persists and restores a group, and handles the results of writes.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use crate::restore::StoredGroup;
 use crate::{GroupName, StateRecord, Ticket};
 
 impl Group {
-    /// A group as it was stored. Its members have a whole session timeout to report.
+    /// Restores a group from storage. Each member gets a full session timeout to reconnect.
     pub(crate) fn restore(cx: &Context<'_>, name: GroupName, stored: StoredGroup) -> Self {
         let mut group = Self::new(name, cx.now);
         group.commits = Commits::restore(stored.commits);
@@ -46,7 +46,7 @@ impl Group {
         };
     }
 
-    /// Everything about the group that is on disk, for rewriting the topic.
+    /// Returns the group's persisted state, for compacting the internal topic.
     pub(crate) fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         let membership = self
             .stored
@@ -66,8 +66,8 @@ impl Group {
         membership.into_iter().chain(commits)
     }
 
-    /// Stores the members as they are. The replies wait for that, and so does everybody who asks
-    /// in the meantime.
+    /// Persists the membership. `replies`, and the replies to joins and syncs that arrive meanwhile, wait for the
+    /// write.
     pub(super) fn store(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) -> Ticket {
         let membership = Membership {
             generation: self.generation,
@@ -94,7 +94,7 @@ impl Group {
         ticket
     }
 
-    /// Deletes all that is stored, or on its way to be.
+    /// Writes tombstones for all persisted and in-flight state of the group.
     pub(super) fn erase(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) {
         let mut records = self.deletions(self.commits.partitions());
         if !self.stored.is_vacant() {
@@ -107,13 +107,13 @@ impl Group {
         self.write_deletions(cx, records, replies);
     }
 
-    /// A topic is gone, and with it every position in it.
+    /// Deletes the group's commits in a deleted topic.
     pub(crate) fn erase_topic(&mut self, cx: &mut Context<'_>, topic: TopicId) {
         let records = self.deletions(self.commits.partitions_of(topic));
         self.write_deletions(cx, records, Vec::new());
     }
 
-    /// Topics that are not there after a restart: their deletion was not stored here in time.
+    /// Deletes commits in topics that no longer exist after a restart, because their tombstones were never persisted.
     pub(crate) fn erase_lost_topics(
         &mut self,
         cx: &mut Context<'_>,
@@ -158,7 +158,7 @@ impl Group {
         }
     }
 
-    /// The records of a ticket are on disk.
+    /// Applies a write that has reached the disk.
     pub(crate) fn written(&mut self, cx: &Context<'_>, ticket: Ticket, records: Vec<StateRecord>) {
         for record in records {
             match record {
@@ -175,7 +175,7 @@ impl Group {
         }
     }
 
-    /// They are not. A generation that nobody was told of is void: the members join again.
+    /// Handles a failed write. If it held the latest membership, that generation is void and the members must rejoin.
     pub(crate) fn not_written(
         &mut self,
         cx: &mut Context<'_>,
@@ -198,7 +198,7 @@ impl Group {
         }
     }
 
-    /// Those whose answer goes out now can speak again.
+    /// Restarts the session timers of the members whose replies waited for `ticket`.
     fn release(&mut self, cx: &Context<'_>, ticket: Ticket) {
         if self.unwritten == Some(ticket) {
             self.unwritten = None;

@@ -1,4 +1,4 @@
-//! The leader assigns, and everybody learns its share.
+//! Handles sync requests, which distribute the leader's assignment.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::record::Assigner;
 use crate::{Answer, Assignment, Error, MemberId, Sync, Synced, Token};
 
 impl Group {
-    /// A member asks for its share, or the leader brings everybody's.
+    /// Handles a sync. The leader's request carries all assignments, and each member's response carries its own.
     pub(crate) fn sync(&mut self, cx: &mut Context<'_>, token: Token, sync: Sync) {
         if let Err(error) = self.try_sync(cx, token, sync) {
             cx.out.refuse(token, error);
@@ -82,7 +82,8 @@ impl Group {
         }
     }
 
-    /// The leader has not assigned in time: on without those that have not asked for their share.
+    /// Restarts the rebalance after the leader missed the deadline, and removes the dynamic members that have not
+    /// synced.
     pub(super) fn give_up_waiting_for_leader(&mut self, cx: &mut Context<'_>) {
         let missing = self
             .members

@@ -1,4 +1,4 @@
-//! Records to bytes and back.
+//! Encodes and decodes the records of the internal topic.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,7 +16,6 @@ const KEY_COMMIT: u8 = 1;
 const KEY_MEMBERSHIP: u8 = 2;
 const VERSION: u8 = 1;
 
-/// The format of the records.
 #[derive(Debug)]
 struct Stored;
 
@@ -93,7 +92,7 @@ macro_rules! name {
 }
 name!(GroupName, InstanceId, MemberId);
 
-/// Milliseconds. Timeouts are bounded by about an hour, far below the 49 days that fit.
+/// Encoded as `u32` milliseconds, which covers 49 days. Timeouts are limited to about an hour.
 impl Coded<Stored> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&u32::try_from(self.as_millis()).unwrap_or(u32::MAX));
@@ -104,7 +103,7 @@ impl Coded<Stored> for Duration {
     }
 }
 
-/// Neighbouring partitions of one topic share the 16 bytes of its id.
+/// Adjacent partitions of one topic share a single 16-byte topic id.
 impl Coded<Stored> for Arc<[PartitionId]> {
     fn write(&self, to: &mut Writer) {
         let shares = || self.chunk_by(|a, b| a.topic == b.topic);
@@ -120,7 +119,7 @@ impl Coded<Stored> for Arc<[PartitionId]> {
         for (topic, indexes) in from.get::<Vec<(TopicId, Vec<PartitionIndex>)>>()? {
             all.extend(indexes.iter().map(|&index| PartitionId { topic, index }));
         }
-        // An owner is looked up by binary search.
+        // Ownership checks use binary search.
         all.sort_unstable();
         all.dedup();
         Ok(all.into())

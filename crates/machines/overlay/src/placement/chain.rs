@@ -1,13 +1,12 @@
-//! Copies that are handed on.
+//! Balances replicas with chains of moves.
 //!
-//! Where a copy cannot go from a node with too many to one with too few, because that one or its rack
-//! has another copy of the partition, it may go to a third node that hands on a copy of something else.
-//! Such chains are the augmenting paths of weighted matroid intersection: the sets of nodes on which a
-//! partition may lie are the bases of a matroid, and a cheapest chain, among those the shortest, leaves
-//! every one of them a base. So where a layout with exact shares exists, chains lead to it.
+//! A replica cannot always move directly from an overloaded node to an underloaded one, because the target or its rack
+//! may already hold that partition. It can then move to a third node, which passes on a replica of another partition.
+//! Such chains are the augmenting paths of weighted matroid intersection: a partition's valid replica sets are the
+//! bases of a matroid, and the shortest of the cheapest chains keeps every set a base. So if a layout with exact shares
+//! exists, chains reach it.
 //!
-//! A step costs 1 where a copy would leave the node that has it at present, and nothing where it is still
-//! to be made: then it is made elsewhere at once.
+//! Moving an existing replica costs 1. Moving a planned replica is free, because it is simply created elsewhere.
 
 #![expect(
     clippy::indexing_slicing,
@@ -19,7 +18,7 @@ use alloc::vec::Vec;
 
 use super::layout::{Layout, Spot};
 
-/// A copy that goes from one node to another.
+/// The move of one replica between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Step {
     partition: usize,
@@ -28,8 +27,8 @@ pub(super) struct Step {
 }
 
 impl Layout {
-    /// Takes one copy from a node of which `from` holds to one of which `to` holds, as cheaply as can be.
-    /// Whether it could for at most this cost.
+    /// Shifts one replica of load from a node that matches `from` to a node that matches `to`, by the cheapest chain.
+    /// Returns false if no chain fits the budget.
     pub(super) fn hand_on(
         &mut self,
         budget: usize,
@@ -40,8 +39,8 @@ impl Layout {
         chain.is_some_and(|steps| self.follow(&steps))
     }
 
-    /// The cheapest steps by which one of `starts` has one copy less, and a node for which `ends` holds one
-    /// more.
+    /// Returns the cheapest chain that removes one replica from a node in `starts` and adds one to a node that matches
+    /// `ends`.
     pub(super) fn cheapest_chain(
         &self,
         starts: &[usize],
@@ -61,8 +60,8 @@ impl Layout {
         None
     }
 
-    /// Whether all steps could be made; none is if not. Two of one partition could be in each other's way,
-    /// which a chain without a shortcut does not have.
+    /// Applies all steps, or none and returns false. Two steps of one partition could conflict, but not in a shortest
+    /// chain.
     pub(super) fn follow(&mut self, steps: &[Step]) -> bool {
         for (at, step) in steps.iter().enumerate() {
             if !self.may_replace(step.partition, step.from, step.to) {
@@ -81,19 +80,19 @@ impl Layout {
     }
 }
 
-/// Dijkstra's search over nodes.
+/// The state of Dijkstra's algorithm over nodes.
 struct Search {
     reached: Vec<Reached>,
 }
 
-/// How a node was reached as yet.
+/// The best known path to a node.
 #[derive(Debug, Clone, Copy)]
 struct Reached {
-    /// Cost and number of steps.
+    /// The path's cost and number of steps.
     at: (usize, usize),
-    /// The last step; none for a start.
+    /// The last step, or `None` for a start node.
     by: Option<Step>,
-    /// Whether all was tried from here.
+    /// True once the node has been expanded.
     done: bool,
 }
 
@@ -111,14 +110,14 @@ impl Search {
         Self { reached }
     }
 
-    /// The nearest from which nothing was tried.
+    /// Returns the unexpanded node with the cheapest path.
     fn nearest(&self) -> Option<usize> {
         let nodes = self.reached.iter().enumerate();
         let open = nodes.filter(|(_, node)| !node.done && node.at.0 < usize::MAX);
         open.min_by_key(|(_, node)| node.at).map(|(at, _)| at)
     }
 
-    /// Reaches those that can take a copy from this node: first by copies that are free, then by others.
+    /// Relaxes the edges to all nodes that can accept a replica from `from`, free moves first.
     fn expand(&mut self, layout: &Layout, from: usize, budget: usize) {
         self.reached[from].done = true;
         let (cost, steps) = self.reached[from].at;

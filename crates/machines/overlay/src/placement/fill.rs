@@ -1,4 +1,4 @@
-//! Choosing the nodes of copies that are missing.
+//! Chooses nodes for missing replicas.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -9,8 +9,7 @@ use super::layout::{Layout, Spot};
 use crate::{distance, hash};
 
 impl Layout {
-    /// Gives every partition that has a home the copies that it lacks; `None` when there is not enough
-    /// room.
+    /// Adds the missing replicas of every partition that has a leader. Returns `None` if the nodes lack room.
     pub(super) fn fill(&mut self, keys: &[u64]) -> Option<()> {
         let mut filling = Filling::new(self, keys);
         for partition in 0..filling.layout.partitions() {
@@ -21,8 +20,7 @@ impl Layout {
         Some(())
     }
 
-    /// Lets every node have its share, as far as copies are still to be made, and about its share, as far as
-    /// copies would have to move.
+    /// Balances the load: exactly where only planned replicas must move, and within the slack where existing ones must.
     pub(super) fn even_out(&mut self) {
         while self.hand_on(0, |node| node.load > node.most, Spot::takes) {}
         while self.hand_on(0, |node| node.load > node.least, Spot::lacks) {}
@@ -31,8 +29,7 @@ impl Layout {
         while self.hand_on(usize::MAX, |node| node.load > node.least, Spot::lacks_much) {}
     }
 
-    /// Lets copies that were to move stay where they are, as far as copies that are still to be made can make
-    /// up for it.
+    /// Cancels moves of existing replicas where moving planned replicas can restore the balance instead.
     pub(super) fn stay_put(&mut self) {
         for partition in 0..self.partitions() {
             while let Some((new, left)) = self.avoidable(partition) {
@@ -43,7 +40,7 @@ impl Layout {
         }
     }
 
-    /// Whether the copy could stay on the node that was to lose it, instead of a new one.
+    /// Tries to keep a replica on node `left` instead of moving it to node `new`. Returns true on success.
     fn keep(&mut self, partition: usize, new: usize, left: usize) -> bool {
         self.replace(partition, new, left);
         let (Some(from), Some(to)) = (self.nodes.get(new), self.nodes.get(left)) else {
@@ -69,17 +66,16 @@ impl Layout {
     }
 }
 
-/// Copies that are being placed.
+/// The state of one [`Layout::fill`] run.
 struct Filling<'a> {
     layout: &'a mut Layout,
-    /// Of each partition.
+    /// The hash of each partition.
     keys: &'a [u64],
-    /// What each node had when it began.
+    /// Each node's load at the start of the run.
     began: Vec<usize>,
     done: usize,
     missing: usize,
-    /// Whether there was no chain when one was needed. That is for want of room, and looking for it again
-    /// and again would take long.
+    /// True once a chain search has failed for lack of room. Further searches are skipped, because they would be slow.
     cramped: bool,
 }
 
@@ -103,8 +99,8 @@ impl<'a> Filling<'a> {
         copies > 0 && copies < self.layout.copies
     }
 
-    /// Places one more copy: on a node below its share, by a chain to such a node if that moves nothing,
-    /// on one a little above, by any chain, or else wherever there is room.
+    /// Places one replica. Tries in order: a node below its share, a free chain to such a node, a node within its
+    /// slack, any chain to such a node, and finally any node with room.
     fn add(&mut self, partition: usize) -> Option<()> {
         let apart = |layout: &Layout, node| layout.may_add(partition, node);
         let anywhere = |layout: &Layout, node| !layout.replicas(partition).contains(&node);
@@ -121,7 +117,7 @@ impl<'a> Filling<'a> {
         Some(())
     }
 
-    /// The best node among those allowed and fit.
+    /// Returns the best node for the partition among those that pass `allowed` and `fit`.
     fn best(
         &self,
         partition: usize,
@@ -148,9 +144,9 @@ impl<'a> Filling<'a> {
         best.map(|(at, _)| at)
     }
 
-    /// The distance within which there are at least as many other nodes as copies. Those are equally good:
-    /// if a pair that is far from all others had all its partitions together, the one could get none of
-    /// those that the other loses.
+    /// Returns the smallest distance from `leader` that includes as many other nodes as there are replicas. Nodes
+    /// within it rank equally. Otherwise two nodes far from the rest would share all their partitions, and neither
+    /// could take over replicas from the other.
     fn near(&self, home: NodeId) -> u32 {
         let others = self.layout.nodes.iter().filter(|node| node.id != home);
         let mut distances: Vec<_> = others.map(|node| distance(home, node.id)).collect();
@@ -158,7 +154,7 @@ impl<'a> Filling<'a> {
         last.map_or(0, |last| *distances.select_nth_unstable(last).1)
     }
 
-    /// A node that may have this partition and is full, after it handed on a copy of another one.
+    /// Makes room on a full but eligible node by moving one of its other replicas away, and returns that node.
     fn relieve(
         &mut self,
         partition: usize,
@@ -194,9 +190,8 @@ impl<'a> Filling<'a> {
         Some(node)
     }
 
-    /// How far the node is from where it should be by now: all are to reach their share at about the same
-    /// time. One that stays behind, because few are near it, could not be filled at the end: no partition
-    /// can lie on a node twice.
+    /// Ranks a node by how far it is ahead of schedule, so that all nodes reach their share at about the same time. A
+    /// remote node that fell behind could not catch up at the end, because it can hold each partition only once.
     fn stray(&self, node: &Spot, began: usize) -> usize {
         let gets = node.least.saturating_sub(began);
         let by_now = began + gets.saturating_mul(self.done) / self.missing.max(1);
@@ -204,7 +199,7 @@ impl<'a> Filling<'a> {
     }
 }
 
-/// The same for all that a node holds.
+/// Ranks a node by its total load, including other topics, relative to `mean`.
 fn stray_of_all(node: &Spot, mean: usize) -> usize {
     stray(
         node.elsewhere.saturating_add(node.load),
@@ -213,7 +208,7 @@ fn stray_of_all(node: &Spot, mean: usize) -> usize {
     )
 }
 
-/// 0 for a load that is behind, 1 for one that is about as it should be, and more for one that is ahead.
+/// Returns 0 for a load below the target, 1 for a load within `slack` of it, and more for a load above it.
 const fn stray(load: usize, should_be: usize, slack: usize) -> usize {
     if load + slack < should_be {
         return 0;

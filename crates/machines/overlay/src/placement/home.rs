@@ -1,4 +1,4 @@
-//! Choosing homes.
+//! Chooses preferred leaders.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -9,13 +9,13 @@ use super::Candidate;
 use super::share::Shares;
 use crate::hash;
 
-/// Chooses the home of one partition after another, and counts what it gave.
+/// Picks the preferred leader of one partition at a time, and tracks the resulting load.
 #[derive(Debug)]
 pub(super) struct Homes {
     nodes: Vec<Host>,
-    /// Of all homes.
+    /// The shares of all leaderships in the cluster.
     leads: Shares,
-    /// Of the homes that are chosen here.
+    /// The shares of the leaderships assigned by this picker.
     given: Shares,
 }
 
@@ -28,7 +28,7 @@ struct Host {
 }
 
 impl Homes {
-    /// Will be asked for this many.
+    /// Creates a picker for `count` partitions.
     pub(super) fn new(candidates: &[Candidate<'_>], homes: usize) -> Self {
         let nodes: Vec<_> = candidates.iter().map(Host::from).collect();
         Self {
@@ -38,7 +38,7 @@ impl Homes {
         }
     }
 
-    /// The home of the next partition, by its place among the candidates; `None` when none has room.
+    /// Returns the candidate index of the next partition's leader, or `None` if no node has room.
     pub(super) fn next(&mut self, key: u64) -> Option<usize> {
         let (leads, given) = (self.leads, self.given);
         let nodes = self.nodes.iter_mut().enumerate();

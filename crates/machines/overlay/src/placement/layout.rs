@@ -1,5 +1,4 @@
-//! Where copies lie, while it is being decided. Nodes and partitions go by their places in the lists
-//! that a layout was made of.
+//! A replica assignment under construction. Nodes and partitions are identified by their index in the input lists.
 
 #![expect(
     clippy::indexing_slicing,
@@ -15,61 +14,61 @@ use model::NodeId;
 use super::Candidate;
 use super::span::spans;
 
-/// Copies that are there already are not moved as long as nodes are off their shares by at most this
-/// part of them. Where racks are not equally large, exact shares would cost far more moves.
+/// Existing replicas stay put while a node is within `1 / SLACK_DIVISOR` of its share. With racks of unequal size,
+/// exact shares would cost far more moves.
 const TOLERATED: usize = 8;
 
-/// Partitions on nodes.
+/// An assignment of replicas to nodes.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) nodes: Vec<Spot>,
-    /// Of each partition the nodes with a copy, the home first.
+    /// The replicas of each partition, preferred leader first.
     replicas: Vec<Vec<usize>>,
-    /// Of each node the partitions of which it has a copy.
+    /// The partitions on each node.
     held: Vec<Vec<usize>>,
-    /// Of each partition the nodes that have a copy already.
+    /// The nodes that already store each partition.
     present: Vec<Vec<usize>>,
     racks: Vec<Rack>,
-    /// How many each partition is to have.
+    /// The replication factor.
     pub(super) copies: usize,
-    /// In how many racks they are at best.
+    /// The maximum number of racks that a partition can span.
     pub(super) spread: usize,
-    /// Whether homes stay where they are.
+    /// True if preferred leaders must not move.
     anchored: bool,
 }
 
-/// A node and how much it has.
+/// A node's load and target share.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Spot {
     pub(super) id: NodeId,
     rack: usize,
-    /// Copies in this layout.
+    /// The number of replicas in this layout.
     pub(super) load: usize,
-    /// Copies of other partitions.
+    /// The number of replicas outside this layout.
     pub(super) elsewhere: usize,
-    /// The share of `load`, rounded down.
+    /// The target for `load`, rounded down.
     pub(super) least: usize,
-    /// The same, rounded up.
+    /// The target for `load`, rounded up.
     pub(super) most: usize,
-    /// How far from its share it may stay where more would have to move.
+    /// The deviation from the target that is tolerated to avoid moving existing replicas.
     pub(super) slack: usize,
-    /// Whether it had no copies when those that are there were counted.
+    /// True if the node had no existing replicas.
     new: bool,
-    /// What `load` cannot exceed.
+    /// The upper limit of `load`.
     room: usize,
 }
 
-/// What the nodes of a rack have together.
+/// The totals of one rack.
 #[derive(Debug, Clone, Copy, Default)]
 struct Rack {
-    /// Those with room.
+    /// The number of nodes with room.
     nodes: usize,
-    /// Copies, of other partitions too.
+    /// The number of replicas, including those outside this layout.
     held: usize,
 }
 
 impl Layout {
-    /// No copies yet of this many partitions. What the candidates hold is of others.
+    /// Creates an empty layout. The candidates' current replicas count as outside it.
     pub(super) fn new(candidates: &[Candidate<'_>], partitions: usize, copies: usize) -> Self {
         let mut nodes: Vec<_> = candidates.iter().map(Spot::from).collect();
         let racks = form_racks(&mut nodes, candidates);
@@ -90,12 +89,12 @@ impl Layout {
         }
     }
 
-    /// From now on the homes stay where they are.
+    /// Pins the preferred leaders to their nodes.
     pub(super) const fn anchor(&mut self) {
         self.anchored = true;
     }
 
-    /// All copies as yet are there already, and are not moved for the last bit of balance.
+    /// Marks all replicas added so far as existing, so that they are not moved to fix a small imbalance.
     pub(super) fn mark_present(&mut self) {
         self.present.clone_from(&self.replicas);
         for node in &mut self.nodes {
@@ -108,23 +107,23 @@ impl Layout {
         self.replicas.len()
     }
 
-    /// The nodes with a copy, the home first.
+    /// Returns a partition's replicas, preferred leader first.
     pub(super) fn replicas(&self, partition: usize) -> &[usize] {
         &self.replicas[partition]
     }
 
-    /// The same, to be put in another order.
+    /// Returns a partition's replicas for reordering.
     pub(super) fn replicas_mut(&mut self, partition: usize) -> &mut [usize] {
         &mut self.replicas[partition]
     }
 
-    /// The same by their ids.
+    /// Returns the node ids of a partition's replicas.
     pub(super) fn ids(&self, partition: usize) -> Vec<NodeId> {
         let replicas = self.replicas[partition].iter();
         replicas.map(|node| self.nodes[*node].id).collect()
     }
 
-    /// The nodes for which this holds.
+    /// Returns the indices of the nodes that match the predicate.
     pub(super) fn nodes_where(&self, holds: impl Fn(&Spot) -> bool) -> Vec<usize> {
         let nodes = self.nodes.iter().enumerate();
         nodes
@@ -133,8 +132,7 @@ impl Layout {
             .collect()
     }
 
-    /// A node that is to get a copy of the partition, and one that would lose its copy for it and could as well
-    /// keep it.
+    /// Finds a move of this partition that could be cancelled. Returns its target node and its source node.
     pub(super) fn avoidable(&self, partition: usize) -> Option<(usize, usize)> {
         let (replicas, present) = (&self.replicas[partition], &self.present[partition]);
         let new = replicas.iter().filter(|node| !present.contains(node));
@@ -143,8 +141,8 @@ impl Layout {
         pairs.find(|(new, left)| self.may_replace(partition, *new, *left))
     }
 
-    /// The partitions whose copy on this node may go elsewhere: those of which it has none at present, or
-    /// the others. Those of which it is the home come last.
+    /// Returns the partitions whose replica may move off `node`: planned replicas if `new`, otherwise existing ones.
+    /// Partitions that the node leads come last.
     pub(super) fn movable(&self, node: usize, new: bool) -> impl Iterator<Item = usize> {
         let is_home = move |partition: &&usize| self.replicas[**partition].first() == Some(&node);
         let is_new = move |partition: &&usize| !self.present[**partition].contains(&node);
@@ -154,7 +152,7 @@ impl Layout {
         held.filter(move |p| !is_home(p)).chain(led).copied()
     }
 
-    /// Whether another copy may lie here: nowhere twice, and in as many racks as can be.
+    /// Returns true if `node` has no replica of the partition, and adding one still allows the maximum rack spread.
     pub(super) fn may_add(&self, partition: usize, node: usize) -> bool {
         let replicas = &self.replicas[partition];
         let to_come = self.copies.saturating_sub(replicas.len() + 1);
@@ -163,7 +161,8 @@ impl Layout {
                 || self.racks(partition) + to_come >= self.spread)
     }
 
-    /// Whether a copy may lie on `to` instead of `from`: nowhere twice, and in no fewer racks.
+    /// Returns true if `to` has no replica of the partition, and moving one there from `from` does not reduce the rack
+    /// spread.
     pub(super) fn may_replace(&self, partition: usize, from: usize, to: usize) -> bool {
         let (mut left_alone, mut new) = (true, true);
         for other in &self.replicas[partition] {
@@ -178,37 +177,37 @@ impl Layout {
         new || !left_alone
     }
 
-    /// How many copies the nodes in the rack of this one hold on average.
+    /// Returns the mean number of replicas per node in this node's rack.
     pub(super) fn mean_in_rack(&self, node: &Spot) -> usize {
         let rack = self.racks[node.rack];
         rack.held / rack.nodes.max(1)
     }
 
-    /// How many copies nodes hold on average.
+    /// Returns the mean number of replicas per node.
     pub(super) fn mean(&self) -> usize {
         let held = self.racks.iter().map(|rack| rack.held);
         held.fold(0, usize::saturating_add) / self.nodes.len().max(1)
     }
 
-    /// How many copies a node has above its share, rounded up; below it, less than 0.
+    /// Returns a node's load minus its rounded-up share.
     pub(super) fn excess(&self, node: usize) -> isize {
         let node = &self.nodes[node];
         node.load.cast_signed() - node.most.cast_signed()
     }
 
-    /// Whether neither this node nor another in its rack has a copy.
+    /// Returns true if no node in this node's rack has a replica of the partition.
     pub(super) fn is_new_rack(&self, partition: usize, node: usize) -> bool {
         !self.replicas[partition].contains(&node) && !self.shares_rack(partition, node)
     }
 
-    /// Whether the rack of this node has a copy, on another node.
+    /// Returns true if another node in this node's rack has a replica of the partition.
     pub(super) fn shares_rack(&self, partition: usize, node: usize) -> bool {
         let rack = self.nodes[node].rack;
         let mut replicas = self.replicas[partition].iter();
         replicas.any(|other| *other != node && self.nodes[*other].rack == rack)
     }
 
-    /// In how many racks there is a copy.
+    /// Returns the number of racks that the partition spans.
     pub(super) fn racks(&self, partition: usize) -> usize {
         let replicas = &self.replicas[partition];
         let rack = |node: &usize| self.nodes[*node].rack;
@@ -220,7 +219,7 @@ impl Layout {
         first.count()
     }
 
-    /// Puts one more copy on a node that has none.
+    /// Adds a replica on a node that has none of this partition.
     pub(super) fn add(&mut self, partition: usize, node: usize) {
         self.replicas[partition].push(node);
         self.held[node].push(partition);
@@ -228,7 +227,7 @@ impl Layout {
         self.racks[self.nodes[node].rack].held += 1;
     }
 
-    /// Lets `to` have the copy of `from`, in the same place of the order.
+    /// Moves a replica from `from` to `to`, keeping its position in the replica list.
     pub(super) fn replace(&mut self, partition: usize, from: usize, to: usize) {
         for node in &mut self.replicas[partition] {
             if *node == from {
@@ -244,7 +243,7 @@ impl Layout {
     }
 }
 
-/// Numbers the racks; a node in none is alone in its own.
+/// Numbers the racks. A node without a rack gets its own.
 fn form_racks(nodes: &mut [Spot], candidates: &[Candidate<'_>]) -> Vec<Rack> {
     let mut names = BTreeMap::new();
     let mut racks = Vec::new();
@@ -263,23 +262,23 @@ fn form_racks(nodes: &mut [Spot], candidates: &[Candidate<'_>]) -> Vec<Rack> {
 }
 
 impl Spot {
-    /// Whether it has less than its share, rounded down.
+    /// Returns true if the load is below the rounded-down share.
     pub(super) const fn lacks(&self) -> bool {
         self.load < self.least
     }
 
-    /// Whether it has so little that copies must move. A node that has just come is to have its share.
+    /// Returns true if the load is low enough to justify moving existing replicas. A new node gets no slack.
     pub(super) const fn lacks_much(&self) -> bool {
         let slack = if self.new { 0 } else { self.slack };
         self.load + slack < self.least
     }
 
-    /// Whether it may have one more within its share, rounded up.
+    /// Returns true if another replica fits within the rounded-up share.
     pub(super) const fn takes(&self) -> bool {
         self.load < self.most && self.has_room()
     }
 
-    /// Whether it may have one more rather than that another copy moves.
+    /// Returns true if another replica fits within the share plus the slack.
     pub(super) const fn tolerates(&self) -> bool {
         self.load < self.most + self.slack && self.has_room()
     }

@@ -1,21 +1,21 @@
-//! Who is the home of a partition: each topic is led evenly by the nodes that hold copies of it.
+//! Balances preferred leaders among each partition's replicas, which moves no data.
 //!
-//! A topic without work must not make up for one that has some, so topics are evened out one by one. Only where that
-//! leaves a choice, all of them together decide. No data moves.
+//! Each topic is balanced on its own, so that an idle topic cannot offset a busy one. The totals across topics only
+//! break ties.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use super::layout::Layout;
 
-/// Rounds over all partitions. Each exchange lowers a sum of squares, so they end; they are cut short where what is left
-/// to gain is little.
+/// The maximum number of passes over all partitions. Each swap lowers a sum of squares, so the passes terminate anyway,
+/// but late ones gain little.
 const ROUNDS_MAX: usize = 32;
 
-/// How many partitions nodes are the home of. Has every node that could be the home of one.
+/// The number of partitions that each node leads. Includes every node with a replica.
 type Leads = BTreeMap<usize, usize>;
 
-/// Evens out the homes of topics, each of which is a list of partitions.
+/// Balances the preferred leaders. Each topic is a list of partition indices.
 pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
     for partitions in topics {
         even_out_one(layout, partitions);
@@ -26,7 +26,7 @@ pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
         for partitions in topics {
             let mut own = leads(layout, partitions);
             for partition in partitions {
-                // As even for the topic as before, and better for all.
+                // Swap only if the topic stays equally balanced and the totals improve.
                 let pick = |home: usize, node: usize| {
                     of(&own, home) == of(&own, node) + 1 && of(&all, home) > of(&all, node) + 1
                 };
@@ -60,7 +60,7 @@ fn even_out_one(layout: &mut Layout, partitions: &[usize]) {
             break;
         }
     }
-    // Where two nodes have no partition in common, others hand on what the one has too much.
+    // If two nodes share no partition, shift leaderships between them through other nodes.
     while let Some(steps) = chain(layout, partitions, &leads) {
         for (partition, node) in steps {
             if let Some(home) = layout.replicas(partition).first().copied() {
@@ -92,7 +92,7 @@ fn hand_over(leads: &mut Leads, from: usize, to: usize) {
     *leads.entry(to).or_default() += 1;
 }
 
-/// The home of a partition, and the follower that leads least of those that may take its place.
+/// Returns a partition's leader, and the follower with the fewest leaderships among those that `may` accepts.
 fn follower(
     layout: &Layout,
     partition: usize,
@@ -112,8 +112,8 @@ fn make_home(layout: &mut Layout, partition: usize, node: usize) {
     }
 }
 
-/// Partitions with their next homes, the last one first, that let a node lead one less and another one more which leads at
-/// least two less.
+/// Finds a chain of leader changes that shifts one leadership to a node with at least two fewer. Returns (partition,
+/// new leader) pairs, last step first.
 fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(usize, usize)>> {
     let least = leads.values().min()?;
     let mut led: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
@@ -125,7 +125,7 @@ fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(us
     let too_many = leads.iter().filter(|(_, count)| **count > least + 1);
     let mut starts: Vec<_> = too_many.map(|(node, count)| (*count, *node)).collect();
     starts.sort_unstable();
-    // What was reached from one node with more is of no use to one with less.
+    // A node reached in vain from a more loaded start cannot help a less loaded start.
     let mut reached = BTreeSet::new();
     starts
         .into_iter()
@@ -140,7 +140,7 @@ fn search(
     (start, count): (usize, usize),
     reached: &mut BTreeSet<usize>,
 ) -> Option<Vec<(usize, usize)>> {
-    // Of each node, who hands what to it.
+    // For each reached node: the previous leader, and the partition that it passes on.
     let mut from: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
     let mut next = VecDeque::new();
     if reached.insert(start) {

@@ -1,4 +1,4 @@
-//! What moves when nodes come and go.
+//! Plans replica moves after nodes join or leave.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -12,23 +12,21 @@ use super::layout::{Layout, Spot};
 use super::{Candidate, Member, leads};
 use crate::hash;
 
-/// A partition that is to lie elsewhere than it does.
+/// A new replica set for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// Which.
     pub partition: PartitionId,
-    /// The nodes that are to keep a copy, the home first.
+    /// The new replicas, preferred leader first.
     pub replicas: Vec<NodeId>,
 }
 
-/// Plans how `members` keep `copies` of every partition in as many racks as can be and in about even
-/// shares, moving few copies. `present` is where they lie, the home first; nodes that are not members have lost
-/// them.
+/// Returns a small set of moves that gives every partition `copies` replicas on `members`, with maximum rack spread and
+/// roughly even load. `present` lists the current replicas, preferred leader first. Replicas on non-members count as
+/// lost.
 ///
-/// What lies on a member stays there unless that member, or one in another rack, is off its share by more
-/// than an eighth, or a member has nothing yet. The homes of each topic are then evened out among the nodes
-/// that hold a copy, which moves no data. A partition is left with fewer copies when
-/// there are fewer members, and with none when there are none.
+/// An existing replica stays put unless its node, or a node in another rack, is more than an eighth off its share, or a
+/// member is empty. Each topic's preferred leaders are then balanced, which moves no data. With fewer than `copies`
+/// members, partitions get one replica per member.
 #[must_use]
 pub fn plan(
     present: &[(PartitionId, Vec<NodeId>)],
@@ -44,7 +42,7 @@ pub fn plan(
     }
     let mut plan = Plan::new(present, copies, &members);
     plan.find_homes(&members);
-    // There is room without limit, and there are as many members as copies.
+    // This cannot fail: room is unlimited, and there are at least `copies` members.
     let _filled = plan.layout.fill(&plan.keys);
     plan.spread_out();
     plan.take_shares();
@@ -54,7 +52,7 @@ pub fn plan(
     plan.moves(present)
 }
 
-/// The partitions of each topic, by their places.
+/// Groups the partition indices by topic.
 fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
     let mut topics: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (at, (id, _)) in present.iter().enumerate() {
@@ -63,7 +61,7 @@ fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
     topics.into_values().collect()
 }
 
-/// Nobody can keep anything.
+/// Returns the moves that empty every replica set, for a cluster without members.
 fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Move> {
     let lost = present.iter().filter(|(_, replicas)| !replicas.is_empty());
     lost.map(|(partition, _)| Move {
@@ -75,12 +73,12 @@ fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Move> {
 
 struct Plan {
     layout: Layout,
-    /// Of each partition.
+    /// The hash of each partition.
     keys: Vec<u64>,
 }
 
 impl Plan {
-    /// What is left of the present.
+    /// Starts from the existing replicas that are on members.
     fn new(present: &[(PartitionId, Vec<NodeId>)], copies: usize, members: &[Member<'_>]) -> Self {
         let candidates: Vec<_> = members.iter().map(|member| idle(*member)).collect();
         let places: BTreeMap<_, _> = members.iter().map(|member| member.id).zip(0..).collect();
@@ -101,7 +99,7 @@ impl Plan {
         }
     }
 
-    /// Gives a home to partitions that have lost all copies.
+    /// Picks a leader for each partition that has lost all replicas.
     fn find_homes(&mut self, members: &[Member<'_>]) {
         let partitions = 0..self.layout.partitions();
         let lost = partitions.filter(|at| self.layout.replicas(*at).is_empty());
@@ -120,7 +118,7 @@ impl Plan {
         }
     }
 
-    /// Moves a copy to another rack where two share one and need not.
+    /// Moves replicas out of shared racks until every partition has the maximum rack spread.
     fn spread_out(&mut self) {
         for partition in 0..self.layout.partitions() {
             while self.layout.racks(partition) < self.layout.spread {
@@ -132,7 +130,7 @@ impl Plan {
         }
     }
 
-    /// A copy that shares its rack, and where it had better be: from the fullest to the emptiest.
+    /// Returns the fullest replica node that shares a rack, and the emptiest node in an unused rack.
     fn apart(&self, partition: usize) -> Option<(usize, usize)> {
         let layout = &self.layout;
         let sharing = layout.replicas(partition).iter().copied().enumerate();
@@ -148,8 +146,8 @@ impl Plan {
         Some((from?.1, to?))
     }
 
-    /// Lets nodes that have much less than their share have copies of those that have more, or of those
-    /// that have theirs: the ones to which they have the highest affinity.
+    /// Moves replicas to nodes far below their share, from nodes above theirs. Each receiver takes the partitions for
+    /// which it has the highest affinity.
     fn take_shares(&mut self) {
         for receiver in self.layout.nodes_where(Spot::lacks_much) {
             let mut order: Vec<_> = (0..self.layout.partitions()).collect();
@@ -175,7 +173,7 @@ impl Plan {
         }
     }
 
-    /// Who would give its copy of this partition to the receiver: the fullest that can.
+    /// Returns the fullest node that can give its replica of the partition to `receiver`.
     fn giver(
         &self,
         partition: usize,
@@ -192,7 +190,7 @@ impl Plan {
         fullest.map(|(_, giver)| giver)
     }
 
-    /// How many partitions each node is the home of.
+    /// Returns the number of partitions that each node leads.
     fn leads(&self) -> Vec<usize> {
         let mut leads = vec![0; self.layout.nodes.len()];
         for partition in 0..self.layout.partitions() {
@@ -222,7 +220,7 @@ impl Plan {
     }
 }
 
-/// A member that can be given whatever is to be placed.
+/// Returns a candidate with no load and unlimited room.
 const fn idle(member: Member<'_>) -> Candidate<'_> {
     Candidate {
         member,

@@ -1,16 +1,16 @@
-//! Even shares.
+//! Divides a total evenly among nodes.
 
-/// How a number of things is shared by nodes: each gets the same, and as many as it takes one more.
+/// An even division: every node gets the quotient, and the remainder goes to some nodes, one each.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shares {
-    /// What each gets.
+    /// The quotient.
     each: usize,
-    /// How many nodes may still get one more than that.
+    /// The number of nodes that may still get `each + 1`.
     larger: usize,
 }
 
 impl Shares {
-    /// The shares of nodes that have these loads, when this many more are given out.
+    /// Computes the shares for nodes with these loads, after `more` items are added.
     pub(super) fn new(loads: impl Iterator<Item = usize> + Clone, more: usize) -> Self {
         let total = loads.clone().fold(more, usize::saturating_add);
         let nodes = loads.clone().count().max(1);
@@ -22,7 +22,7 @@ impl Shares {
         }
     }
 
-    /// By how much a node that has `load` would exceed its share with one more; 0 when it is not full.
+    /// Returns the amount by which one more item would put a node with `load` over its share, or 0 if it fits.
     pub(super) const fn excess(&self, load: usize) -> usize {
         if load == self.each && self.larger > 0 {
             return 0;
@@ -30,7 +30,7 @@ impl Shares {
         (load + 1).saturating_sub(self.each)
     }
 
-    /// A node that had `load` has been given one more.
+    /// Records that a node with `load` got one more item.
     pub(super) const fn give(&mut self, load: usize) {
         if load == self.each {
             self.larger = self.larger.saturating_sub(1);

@@ -1,4 +1,4 @@
-//! How many copies a node should have.
+//! Computes each node's target number of replicas.
 
 use alloc::vec::Vec;
 
@@ -9,15 +9,14 @@ pub(super) struct Span {
     pub(super) most: usize,
 }
 
-/// The shares of the nodes of each rack, given how many nodes each has, when this many copies of this many
-/// partitions are spread over as many racks as can be.
+/// Returns the per-node share for each rack, given the racks' `sizes`, when replicas span as many racks as possible.
 ///
-/// All nodes get the same, the *level*, except where racks forbid it: a rack keeps no more copies of a
-/// partition than are left when every other rack has one, and at least one when there are no more racks
-/// than copies. So the nodes of a small rack may get more than the level, those of a large one less.
+/// All nodes get the same share, the *level*, unless racks prevent it. A rack holds at most the replicas of a partition
+/// that remain after every other rack has one, and at least one if there are no more racks than replicas. So nodes in a
+/// small rack may get more than the level, and nodes in a large rack less.
 ///
-/// The level falls when a node comes and rises when one goes, and so does every share: for the sake of
-/// shares, nothing has to move between two nodes that stay.
+/// No share grows when a node joins, and none shrinks when a node leaves. So balancing never has to move a replica
+/// between two remaining nodes.
 pub(super) fn spans(sizes: &[usize], partitions: usize, copies: usize) -> Vec<Span> {
     let racks = sizes.iter().filter(|size| **size > 0).count();
     let limits = sizes.iter().map(|nodes| Limits {
@@ -36,7 +35,7 @@ pub(super) fn spans(sizes: &[usize], partitions: usize, copies: usize) -> Vec<Sp
     spans.collect()
 }
 
-/// How many copies the nodes of one rack can have together.
+/// The bounds on the total number of replicas in one rack.
 #[derive(Debug, Clone, Copy)]
 struct Limits {
     nodes: usize,
@@ -45,14 +44,14 @@ struct Limits {
 }
 
 impl Limits {
-    /// What the rack has when its nodes have this many each, as far as they may.
+    /// Returns the rack's total if each node has `level` replicas, clamped to the bounds.
     fn at(self, level: usize) -> usize {
         let wanted = self.nodes.saturating_mul(level);
         wanted.max(self.lowest).min(self.highest)
     }
 }
 
-/// The highest level that takes no more copies than there are.
+/// Returns the highest level that needs at most `copies` replicas in total.
 fn level(racks: &[Limits], partitions: usize, copies: usize) -> usize {
     let (mut low, mut high) = (0, partitions);
     while low < high {
@@ -81,20 +80,20 @@ mod tests {
     fn shares_are_equal_as_far_as_racks_allow() {
         type Row<'a> = (&'a [usize], usize, usize, &'a [(usize, usize)]);
         let cases: &[Row<'_>] = &[
-            // nodes of each rack, partitions, copies: the share of a node of each rack
+            // Rack sizes, partitions, replication factor, and the expected per-node share in each rack.
             (&[1, 1, 1], 10, 1, &[(3, 4), (3, 4), (3, 4)]),
             (&[1, 1, 1], 9, 1, &[(3, 3), (3, 3), (3, 3)]),
             (&[4, 4, 4, 4], 16, 3, &[(3, 3); 4]),
-            // One copy in each rack, however many nodes it has.
+            // Each rack gets one replica of each partition, regardless of its size.
             (&[1, 2, 5], 10, 3, &[(10, 10), (5, 5), (2, 2)]),
-            // The large rack cannot take more than one of each.
+            // The large rack cannot hold more than one replica of each partition.
             (
                 &[1, 1, 1, 10],
                 30,
                 3,
                 &[(20, 20), (20, 20), (20, 20), (3, 3)],
             ),
-            // One in the small rack, the other two in the large one.
+            // One replica goes to the small rack, and two to the large rack.
             (&[1, 10], 10, 3, &[(10, 10), (2, 2)]),
             (&[5, 0, 5], 10, 2, &[(2, 2), (0, 0), (2, 2)]),
             (&[3], 5, 2, &[(3, 4)]),
@@ -110,7 +109,7 @@ mod tests {
         }
     }
 
-    /// With every rack of a node more, nobody's share grows.
+    /// Adds a node to each rack in turn, and to a new rack.
     #[test]
     fn shares_never_grow_when_a_node_comes() {
         let mut sizes = Vec::new();
@@ -121,7 +120,7 @@ mod tests {
         });
     }
 
-    /// Up to four racks of up to six nodes.
+    /// Calls `check` for all clusters of up to four racks with up to six nodes each.
     fn for_all_sizes(sizes: &mut Vec<usize>, check: &mut impl FnMut(&[usize])) {
         check(sizes);
         if sizes.len() < 4 {

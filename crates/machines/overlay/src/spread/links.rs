@@ -1,4 +1,4 @@
-//! What one node knows of another.
+//! Per-peer state: pending pushes and failure detection.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,37 +7,37 @@ use model::{Instant, Offset, PartitionId};
 
 use super::Timings;
 
-/// A suspect is asked ever more rarely, up to this many times doubled.
+/// The maximum number of times that the interval between probes of a suspect doubles.
 const DOUBLINGS_MAX: u32 = 5;
 
-/// A part of the cube to which this node owes something of a log.
+/// A pending task to forward one log's records into one subcube.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Duty {
     pub(super) log: PartitionId,
-    /// From 1.
+    /// The subcube's level, starting at 1.
     pub(super) level: u32,
 }
 
-/// A push under way.
+/// A push in flight.
 #[derive(Debug)]
 pub(super) struct Sending {
     pub(super) since: Instant,
-    /// With the offset from which each was sent.
+    /// Each task, with the first offset that was sent.
     pub(super) duties: Vec<(Duty, Offset)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    /// What it is to get next.
+    /// The tasks for the next push.
     pub(super) queue: Vec<Duty>,
     pub(super) sending: Option<Sending>,
     suspect_until: Option<Instant>,
-    /// When a suspect is asked for a sign of life again, if there is nobody else.
+    /// The earliest time to probe a suspect again, if its subcube has no other member to use.
     ask_again: Option<Instant>,
-    /// How often it was silent since it was last heard.
+    /// The number of consecutive timeouts.
     silences: u32,
     heard: Option<Instant>,
-    /// When it was asked for a sign of life that has not come yet.
+    /// The send time of an unanswered probe.
     probed: Option<Instant>,
 }
 
@@ -46,7 +46,7 @@ impl Link {
         self.suspect_until.is_some_and(|until| now < until)
     }
 
-    /// Whether it was heard within this time.
+    /// Returns true if the peer was heard from in the last `within`.
     pub(super) fn is_alive(&self, now: Instant, within: Duration) -> bool {
         self.heard.is_some_and(|heard| now.since(heard) <= within)
     }
@@ -77,14 +77,14 @@ impl Link {
         self.trust();
     }
 
-    /// It may be tried again.
+    /// Clears the suspicion, so that the peer is used again.
     pub(super) const fn trust(&mut self) {
         self.suspect_until = None;
         self.ask_again = None;
         self.probed = None;
     }
 
-    /// Whether a suspect may have come back.
+    /// Returns true if a suspect is due for another probe.
     pub(super) fn is_to_be_asked(&self, now: Instant) -> bool {
         self.probed.is_none() && self.ask_again.is_none_or(|at| at <= now)
     }
@@ -94,7 +94,7 @@ impl Link {
         self.ask_again.take_if(|at| *at <= now);
     }
 
-    /// Since when an answer is waited for.
+    /// Returns the send time of the oldest unanswered push or probe.
     fn waits_since(&self) -> Option<Instant> {
         let sending = self.sending.as_ref().map(|sending| sending.since);
         sending.into_iter().chain(self.probed).min()

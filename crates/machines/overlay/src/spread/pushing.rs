@@ -1,4 +1,4 @@
-//! Handing records on through the tree.
+//! Forwards records along the broadcast tree.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,44 +12,43 @@ use super::{Answer, Came, Output, Part, Spread};
 use crate::Peer;
 use crate::members::level_between;
 
-/// After a loss this many of the next nodes are asked at once whether they live.
+/// The number of alternative peers that are probed in parallel after a timeout.
 const PROBED_AT_ONCE: usize = 4;
-/// Most logs in one push.
+/// The maximum number of logs in one push.
 const PARTS_MAX: usize = 1024;
 
-/// The part of the cube across from this node at one level, as far as one log goes.
+/// The progress of forwarding one log into one subcube.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Level {
-    /// What is before is there, or not this node's to hand on.
+    /// Records before this offset are acknowledged, or are another node's responsibility.
     covered: Offset,
-    /// This node has to hand on what is before.
+    /// This node must forward the records before this offset.
     owed: Offset,
-    /// Behind that, what is before is not this node's to hand on.
+    /// Records from `owed` up to this offset are another node's responsibility.
     passed: Offset,
-    /// Who is to get it.
+    /// The peer that currently has the forwarding task.
     with: Option<Peer>,
-    /// At which level that one will find somebody who was passed over here; 0 if nobody was.
+    /// The level, as seen by the target, that contains a peer which this node bypassed. 0 if none was bypassed.
     doubtful: u32,
-    /// Whether somebody there was lost, so that the next one must show that it lives.
+    /// True after a timeout in this subcube. The next target must then be known to be alive.
     is_careful: bool,
-    /// Whether `covered` is what the one who gets it has said.
+    /// True unless a timeout has made it uncertain that the subcube has exactly `covered`.
     is_sure: bool,
 }
 
-/// Who gets something.
+/// The result of choosing a forwarding target.
 enum Choice {
     To {
         peer: Peer,
-        /// See [`Level::doubtful`].
         doubtful: u32,
     },
-    /// Somebody there may answer yet.
+    /// No member is usable now, but one may still respond.
     Later,
     Nobody,
 }
 
 impl Level {
-    /// One of a log that was here before anybody asked for it.
+    /// Creates the state for a subcube that is owed nothing up to `end`.
     const fn at(end: Offset) -> Self {
         Self {
             covered: end,
@@ -78,7 +77,7 @@ impl Level {
         self.skip_unowed();
     }
 
-    /// What is not owed is passed over once everything before it is there.
+    /// Skips the records that are another node's responsibility, once all owed records are acknowledged.
     fn skip_unowed(&mut self) {
         if !self.is_due() {
             self.covered = self.covered.max(self.passed);
@@ -118,7 +117,7 @@ impl Spread {
             }
         };
         let before = core::mem::replace(&mut log.end, end);
-        // Those above the scope are as new for as long as nothing is owed to them.
+        // Levels above the scope need no state until they are owed records.
         let count = (scope.level as usize).max(log.levels.len());
         log.levels
             .resize(count.min(levels as usize), Level::at(before));
@@ -129,7 +128,7 @@ impl Spread {
         log.change = topic.telling.changed(now, self.timings.tell_interval);
         match &mut log.wanted {
             Some(wanted) if wanted.end <= end => log.wanted = None,
-            // The tree brings it: what is asked for now would come twice.
+            // Pushes are arriving, so postpone the pull, which would fetch duplicates.
             Some(wanted) => wanted.wait_until(now.after(self.timings.pull_after)),
             None => {}
         }
@@ -140,7 +139,7 @@ impl Spread {
         self.heard(now, by);
         let sending = self.links.get_mut(&by).and_then(|link| link.sending.take());
         let Some(sending) = sending else {
-            // It was given up meanwhile.
+            // The push has already timed out.
             return;
         };
         let mut is_stuck = false;
@@ -163,7 +162,7 @@ impl Spread {
             }
         }
         if is_stuck && let Some(link) = self.links.get_mut(&by) {
-            // It lives and takes nothing, as with a full disk.
+            // The peer responds but stores nothing, for example because its disk is full.
             link.suspect(now, &self.timings);
         }
         for (duty, _) in sending.duties {
@@ -206,7 +205,7 @@ impl Spread {
         }
     }
 
-    /// A node takes no part in a topic any more: what it was to get next goes to others.
+    /// Reassigns the queued tasks of a peer that has left the topic.
     pub(super) fn left(&mut self, now: Instant, peer: Peer, topic: TopicId) {
         let Some(link) = self.links.get_mut(&peer) else {
             return;
@@ -221,7 +220,7 @@ impl Spread {
         }
     }
 
-    /// Tries those again that nobody could be found for.
+    /// Expires old suspicions, and retries the tasks that have no target.
     pub(super) fn look_again(&mut self, now: Instant) {
         self.links.values_mut().for_each(|link| link.expire(now));
         for duty in core::mem::take(&mut self.unassigned) {
@@ -238,7 +237,7 @@ impl Spread {
         }
     }
 
-    /// Finds somebody for what is owed to a part of the cube, if anything is.
+    /// Chooses a target for a task, if its subcube is owed records and has no target yet.
     fn assign(&mut self, now: Instant, duty: Duty) {
         let Some(level) = self.level(duty).filter(|level| level.waits_for_nobody()) else {
             return;
@@ -286,7 +285,7 @@ impl Spread {
             }
         }
         if probed == 0 {
-            // The node there was silent; perhaps only an answer was lost.
+            // All members of the subcube are suspects. Probe them, in case only a response was lost.
             let suspects = members.across(self.me, duty.level).take(PROBED_AT_ONCE);
             for peer in suspects {
                 let link = self.links.entry(peer).or_default();

@@ -1,18 +1,17 @@
-//! What a node that gets a push has to do with it, as one number that fits into a byte.
+//! The forwarding instructions of a push, packed into one byte.
 
-/// How many bits the level takes.
+/// The number of low bits that hold the level.
 const LEVEL_BITS: u32 = 5;
 const LEVEL_MAX: u32 = (1 << LEVEL_BITS) - 1;
-/// The highest doubtful level that there is room for.
+/// The highest suspect level that fits into the remaining bits.
 const DOUBTFUL_MAX: u32 = 7;
 
-/// Which parts of the cube the receiver hands records on to.
+/// The subcubes to which the receiver of a push must forward it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Scope {
-    /// Those across from it up to this level.
+    /// The receiver forwards to its subcubes up to this level.
     pub(super) level: u32,
-    /// The level at which it should ask for a sign of life first, because the sender had no answer from there; 0 for
-    /// none.
+    /// The level at which the sender had a timeout, so that the receiver should probe before it forwards. 0 for none.
     pub(super) doubtful: u32,
 }
 
@@ -28,7 +27,7 @@ impl Scope {
         }
     }
 
-    /// Leaves out a doubtful level that does not fit: the receiver finds out by itself.
+    /// Packs the scope. Omits a suspect level that does not fit; the receiver then detects the failure itself.
     pub(super) const fn number(self) -> u32 {
         let doubtful = match self.doubtful {
             0..=DOUBTFUL_MAX => self.doubtful,

@@ -1,4 +1,4 @@
-//! Telling neighbours how far logs are, and asking those who are further.
+//! Anti-entropy: announces end offsets to neighbours, and pulls from those that are ahead.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,38 +9,38 @@ use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use super::{Heads, Output, Spread, Topic};
 use crate::{Members, Peer};
 
-/// How many neighbours are told at a time.
+/// The number of neighbours that get an announcement in each round.
 const TOLD_AT_ONCE: usize = 2;
 
-/// When somebody is told of a topic's logs, and of what.
+/// The announcement schedule of one topic.
 #[derive(Debug)]
 pub(super) struct Telling {
     pub(super) next: Instant,
     interval: Duration,
-    /// Counts how often any log has grown.
+    /// A counter that increases whenever any of the topic's logs grows.
     changes: u64,
-    /// How often it had when somebody was last told.
+    /// The value of `changes` in the previous round.
     last: u64,
-    /// The same for each node.
+    /// The value of `changes` at the last announcement to each peer.
     told: BTreeMap<Peer, u64>,
-    /// The level whose neighbour comes next.
+    /// The round-robin position among the levels.
     turn: u32,
 }
 
-/// A log that is further elsewhere.
+/// A scheduled or running pull of a log in which a peer is ahead.
 #[derive(Debug)]
 pub(super) struct Wanted {
     pub(super) source: Peer,
-    /// How far it is there.
+    /// The highest end offset that a peer has announced.
     pub(super) end: Offset,
-    /// The tree may bring it before that.
+    /// The earliest time to pull. Until then, a push may still deliver the records.
     ask_at: Instant,
-    /// How far it was here when it was asked for, while that is under way.
+    /// The local end offset when the pull was sent, while it is in flight.
     asked_at: Option<Offset>,
 }
 
 impl Wanted {
-    /// Asks no earlier than this.
+    /// Postpones the pull until at least `at`.
     pub(super) fn wait_until(&mut self, at: Instant) {
         self.ask_at = self.ask_at.max(at);
     }
@@ -62,7 +62,7 @@ impl Telling {
         }
     }
 
-    /// A log has grown. Gives the number of the change.
+    /// Records that a log has grown, and returns the new change counter.
     pub(super) fn changed(&mut self, now: Instant, interval: Duration) -> u64 {
         self.changes += 1;
         self.interval = interval;
@@ -70,7 +70,7 @@ impl Telling {
         self.changes
     }
 
-    /// Others take part than before.
+    /// Schedules an immediate announcement if the topic has gained members.
     pub(super) fn start_over(&mut self, now: Instant, is_larger: bool) {
         if is_larger {
             self.interval = Duration::ZERO;
@@ -78,12 +78,12 @@ impl Telling {
         }
     }
 
-    /// A node may have lost what it was told.
+    /// Forgets what was announced to a peer, so that its next announcement lists all logs.
     pub(super) fn forget(&mut self, peer: Peer) {
         self.told.remove(&peer);
     }
 
-    /// Whether all logs are to be told of, however long they have been quiet.
+    /// Schedules the next round. Returns true if this round is a periodic refresh, which lists unchanged logs too.
     fn step(&mut self, now: Instant, (min, max): (Duration, Duration)) -> bool {
         let is_quiet = self.changes == self.last;
         let is_refresh = is_quiet && self.interval >= max;
@@ -98,7 +98,7 @@ impl Telling {
 }
 
 impl Topic {
-    /// The neighbours whose turn it is.
+    /// Returns the neighbours for this round, rotating through the levels.
     fn next_neighbours(&mut self, me: Peer, is_up: impl Fn(Peer) -> bool) -> Vec<Peer> {
         let levels = self.members.levels(me);
         let mut chosen = Vec::new();
@@ -147,7 +147,7 @@ impl Spread {
         }
     }
 
-    /// Another node tells how far logs are there. Gives those that are further here.
+    /// Handles a peer's announcement. Returns the logs in which this node is ahead.
     pub fn hear(
         &mut self,
         now: Instant,
@@ -172,7 +172,7 @@ impl Spread {
         ahead.map(|(index, log)| (*index, log.end)).collect()
     }
 
-    /// Notes which logs are further at another node.
+    /// Schedules a pull for each log in which `source` is ahead.
     pub(super) fn compare(
         &mut self,
         now: Instant,
@@ -184,7 +184,7 @@ impl Spread {
             return;
         };
         if !topic.members.contains(self.me) {
-            // It hands on what it writes itself, and keeps nothing else.
+            // A non-member forwards its own writes, but stores no other node's log.
             return;
         }
         if heads.is_empty() {
@@ -234,7 +234,7 @@ impl Spread {
         }
     }
 
-    /// Asks on for as long as that brings something.
+    /// Handles the end of a pull, and pulls again if it made progress.
     pub(super) fn pulled(&mut self, now: Instant, id: PartitionId) {
         let topic = self.topics.get_mut(&id.topic);
         let Some(log) = topic.and_then(|topic| topic.logs.get_mut(&id.index)) else {
@@ -247,13 +247,13 @@ impl Spread {
                 wanted.ask_at = now;
                 self.ask_for_wanted(now);
             }
-            // Somebody will tell again.
+            // A later announcement will schedule another pull if needed.
             wanted => *wanted = None,
         }
     }
 }
 
-/// Over how many hops records get here from a node; a nearer node asks earlier, and hands them on.
+/// Returns the number of tree hops from `from` to `to`. Nearer nodes pull first, and then forward to farther ones.
 fn depth(members: &Members, from: Peer, to: Peer) -> u32 {
     members.place(from, to).map_or(1, |place| place.depth)
 }

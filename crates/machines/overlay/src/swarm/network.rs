@@ -1,4 +1,4 @@
-//! Messages on their way, and what they do when they arrive.
+//! Delivers simulated messages, with latency and loss.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -9,14 +9,13 @@ use super::Swarm;
 use crate::Peer;
 use crate::spread::{Answer, Came, Heads, Input, Output, Part};
 
-/// How long a host waits for an answer.
+/// The simulated RPC timeout.
 const CALL_PATIENCE: Duration = Duration::from_secs(3);
-/// Nodes talk over connections, where a lost packet is sent again after this time, and then after twice that.
+/// The initial retransmission timeout of the simulated TCP connections. It doubles with each loss.
 const SENT_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// It grows with each loss, up to this.
 const SENT_AGAIN_AFTER_MAX: Duration = Duration::from_secs(120);
 
-/// Something that happens to a node.
+/// A scheduled event for one node.
 #[derive(Debug)]
 pub(super) struct Event {
     to: Peer,
@@ -30,13 +29,13 @@ enum What {
         from: Peer,
         message: Message,
     },
-    /// The host says that nobody has answered.
+    /// An RPC has timed out.
     Failed(Input),
 }
 
 #[derive(Debug)]
 enum Message {
-    /// With how far each log is at the sender, and over how many hops that came.
+    /// Each part, with the sender's end offset and hop count.
     Push(Vec<(Part, Offset, u32)>),
     Acknowledge(Vec<Answer>),
     Tell(TopicId, Heads, bool),
@@ -48,7 +47,7 @@ enum Message {
 }
 
 impl Swarm {
-    /// Lets an event happen. True if a node has this record now and had not before.
+    /// Processes an event. Returns true if it brought the node's copy of `log` up to `end` for the first time.
     pub(super) fn take_place(&mut self, event: Event, log: PartitionId, end: Offset) -> bool {
         let to = event.to;
         if !self.is_up(to) {
@@ -77,7 +76,7 @@ impl Swarm {
         has_now
     }
 
-    /// A log is on a node's disk up to here, from another one and over this many hops.
+    /// Stores a log up to `end` on `peer`, and records the sender and the hop count.
     pub(super) fn store(
         &mut self,
         peer: Peer,
@@ -152,7 +151,7 @@ impl Swarm {
         self.carry_out(peer);
     }
 
-    /// Does what a node's machine wants done.
+    /// Executes a node's pending outputs.
     fn carry_out(&mut self, me: Peer) {
         while let Some(output) = self.node_mut(me).and_then(|node| node.machine.poll()) {
             match output {
@@ -183,7 +182,7 @@ impl Swarm {
         }
     }
 
-    /// Nobody takes a message: its sender waits in vain.
+    /// Handles a message to a stopped node: the sender's RPC times out.
     fn fail(&mut self, event: Event) {
         let What::Message { from, message } = event.what else {
             return;
@@ -191,7 +190,7 @@ impl Swarm {
         let input = match message {
             Message::Tell(..) => Input::Silent(event.to),
             Message::Pull(log, _) => Input::Pulled(log),
-            // The machine waits for these itself.
+            // The state machine has its own timeout for pushes and probes.
             _ => return,
         };
         self.put(self.now.after(CALL_PATIENCE), from, What::Failed(input));
@@ -213,7 +212,7 @@ impl Swarm {
         self.put(at, to, What::Message { from, message });
     }
 
-    /// Wakes a node when time matters to it, unless it is woken before.
+    /// Schedules a tick at the node's deadline, unless an earlier tick is scheduled.
     pub(super) fn wake_later(&mut self, peer: Peer) {
         let Some(node) = self.node_mut(peer).filter(|node| node.is_up) else {
             return;
@@ -233,12 +232,12 @@ impl Swarm {
 }
 
 impl Swarm {
-    /// True with this probability.
+    /// Returns true with the given probability.
     pub(super) fn chance(&mut self, probability: f64) -> bool {
         probability > 0.0 && self.random.fraction() < probability
     }
 
-    /// Whether two nodes have the same of every log.
+    /// Returns true if both nodes have the same end offset in every log.
     #[must_use]
     pub fn are_equal(&self, a: Peer, b: Peer) -> bool {
         let logs = (0..self.options.nodes).map(Peer);
@@ -246,7 +245,7 @@ impl Swarm {
         logs.all(|origin| self.has(a, origin) == self.has(b, origin))
     }
 
-    /// The time so far.
+    /// Returns the elapsed simulated time.
     #[must_use]
     pub const fn time(&self) -> Duration {
         self.now.since(Instant::ZERO)

@@ -1,4 +1,4 @@
-//! What is still to happen, in order of time.
+//! The simulation's event queue.
 
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::vec::Vec;
@@ -6,17 +6,17 @@ use core::cmp::{Ordering, Reverse};
 
 use model::Instant;
 
-/// Events of about this much time, 2¹⁸ ns, are sorted together.
+/// Events are bucketed into time slices of 2¹⁸ ns.
 const SLICE_BITS: u32 = 18;
 
-/// A queue for millions of events: only those of the current slice of time are kept in order.
+/// A calendar queue for millions of events. Only the current time slice is kept in order.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
     current: BinaryHeap<Reverse<Event<T>>>,
-    /// The slice that is in `current`.
+    /// The index of the slice in `current`.
     slice: u64,
     later: BTreeMap<u64, Vec<Reverse<Event<T>>>>,
-    /// Counts events, so that those of one moment have an order.
+    /// A sequence number that orders simultaneous events.
     made: u64,
 }
 
@@ -49,7 +49,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The next event, if it happens until then.
+    /// Pops the next event if it is due at or before `until`.
     pub(super) fn pop_until(&mut self, until: Instant) -> Option<(Instant, T)> {
         if self.current.is_empty() {
             let first = self.later.first_entry()?;
@@ -106,7 +106,7 @@ mod tests {
         while let Some((now, number)) = queue.pop_until(at(1_000_000)) {
             happened.push(number);
             if number == 0 {
-                // What follows at once, and a little later.
+                // Schedule one event for the same instant, and one slightly later.
                 queue.push(now, 7);
                 queue.push(now.after(Duration::from_millis(3)), 8);
             }
