@@ -1,10 +1,10 @@
 //! Applies commands to the catalog.
 
 mod access;
-mod copies;
 mod loss;
 mod nodes;
 mod register;
+mod replicas;
 mod signing;
 mod switching;
 mod topics;
@@ -14,8 +14,8 @@ use alloc::{format, string::ToString};
 
 use model::{ClusterId, TopicId};
 
-use crate::{Catalog, Command, Outcome, Refusal, Set};
-use switching::Next;
+use crate::{Catalog, Command, Limit, Outcome, Refusal, Set};
+use switching::Successor;
 use topics::{NewTopic, Placement};
 
 impl Catalog {
@@ -31,7 +31,7 @@ impl Catalog {
         }
         match command {
             Command::Found { cluster } => self.found(*cluster),
-            Command::Register(start) => self.register(start),
+            Command::Register(registration) => self.register(registration),
             Command::Fence {
                 id,
                 incarnation,
@@ -55,7 +55,7 @@ impl Catalog {
                 mode,
                 settings,
                 created,
-                home,
+                preferred_leader,
             } => self.create(&NewTopic {
                 id: *id,
                 name,
@@ -64,9 +64,9 @@ impl Catalog {
                 mode: *mode,
                 settings,
                 created: *created,
-                places: match home {
-                    Some(home) => Placement::AllOn(*home),
-                    None => Placement::Drawn,
+                places: match preferred_leader {
+                    Some(preferred_leader) => Placement::AllOn(*preferred_leader),
+                    None => Placement::Balanced,
                 },
                 fixed: None,
             }),
@@ -86,7 +86,7 @@ impl Catalog {
                 mode: *mode,
                 settings,
                 created: *created,
-                places: Placement::Chosen(places),
+                places: Placement::Explicit(places),
                 fixed: *copies,
             }),
             Command::ChangePartitions { changes } => Ok(self.change_partitions(changes)),
@@ -98,7 +98,7 @@ impl Catalog {
                 at,
             } => self.switch_mode(
                 *id,
-                Next {
+                Successor {
                     id: *next,
                     mode: *mode,
                     places,
@@ -114,7 +114,9 @@ impl Catalog {
             Command::DeleteTopic { id } => self.delete(*id),
             Command::DiscardTopic { id } => Ok(self.discard(*id)),
             Command::ConfigureTopic { id, changes } => self.configure(*id, changes),
-            Command::ConfigureCopies { id, changes } => self.configure_copies(*id, changes),
+            Command::ConfigureReplication { id, changes } => {
+                self.configure_replication(*id, changes)
+            }
             Command::Compact { id, is_on } => self.compact(*id, *is_on),
             Command::Sign { id, is_on } => self.sign(*id, *is_on),
             Command::AddKey { id, key } => self.add_key(*id, *key),
@@ -152,7 +154,7 @@ impl Catalog {
         let next = first.checked_add(count.into());
         // The wire protocol encodes producer ids as signed integers.
         let next = next.filter(|next| i64::try_from(*next).is_ok());
-        let next = next.ok_or_else(|| Refusal::Limit("all producer ids are taken".to_string()))?;
+        let next = next.ok_or_else(|| limit("all producer ids are taken".to_string()))?;
         if count == 0 {
             return Err(Refusal::Invalid(
                 "at least one producer id must be asked for".to_string(),
@@ -186,7 +188,7 @@ fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
 }
 
 /// Inserts `id` into `set` if `is_in`, and removes it otherwise.
-fn choose(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
+fn set_membership(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
     if is_in {
         set.insert_mut(id);
     } else {
@@ -206,13 +208,15 @@ fn check_count(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
     if count < max {
         return Ok(());
     }
-    Err(limit(format!(
-        "a cluster has at most {max} {what}; delete some that are no longer needed"
-    )))
+    Err(limit(too_many(what, max)))
+}
+
+fn too_many(what: &str, max: usize) -> String {
+    format!("a cluster has at most {max} {what}; delete some that are no longer needed")
 }
 
 const fn limit(message: String) -> Refusal {
-    Refusal::Limit(message)
+    Refusal::Limit(Limit::Other(message))
 }
 
 #[cfg(test)]
@@ -221,12 +225,15 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_limit_that_was_reached() {
-        for (what, is_of_topics) in [("topics", true), ("nodes", false)] {
-            let refusal = check_count(what, 7, 7).unwrap_err();
-            assert_eq!(refusal.is_of_too_many_topics(), is_of_topics);
+        let topics = Refusal::Limit(Limit::Topics(too_many("topics", 7)));
+        let nodes = check_count("nodes", 7, 7).unwrap_err();
+        for (what, refusal) in [("topics", topics), ("nodes", nodes)] {
+            let received = crate::decode_result(&crate::encode_result(&Err(refusal)));
+            let refusal = received.unwrap().unwrap_err();
+            assert_eq!(refusal.is_topic_limit(), what == "topics");
             let text = refusal.to_string();
             assert!(text.contains(&format!("at most 7 {what}; ")), "{text}");
         }
-        assert!(check_count("topics", 6, 7).is_ok());
+        assert!(check_count("nodes", 6, 7).is_ok());
     }
 }

@@ -33,15 +33,15 @@ use crate::{Catalog, Command, Outcome, Refusal};
 
 const VERSION: u8 = 1;
 /// The catalog format that adds replication factors.
-const VERSION_OF_COPIES: u8 = 2;
+const FORMAT_REPLICATION: u8 = 2;
 /// The catalog format that adds minimum ISR sizes.
-const VERSION_OF_COPY_SETTINGS: u8 = 3;
+const FORMAT_MIN_ISR: u8 = 3;
 /// The catalog format that adds superseded topics.
-const VERSION_OF_SUCCESSIONS: u8 = 4;
+const FORMAT_SUCCESSIONS: u8 = 4;
 /// The catalog format that adds compacted topics.
-const VERSION_OF_COMPACTION: u8 = 5;
+const FORMAT_COMPACTION: u8 = 5;
 /// The catalog format that adds signed topics and signing keys.
-const VERSION_OF_SIGNING: u8 = 6;
+const FORMAT_SIGNING: u8 = 6;
 
 /// The [`Format`] of all catalog types.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Catalog {
 
     /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let later = VERSION_OF_COPIES..=VERSION_OF_SIGNING;
+        let later = FORMAT_REPLICATION..=FORMAT_SIGNING;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };

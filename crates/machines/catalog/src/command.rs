@@ -10,8 +10,8 @@ use model::{
 };
 
 use crate::{
-    AclEntry, Addresses, CopyChanges, Guarded, NodeState, PublicKey, RaftId, Topic, TopicChanges,
-    TopicSettings, User,
+    AclEntry, Addresses, Guarded, NodeState, PublicKey, RaftId, ReplicationChanges, Topic,
+    TopicChanges, TopicSettings, User,
 };
 
 /// An entry of the Raft log. It carries all nondeterministic input: timestamps, random ids and observed state.
@@ -62,7 +62,7 @@ pub enum Command {
         settings: TopicSettings,
         created: Timestamp,
         /// Places all partitions on this node, which already stores their records.
-        home: Option<NodeId>,
+        preferred_leader: Option<NodeId>,
     },
     /// Deletes a topic permanently.
     DeleteTopic {
@@ -80,9 +80,9 @@ pub enum Command {
         changes: TopicChanges,
     },
     /// Changes a topic's replication factor and minimum ISR size.
-    ConfigureCopies {
+    ConfigureReplication {
         id: TopicId,
-        changes: CopyChanges,
+        changes: ReplicationChanges,
     },
     /// Turns log compaction on or off for a topic.
     Compact {

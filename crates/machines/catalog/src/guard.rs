@@ -69,7 +69,7 @@ impl Catalog {
     fn digest(&self, basis: &Basis) -> [u8; 32] {
         let mut bytes = Writer::default();
         let (user, principals): (_, &[&str]) = match basis {
-            Basis::Open => return Sha256::digest([u8::from(!self.users.is_empty())]).into(),
+            Basis::Open => return Sha256::digest([u8::from(self.has_users())]).into(),
             Basis::Anonymous => (None, &[ANONYMOUS]),
             Basis::Account(user) => (self.user(user), &[]),
             Basis::AccountAndRules(user) => (self.user(user), &[user, EVERYBODY]),

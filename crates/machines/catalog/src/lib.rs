@@ -32,7 +32,7 @@ use alloc::sync::Arc;
 
 use load::Loads;
 use model::{ClusterId, NodeId, Slot, TopicId};
-use touched::Touched;
+use touched::RecentChanges;
 
 pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, User};
 pub use admit::Claim;
@@ -42,9 +42,11 @@ pub use guard::{Basis, Guarded};
 pub use load::Load;
 pub use node::{Addresses, Node, NodeState, RaftId};
 pub use provisional::ProvisionalTopic;
-pub use refusal::Refusal;
+pub use refusal::{Limit, Refusal};
 pub use succession::Succession;
-pub use topic::{CopyChanges, CopySettings, PartitionState, Topic, TopicChanges, TopicSettings};
+pub use topic::{
+    PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
+};
 pub use version::{NEWEST_VERSION, new_boot_id};
 pub use wire::codec::DecodeError;
 
@@ -75,7 +77,7 @@ pub struct Catalog {
     /// See [`Self::version`].
     version: u8,
     /// Replication settings, only for topics that override a default.
-    copies: Map<TopicId, CopySettings>,
+    copies: Map<TopicId, ReplicationSettings>,
     /// The successor of each superseded topic.
     successions: Map<TopicId, Arc<Succession>>,
     /// The inverse of `successions`: each topic's predecessor.
@@ -87,7 +89,7 @@ pub struct Catalog {
     /// The nodes' public keys, by slot. Old keys are kept, because batches signed with them may still exist.
     keys: Arc<BTreeSet<(Slot, PublicKey)>>,
     /// The recently changed topics.
-    touched: Touched,
+    touched: RecentChanges,
 }
 
 /// An Ed25519 public key.

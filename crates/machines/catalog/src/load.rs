@@ -11,7 +11,7 @@ use crate::Topic;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
     /// Partitions whose preferred leader is this node.
-    pub homes: usize,
+    pub preferred_leads: usize,
     /// Partitions that this node currently leads.
     pub leads: usize,
     /// Partitions with a replica on this node.
@@ -51,8 +51,14 @@ impl Loads {
             for id in &state.replicas {
                 change(&mut self.nodes.entry(*id).or_default().holds);
             }
-            if let Some(home) = state.home() {
-                change(&mut self.nodes.entry(home).or_default().homes);
+            if let Some(preferred_leader) = state.preferred_leader() {
+                change(
+                    &mut self
+                        .nodes
+                        .entry(preferred_leader)
+                        .or_default()
+                        .preferred_leads,
+                );
             }
             if let Some(leader) = state.leader {
                 change(&mut self.nodes.entry(leader).or_default().leads);

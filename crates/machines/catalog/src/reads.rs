@@ -5,7 +5,9 @@ use alloc::vec::Vec;
 
 use model::{ClusterId, NodeId, PartitionId, PartitionIndex, Slot, StorageId, TopicId, TopicName};
 
-use crate::{AclEntry, Catalog, CopySettings, Load, Node, PartitionState, PublicKey, Topic, User};
+use crate::{
+    AclEntry, Catalog, Load, Node, PartitionState, PublicKey, ReplicationSettings, Topic, User,
+};
 
 impl Catalog {
     /// Returns the cluster id, or `None` before the cluster is founded.
@@ -123,7 +125,7 @@ impl Catalog {
 
     /// Returns a topic's replication settings.
     #[must_use]
-    pub fn copies_of(&self, topic: TopicId) -> CopySettings {
+    pub fn replication_of(&self, topic: TopicId) -> ReplicationSettings {
         self.copies.get(&topic).copied().unwrap_or_default()
     }
 
@@ -147,6 +149,11 @@ impl Catalog {
     pub fn keys_of(&self, slot: Slot) -> impl Iterator<Item = &PublicKey> {
         let keys = self.keys.range((slot, [0; 32])..=(slot, [u8::MAX; 32]));
         keys.map(|(_, key)| key)
+    }
+
+    #[must_use]
+    pub fn has_users(&self) -> bool {
+        !self.users.is_empty()
     }
 
     /// Returns the users, ordered by name.
@@ -191,7 +198,7 @@ impl Topic {
 impl PartitionState {
     /// Returns the preferred leader.
     #[must_use]
-    pub fn home(&self) -> Option<NodeId> {
+    pub fn preferred_leader(&self) -> Option<NodeId> {
         self.replicas.first().copied()
     }
 
@@ -207,7 +214,7 @@ impl PartitionState {
     }
 
     /// Returns true if `isr` is a non-empty subset of the replicas, has no duplicates, and contains `leader`.
-    pub(crate) fn can_be(&self, leader: Option<NodeId>, isr: &[NodeId]) -> bool {
+    pub(crate) fn is_valid_isr(&self, leader: Option<NodeId>, isr: &[NodeId]) -> bool {
         let is_first =
             |(place, id): (usize, &NodeId)| !isr.iter().take(place).any(|other| other == id);
         !isr.is_empty()

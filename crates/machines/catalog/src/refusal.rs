@@ -12,10 +12,7 @@ pub enum Refusal {
     Founding,
     /// The node belongs to another cluster, or to this cluster before or after a recovery.
     #[error("{}", crate::recovery::other_cluster(*theirs, *ours))]
-    OtherCluster {
-        theirs: ClusterId,
-        ours: ClusterId,
-    },
+    OtherCluster { theirs: ClusterId, ours: ClusterId },
     /// A live node with another data directory has this id.
     #[error(
         "node id {0} is taken by a node that is alive at {1}; choose another --id, or leave it out to get the lowest free one. With the certificate of node {0}, choose another --cluster-dir instead"
@@ -35,9 +32,7 @@ pub enum Refusal {
         "this data directory belongs to node {registered}; start it with --id {}, or without --id",
         .registered.argument()
     )]
-    OtherId {
-        registered: NodeId,
-    },
+    OtherId { registered: NodeId },
     /// The data directory is a copy or a restored backup, and the original has booted since.
     #[error(
         "the data directory of node {0} is an old copy: the node has run elsewhere since; use the newer directory, or run `hark node replace {arg}`, empty this one and start it with --id {arg}",
@@ -73,10 +68,7 @@ pub enum Refusal {
     #[error(
         "{partitions} partitions have a copy only on node {id}; their records would be lost. Delete those topics, or accept the loss with --lose-partitions"
     )]
-    HoldsPartitions {
-        id: NodeId,
-        partitions: usize,
-    },
+    HoldsPartitions { id: NodeId, partitions: usize },
     /// The node is the only in-sync replica of some consumer groups' committed offsets.
     #[error(
         "only node {0} has the commits of some consumer groups, which would start again without it. Accept that with --lose-partitions"
@@ -106,22 +98,24 @@ pub enum Refusal {
     /// A topic setting, a name or a rule is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A limit was reached. See [`Self::is_topic_limit`] before changing a message.
     #[error("{0}")]
-    Limit(String),
+    Limit(Limit),
+}
+
+/// A limit that a command would exceed, with the message for the user.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Limit {
+    /// The limit on existing topics, or on topics ever created.
+    #[error("{0}")]
+    Topics(String),
+    #[error("{0}")]
+    Other(String),
 }
 
 impl Refusal {
-    /// Whether the cluster has as many topics as it can. Commands have the same answer on all nodes, also on those of
-    /// earlier releases, which say it in words only.
+    /// Returns true if the cluster cannot have another topic.
     #[must_use]
-    pub fn is_of_too_many_topics(&self) -> bool {
-        match self {
-            Self::Limit(why) => {
-                let limit = why.split_once(';').map_or(why.as_str(), |(limit, _)| limit);
-                limit.ends_with(" topics") || limit.contains(" topics in its life")
-            }
-            _ => false,
-        }
+    pub const fn is_topic_limit(&self) -> bool {
+        matches!(self, Self::Limit(Limit::Topics(_)))
     }
 }

@@ -82,6 +82,6 @@ impl Catalog {
 }
 
 /// Returns the internal name that a topic gets when it is superseded.
-pub(crate) fn former_name(topic: TopicId) -> Option<TopicName> {
+pub(crate) fn predecessor_name(topic: TopicId) -> Option<TopicName> {
     format!("{}{topic}", model::FORMER_PREFIX).parse().ok()
 }

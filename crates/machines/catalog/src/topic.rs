@@ -67,23 +67,23 @@ pub struct TopicChanges {
 
 /// A topic's replication settings. `None` means the default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CopySettings {
+pub struct ReplicationSettings {
     /// The replication factor.
     pub copies: Option<u16>,
     /// The minimum ISR size for acknowledging a record (Kafka's `min.insync.replicas`).
     pub in_sync_min: Option<u16>,
 }
 
-/// An update of [`CopySettings`]: `None` keeps a setting, and `Some(None)` resets it to the default.
+/// An update of [`ReplicationSettings`]: `None` keeps a setting, and `Some(None)` resets it to the default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CopyChanges {
+pub struct ReplicationChanges {
     pub copies: Option<Option<u16>>,
     pub in_sync_min: Option<Option<u16>>,
 }
 
-impl CopySettings {
+impl ReplicationSettings {
     #[must_use]
-    pub fn with(&self, changes: &CopyChanges) -> Self {
+    pub fn with(&self, changes: &ReplicationChanges) -> Self {
         Self {
             copies: changes.copies.unwrap_or(self.copies),
             in_sync_min: changes.in_sync_min.unwrap_or(self.in_sync_min),

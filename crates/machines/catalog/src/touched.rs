@@ -10,14 +10,14 @@ use crate::{Catalog, Set};
 /// The topics most recently created, changed or deleted. This is local state that starts empty after a snapshot, so all
 /// values compare equal.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Touched {
+pub(crate) struct RecentChanges {
     /// Ordered by the revision of the change.
     topics: Set<(u64, TopicId)>,
     /// `topics` holds every change after this revision.
     since: u64,
 }
 
-impl Touched {
+impl RecentChanges {
     /// Creates an empty history that starts after `revision`.
     pub(crate) fn after(revision: u64) -> Self {
         Self {
@@ -37,13 +37,13 @@ impl Touched {
     }
 }
 
-impl PartialEq for Touched {
+impl PartialEq for RecentChanges {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Touched {}
+impl Eq for RecentChanges {}
 
 impl Catalog {
     /// Returns the topics created, changed or deleted after `revision`, or `None` if the history does not go back that

@@ -52,7 +52,7 @@ impl<T> Slot<T> {
     pub(crate) fn abandon(&mut self) {
         assert!(
             self.in_flight > 0,
-            "a write that was never proposed has ended"
+            "a write completed that was never proposed"
         );
         self.in_flight -= 1;
     }
@@ -124,7 +124,7 @@ impl Commits {
 
     fn end(&mut self, partition: PartitionId, end: impl FnOnce(&mut Slot<Commit>)) {
         let Some(slot) = self.0.get_mut(&partition) else {
-            panic!("a slot lives as long as a write to it is on its way");
+            panic!("a commit write completed, but its slot is missing");
         };
         end(slot);
         if slot.is_vacant() {
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_known_from_the_first_write_on_its_way() {
+    fn a_partition_counts_from_its_first_in_flight_write() {
         let topic = TopicId::from_bytes([7; 16]);
         let [a, b] = [0, 1].map(|i| PartitionId {
             topic,

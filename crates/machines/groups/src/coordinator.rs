@@ -66,7 +66,7 @@ impl Coordinator {
     /// previous one.
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.now = self.now.max(now);
-        self.do_what_is_due();
+        self.fire_due_timers();
         match input {
             Input::Request { token, request } => self.on_request(token, request),
             Input::PartitionsChanged { topic, name, count } => {
@@ -95,11 +95,11 @@ impl Coordinator {
         self.groups.values().flat_map(Group::live_records)
     }
 
-    fn do_what_is_due(&mut self) {
+    fn fire_due_timers(&mut self) {
         let due = self.timers.iter().take_while(|(at, _)| *at <= self.now);
         let due: Vec<GroupName> = due.map(|(_, name)| name.clone()).collect();
         for name in due {
-            self.with_group(&name, Group::on_time);
+            self.with_group(&name, Group::on_timer);
         }
     }
 
@@ -108,25 +108,25 @@ impl Coordinator {
             Request::Join(join) => self.on_join(token, join),
             Request::Sync(sync) => {
                 let name = sync.group.clone();
-                self.ask(token, &name, Error::UnknownMember, |g, cx| {
+                self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
                     g.sync(cx, token, sync);
                 });
             }
             Request::Heartbeat { group, fence } => {
                 let beat = |g: &mut Group, cx: &mut Context<'_>| g.heartbeat(cx, token, &fence);
-                self.ask(token, &group, Error::UnknownMember, beat);
+                self.dispatch(token, &group, Error::UnknownMember, beat);
             }
             Request::Leave(leave) => self.on_leave(token, leave),
             Request::Commit(commit) => self.on_commit(token, commit),
             Request::Begin(begin) => {
                 let name = begin.group.clone();
-                self.ask(token, &name, Error::UnknownMember, |g, cx| {
+                self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
                     g.begin(cx, token, begin);
                 });
             }
             Request::LateCommit(commit) => {
                 let name = commit.group.clone();
-                self.ask(token, &name, Error::GroupNotFound, |g, cx| {
+                self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
                     g.store_commits(cx, token, None, commit.offsets);
                 });
             }
@@ -149,7 +149,7 @@ impl Coordinator {
                 self.out.reply(token, Ok(Answer::List(list)));
             }
             Request::DeleteGroup(name) => {
-                self.ask(token, &name, Error::GroupNotFound, |g, cx| {
+                self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
                     g.delete(cx, token);
                 });
             }
@@ -159,11 +159,11 @@ impl Coordinator {
     fn on_join(&mut self, token: Token, join: Join) {
         let name = join.group.clone();
         if join.member.is_none()
-            && let Err(error) = self.make_group(&name)
+            && let Err(error) = self.ensure_group(&name)
         {
             return self.out.refuse(token, error);
         }
-        self.ask(token, &name, Error::UnknownMember, |g, cx| {
+        self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
             g.join(cx, token, join);
         });
     }
@@ -184,11 +184,11 @@ impl Coordinator {
     fn on_commit(&mut self, token: Token, commit: CommitRequest) {
         let name = commit.group.clone();
         if commit.fence.is_none()
-            && let Err(error) = self.make_group(&name)
+            && let Err(error) = self.ensure_group(&name)
         {
             return self.out.refuse(token, error);
         }
-        self.ask(token, &name, Error::GroupNotFound, |g, cx| {
+        self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
             g.commit(cx, token, commit);
         });
     }
@@ -230,7 +230,7 @@ impl Coordinator {
     }
 
     /// Creates the group unless it exists. If it is still vacant after the request, it is dropped again.
-    fn make_group(&mut self, name: &GroupName) -> Result<(), Error> {
+    fn ensure_group(&mut self, name: &GroupName) -> Result<(), Error> {
         if self.groups.contains_key(name) {
             return Ok(());
         }
@@ -243,7 +243,7 @@ impl Coordinator {
     }
 
     /// Runs `request` on the named group, or replies with `missing` if there is no such group.
-    fn ask(
+    fn dispatch(
         &mut self,
         token: Token,
         name: &GroupName,

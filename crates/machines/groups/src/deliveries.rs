@@ -105,7 +105,7 @@ impl Deliveries {
     /// Records a heartbeat.
     pub fn touch(&mut self, now: Instant, name: &InstanceId) {
         if let Some(consumer) = self.consumers.get_mut(name) {
-            consumer.heard = now;
+            consumer.last_seen = now;
         }
     }
 
@@ -124,7 +124,7 @@ impl Deliveries {
             pace: self.pace.map(Pace::inherited),
             ..Consumer::default()
         });
-        consumer.heard = now;
+        consumer.last_seen = now;
         consumer.requested_session = claim.requested_session;
         consumer.session = claim.session;
         consumer.is_displaced = false;
@@ -169,7 +169,7 @@ impl Deliveries {
         let Some(consumer) = consumer.filter(|_| grant.partitions.iter().all(is_reader)) else {
             return delivery.records == 0;
         };
-        consumer.heard = now;
+        consumer.last_seen = now;
         for (index, offsets) in delivery.offsets {
             let topic = claim.topic;
             let id = PartitionId { topic, index };
@@ -254,7 +254,7 @@ impl Deliveries {
 
     /// Forgets silent consumers and deleted topics. Returns whether any consumer is left.
     pub fn prune(&mut self, now: Instant, is_deleted: impl Fn(TopicId) -> bool) -> bool {
-        let silence = |consumer: &Consumer| now.since(consumer.heard);
+        let silence = |consumer: &Consumer| now.since(consumer.last_seen);
         let silences = self
             .consumers
             .values()
@@ -314,7 +314,7 @@ impl Deliveries {
         }
         let holder = self.consumers.get_mut(reader);
         if let Some(holder) = holder.filter(|it| it.holds.contains_key(&partition)) {
-            if group.is_member(reader) && holder.defends(now, partition) {
+            if group.is_member(reader) && holder.blocks_handover(now, partition) {
                 return false;
             }
             holder.holds.remove(&partition);

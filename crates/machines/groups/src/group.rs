@@ -2,8 +2,8 @@
 //! storage.
 
 mod commit;
+mod expired;
 mod join;
-mod lapsed;
 mod rebalance;
 mod session;
 mod storage;
@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 
 use model::Instant;
 
-use self::lapsed::Lapsed;
+use self::expired::ExpiredMembers;
 use crate::commits::{Commits, Slot};
 use crate::member::{Member, Members};
 use crate::name::MemberIds;
@@ -45,7 +45,7 @@ pub(crate) struct Group {
     protocol: Option<Arc<str>>,
     leader: Option<MemberId>,
     members: Members,
-    lapsed: Lapsed,
+    expired: ExpiredMembers,
     /// Member ids that were issued but not yet used, with their expiry times.
     reserved: BTreeMap<MemberId, Instant>,
     commits: Commits,
@@ -87,7 +87,7 @@ impl Group {
             protocol: None,
             leader: None,
             members: Members::default(),
-            lapsed: Lapsed::default(),
+            expired: ExpiredMembers::default(),
             reserved: BTreeMap::new(),
             commits: Commits::default(),
             stored: Slot::new(None),

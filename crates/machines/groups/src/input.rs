@@ -18,10 +18,7 @@ pub struct Token(pub u64);
 #[derive(Debug, Clone)]
 pub enum Input {
     /// A client request. Each gets exactly one reply, possibly much later.
-    Request {
-        token: Token,
-        request: Request,
-    },
+    Request { token: Token, request: Request },
     /// A topic was created, enlarged or deleted (`count` = 0). Deletion also deletes its commits. Idempotent.
     PartitionsChanged {
         topic: TopicId,
@@ -31,13 +28,9 @@ pub enum Input {
         count: u32,
     },
     /// The records of this ticket are on disk.
-    Persisted {
-        ticket: Ticket,
-    },
+    Persisted { ticket: Ticket },
     /// The write failed, and will never be reported as persisted.
-    PersistFailed {
-        ticket: Ticket,
-    },
+    PersistFailed { ticket: Ticket },
     /// Fires the timers that are due. Every other input does this first, too.
     Tick,
 }
@@ -51,10 +44,7 @@ pub enum Request {
     /// [`Answer::Synced`](crate::Answer::Synced).
     Sync(Sync),
     /// Keeps the session alive. Returns [`Answer::Alive`](crate::Answer::Alive).
-    Heartbeat {
-        group: GroupName,
-        fence: Fence,
-    },
+    Heartbeat { group: GroupName, fence: Fence },
     /// Removes members. Returns [`Answer::Left`](crate::Answer::Left).
     Leave(Leave),
     /// Commits offsets. Returns [`Answer::Committed`](crate::Answer::Committed).
@@ -93,7 +83,7 @@ pub struct Join {
     /// The time that a rebalance waits for this member to rejoin. Capped at
     /// [`REBALANCE_TIMEOUT_MAX`](model::limits::REBALANCE_TIMEOUT_MAX).
     pub rebalance_timeout: Duration,
-    pub assigns: Assigns,
+    pub subscription: MemberSubscription,
     /// If true, a new dynamic member first gets only its id, through
     /// [`Error::MemberIdRequired`](crate::Error::MemberIdRequired). A lost response then leaves no dead member behind
     /// (KIP-394).
@@ -103,13 +93,13 @@ pub struct Join {
 impl Join {
     /// Returns the member's approximate size in the stored membership record.
     pub(crate) fn size(&self) -> usize {
-        self.client.len() + self.host.len() + self.assigns.size()
+        self.client.len() + self.host.len() + self.subscription.size()
     }
 }
 
 /// A member's topics, and whether a client or the coordinator assigns partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Assigns {
+pub enum MemberSubscription {
     /// The group leader assigns partitions, with a protocol that all clients support.
     ByClient {
         /// The protocol family, such as `consumer` or `connect`.
@@ -126,7 +116,7 @@ pub enum Assigns {
     },
 }
 
-impl Assigns {
+impl MemberSubscription {
     /// The protocol type of `ByServer` members.
     pub const CONSUMER: &'static str = "consumer";
 

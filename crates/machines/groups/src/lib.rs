@@ -24,8 +24,8 @@
 //!                        └─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! **Two kinds of member.** [`Assigns::ByClient`] members use Kafka's classic protocol: the group leader
-//! computes an assignment that is opaque to the coordinator. If a group has any [`Assigns::ByServer`] member,
+//! **Two kinds of member.** [`MemberSubscription::ByClient`] members use Kafka's classic protocol: the group leader
+//! computes an assignment that is opaque to the coordinator. If a group has any [`MemberSubscription::ByServer`] member,
 //! the coordinator assigns partitions to all members, with the sticky assignor ([`assign`]).
 //!
 //! **Fencing.** Every completed rebalance starts a new *generation*. Commits, syncs and heartbeats of another generation
@@ -73,8 +73,8 @@ pub use coordinator::Coordinator;
 pub use deliveries::{Claim, Deliveries, Delivery, Grant, GroupState};
 pub use error::Error;
 pub use input::{
-    Assigns, CommitRequest, Departure, Fence, FetchCommits, Input, Join, Leave, Request, Sync,
-    Token,
+    CommitRequest, Departure, Fence, FetchCommits, Input, Join, Leave, MemberSubscription, Request,
+    Sync, Token,
 };
 pub use name::{GroupName, InstanceId, MemberId, NameError};
 pub use options::Options;
@@ -83,4 +83,4 @@ pub use output::{
     StateName, Summary, Synced, Ticket,
 };
 pub use record::{Assigner, Membership, StateRecord, StoredMember};
-pub use restore::Restoring;
+pub use restore::CoordinatorLoader;

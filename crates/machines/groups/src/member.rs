@@ -10,8 +10,8 @@ use model::Instant;
 use model::limits::REBALANCE_TIMEOUT_MAX;
 
 use crate::{
-    Assignment, Assigns, Error, InstanceId, Join, MemberDescription, MemberId, StoredMember,
-    Ticket, Token,
+    Assignment, Error, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
+    StoredMember, Ticket, Token,
 };
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct Member {
     host: Arc<str>,
     pub(crate) session_timeout: Duration,
     pub(crate) rebalance_timeout: Duration,
-    pub(crate) assigns: Assigns,
+    pub(crate) subscription: MemberSubscription,
     pub(crate) assignment: Assignment,
     pub(crate) waiting: Waiting,
     /// The session deadline. It does not apply while the member waits for a reply.
@@ -62,7 +62,7 @@ impl Member {
             host: join.host,
             session_timeout: join.session_timeout,
             rebalance_timeout: join.rebalance_timeout.min(REBALANCE_TIMEOUT_MAX),
-            assigns: join.assigns,
+            subscription: join.subscription,
             assignment: Assignment::None,
             waiting: Waiting::No,
             expires: Instant::ZERO,
@@ -77,7 +77,7 @@ impl Member {
             host: stored.host.clone(),
             session_timeout: stored.session_timeout,
             rebalance_timeout: stored.rebalance_timeout,
-            assigns: stored.assigns.clone(),
+            subscription: stored.subscription.clone(),
             assignment: stored.assignment.clone(),
             waiting: Waiting::No,
             expires: now.after(stored.session_timeout),
@@ -92,7 +92,7 @@ impl Member {
             host: self.host.clone(),
             session_timeout: self.session_timeout,
             rebalance_timeout: self.rebalance_timeout,
-            assigns: self.assigns.clone(),
+            subscription: self.subscription.clone(),
             assignment: self.assignment.clone(),
         }
     }
@@ -103,9 +103,9 @@ impl Member {
             instance: self.instance.clone(),
             client: self.client.clone(),
             host: self.host.clone(),
-            topics: self.assigns.topics().clone(),
+            topics: self.subscription.topics().clone(),
             metadata: protocol
-                .map(|name| self.assigns.metadata(name))
+                .map(|name| self.subscription.metadata(name))
                 .unwrap_or_default(),
             assignment: self.assignment.clone(),
         }
@@ -122,7 +122,7 @@ impl Member {
 
     /// Returns the approximate stored size, like [`Join::size`].
     pub(crate) fn size(&self) -> usize {
-        self.client.len() + self.host.len() + self.assigns.size()
+        self.client.len() + self.host.len() + self.subscription.size()
     }
 }
 
@@ -175,7 +175,7 @@ impl Members {
     }
 
     /// Returns true if any member is `ByServer`, so that the coordinator must assign.
-    pub(crate) fn want_server(&self) -> bool {
+    pub(crate) fn needs_server_assignment(&self) -> bool {
         self.by_client < self.len()
     }
 
@@ -188,23 +188,27 @@ impl Members {
     }
 
     /// Returns true if `subscription` shares a protocol with all members other than `except`.
-    pub(crate) fn is_compatible(&self, assigns: &Assigns, except: Option<&MemberId>) -> bool {
+    pub(crate) fn is_compatible(
+        &self,
+        subscription: &MemberSubscription,
+        except: Option<&MemberId>,
+    ) -> bool {
         let except = except.and_then(|id| self.get(id));
         let mut others = self.iter().filter(|m| except.is_none_or(|e| e.id != m.id));
         let Some(other) = others.next() else {
             return true;
         };
         // All members have the same protocol type, so checking one is enough.
-        if other.assigns.protocol_type() != assigns.protocol_type() {
+        if other.subscription.protocol_type() != subscription.protocol_type() {
             return false;
         }
-        let mine = except.map_or(&[][..], |member| member.assigns.protocols());
+        let mine = except.map_or(&[][..], |member| member.subscription.protocols());
         let of_except = |name: &str| usize::from(mine.iter().any(|(own, _)| **own == *name));
         let needed = self.by_client - usize::from(!mine.is_empty());
         let offered = |name: &str| self.offers.get(name).copied().unwrap_or(0) - of_except(name);
-        assigns.is_by_server()
+        subscription.is_by_server()
             || needed == 0
-            || assigns
+            || subscription
                 .protocols()
                 .iter()
                 .any(|(name, _)| offered(name) == needed)
@@ -231,10 +235,7 @@ impl Members {
     }
 
     pub(crate) fn insert(&mut self, member: Member) {
-        assert!(
-            !self.by_id.contains_key(&member.id),
-            "a member id is given out once"
-        );
+        assert!(!self.by_id.contains_key(&member.id), "duplicate member id");
         if let Some(instance) = &member.instance {
             self.statics.insert(instance.clone(), member.id.clone());
         }
@@ -292,8 +293,8 @@ impl Members {
     fn count(&mut self, member: &Member) {
         self.bytes += member.size();
         self.joining += usize::from(member.is_joining());
-        self.by_client += usize::from(!member.assigns.is_by_server());
-        for (name, _) in member.assigns.protocols() {
+        self.by_client += usize::from(!member.subscription.is_by_server());
+        for (name, _) in member.subscription.protocols() {
             *self.offers.entry(name.clone()).or_insert(0) += 1;
         }
     }
@@ -301,8 +302,8 @@ impl Members {
     fn discount(&mut self, member: &Member) {
         self.bytes -= member.size();
         self.joining -= usize::from(member.is_joining());
-        self.by_client -= usize::from(!member.assigns.is_by_server());
-        for (name, _) in member.assigns.protocols() {
+        self.by_client -= usize::from(!member.subscription.is_by_server());
+        for (name, _) in member.subscription.protocols() {
             if let Entry::Occupied(mut count) = self.offers.entry(name.clone()) {
                 *count.get_mut() -= 1;
                 if *count.get() == 0 {

@@ -34,7 +34,7 @@ use bytes::Bytes;
 use model::PartitionId;
 use wire::codec::DecodeError;
 
-use crate::{Assignment, Assigns, Commit, GroupName, InstanceId, MemberId};
+use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription};
 
 /// A record of the internal topic. A `value` of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
@@ -113,6 +113,6 @@ pub struct StoredMember {
     pub session_timeout: Duration,
     /// Stored in whole milliseconds.
     pub rebalance_timeout: Duration,
-    pub assigns: Assigns,
+    pub subscription: MemberSubscription,
     pub assignment: Assignment,
 }

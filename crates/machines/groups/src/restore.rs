@@ -12,7 +12,7 @@ use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord};
 /// Replays the stored records in log order, before the coordinator starts. It handles no requests, so no member gets
 /// `UnknownMember` merely because its group is not loaded yet.
 #[derive(Debug, Default)]
-pub struct Restoring {
+pub struct CoordinatorLoader {
     groups: BTreeMap<GroupName, StoredGroup>,
 }
 
@@ -23,7 +23,7 @@ pub(crate) struct StoredGroup {
     pub(crate) commits: BTreeMap<PartitionId, Commit>,
 }
 
-impl Restoring {
+impl CoordinatorLoader {
     #[must_use]
     pub fn new() -> Self {
         Self::default()

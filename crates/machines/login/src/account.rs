@@ -38,9 +38,9 @@ pub struct TokenEntry {
 }
 
 #[derive(Debug)]
-struct Stored;
+struct CredentialFormat;
 
-impl Format for Stored {
+impl Format for CredentialFormat {
     const NAME: &str = "the format of credentials";
     const LIST_MAX: usize = TOKENS_PER_USER_MAX;
 }
@@ -48,7 +48,7 @@ impl Format for Stored {
 type Keys256 = ScramKeys<32>;
 type Keys512 = ScramKeys<64>;
 
-coded! { Stored:
+coded! { CredentialFormat:
     struct Account { is_admin, password, tokens }
     struct PasswordKeys { salt, iterations, sha256, sha512 => |it| it.iterations > 0 }
     struct Keys256 { stored, server }
@@ -60,11 +60,16 @@ impl Account {
     /// Encodes the account as a catalog credential.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        Writer::<Stored>::default().u8(VERSION).put(self).finish()
+        Writer::<CredentialFormat>::default()
+            .u8(VERSION)
+            .put(self)
+            .finish()
     }
 
     pub fn decode(credential: &[u8]) -> Result<Self, DecodeError> {
-        Reader::<Stored>::new(credential).version(VERSION)?.last()
+        Reader::<CredentialFormat>::new(credential)
+            .version(VERSION)?
+            .last()
     }
 
     /// Returns the token with this hash, even if it has expired.
@@ -87,7 +92,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     fn fullest() -> Account {
         let token = TokenEntry {
@@ -98,7 +103,7 @@ mod tests {
         };
         Account {
             is_admin: true,
-            password: Some(PasswordKeys::new("secret", &Counting::default())),
+            password: Some(PasswordKeys::new("secret", &CountingEntropy::default())),
             tokens: vec![token; TOKENS_PER_USER_MAX],
         }
     }
@@ -128,7 +133,7 @@ mod tests {
         })]
 
         #[test]
-        fn only_its_own_encoding_is_read(at in 0..330_usize, byte: u8) {
+        fn the_encoding_is_canonical(at in 0..330_usize, byte: u8) {
             let mut account = fullest();
             account.tokens.truncate(1);
             let mut bytes = account.encode();

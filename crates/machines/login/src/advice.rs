@@ -31,13 +31,12 @@ fn about_principal(
     catalog: &Catalog,
     requires_login: bool,
 ) -> Option<&'static str> {
-    let has_users = catalog.users().next().is_some();
     let is_admin = |credential| Account::decode(credential).is_ok_and(|it| it.is_admin);
     Some(match rule.principal.as_str() {
         ANONYMOUS if requires_login => {
             "this node has --require-login, so it ignores rules for 'anonymous'"
         }
-        _ if !has_users && !requires_login => {
+        _ if !catalog.has_users() && !requires_login => {
             "rules apply only once the cluster has a user; until then every client may do everything"
         }
         ANONYMOUS | EVERYBODY => return None,

@@ -23,12 +23,12 @@ pub use names::{
     check_user_name, operation_name, parse_operation, parse_pattern, pattern_parts,
 };
 pub use proof::{Proof, Secret};
-pub use rejected::{Attempt, Rejected, Rejection};
+pub use rejected::{Attempt, RejectedLogins, Rejection};
 pub use rules::{Resource, Rules};
 pub use scram::{PasswordKeys, ScramKeys};
 pub use throttle::Throttle;
 pub use token::Token;
-pub use verified::Verified;
+pub use verified::VerifiedLogins;
 
 /// A SHA-256 digest.
 pub type Hash = [u8; 32];
@@ -46,10 +46,10 @@ fn sha256(bytes: &[u8]) -> Hash {
 /// A deterministic entropy source for tests.
 #[cfg(test)]
 #[derive(Debug, Default)]
-struct Counting(std::sync::atomic::AtomicU8);
+struct CountingEntropy(std::sync::atomic::AtomicU8);
 
 #[cfg(test)]
-impl model::Entropy for Counting {
+impl model::Entropy for CountingEntropy {
     fn fill(&self, bytes: &mut [u8]) {
         bytes.fill_with(|| self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed));
     }

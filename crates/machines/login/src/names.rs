@@ -55,7 +55,7 @@ pub const fn operation_name(operation: Operation) -> &'static str {
 /// Parses an operation name. Also accepts Kafka's spellings: `DescribeConfigs`, `DESCRIBE_CONFIGS`.
 pub fn parse_operation(text: &str) -> Result<Operation, Invalid> {
     let mut all = OPERATIONS.into_iter();
-    all.find(|it| letters(operation_name(*it)) == letters(text))
+    all.find(|it| normalize_keyword(operation_name(*it)) == normalize_keyword(text))
         .ok_or_else(|| Invalid(format!("an operation is one of {}", listed(|_| true))))
 }
 
@@ -72,7 +72,7 @@ pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
 
 /// Parses the output of [`pattern_parts`].
 pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invalid> {
-    let why = match (letters(kind).as_str(), name) {
+    let why = match (normalize_keyword(kind).as_str(), name) {
         ("cluster", None) => return Ok(Pattern::Cluster),
         ("topic", Some(name)) => return Ok(Pattern::Topic(name)),
         ("group", Some(name)) => return Ok(Pattern::Group(name)),
@@ -189,9 +189,9 @@ fn check_length(what: &str, text: &str, max: usize) -> Result<(), Invalid> {
 
 /// Normalizes a keyword: lower case, without `-` and `_`, and at most 32 characters, which is more than any keyword
 /// has.
-fn letters(word: &str) -> String {
-    let letters = word.chars().take(32).filter(|c| !['-', '_'].contains(c));
-    letters.map(|c| c.to_ascii_lowercase()).collect()
+fn normalize_keyword(word: &str) -> String {
+    let normalize_keyword = word.chars().take(32).filter(|c| !['-', '_'].contains(c));
+    normalize_keyword.map(|c| c.to_ascii_lowercase()).collect()
 }
 
 fn listed(is_listed: impl Fn(Operation) -> bool) -> String {

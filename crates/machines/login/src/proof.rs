@@ -123,11 +123,11 @@ impl fmt::Debug for Secret {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     #[test]
     fn headers_are_read_as_clients_write_them() {
-        let (token, text) = Token::generate("ann", &Counting::default());
+        let (token, text) = Token::generate("ann", &CountingEntropy::default());
         let (token, text) = (Some(Proof::Token(token)), text.exposed());
         let basic = |login: &str| format!("Basic {}", STANDARD_PAD_INDIFFERENT.encode(login));
         let password = |user, password| Some(Proof::of_password(user, password));

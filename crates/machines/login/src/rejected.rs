@@ -19,7 +19,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A bounded cache of refused logins, as keyed hashes, each with the time when it was last logged.
 #[derive(Debug)]
-pub struct Rejected {
+pub struct RejectedLogins {
     key: hmac::Key,
     recent: HashMap<Hash, Instant>,
     /// The previous generation, dropped when `recent` fills up again.
@@ -46,7 +46,7 @@ pub enum Rejection {
     Repeat,
 }
 
-impl Rejected {
+impl RejectedLogins {
     /// Creates an empty cache with a random key.
     pub fn new(entropy: &dyn Entropy) -> Self {
         let mut key = [0; 32];
@@ -104,7 +104,7 @@ impl Rejected {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     const START: Instant = Instant::from_nanos(0);
 
@@ -119,9 +119,12 @@ mod tests {
 
     #[test]
     fn a_failure_holds_for_its_network_name_password_and_keys() {
-        let entropy = Counting::default();
+        let entropy = CountingEntropy::default();
         let [keys, changed] = [(); 2].map(|()| PasswordKeys::new("new", &entropy));
-        let (mut rejected, old) = (Rejected::new(&entropy), Proof::of_password("ann", "old"));
+        let (mut rejected, old) = (
+            RejectedLogins::new(&entropy),
+            Proof::of_password("ann", "old"),
+        );
         rejected.record(START, attempt("2001:db8::1", &old, Some(&keys)));
         let rows = [
             ("2001:db8::1", "ann", "old", Some(&keys), true),
@@ -142,7 +145,7 @@ mod tests {
     #[test]
     fn a_repeat_is_logged_once_a_minute() {
         use Rejection::*;
-        let mut rejected = Rejected::new(&Counting::default());
+        let mut rejected = RejectedLogins::new(&CountingEntropy::default());
         let old = Proof::of_password("ann", "old");
         let seen = [0, 1, 59, 60, 61].map(|seconds| {
             let now = START.after(Duration::from_secs(seconds));
@@ -153,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_guesses_neither_grows_the_cache_nor_evicts_a_repeated_attempt() {
-        let mut rejected = Rejected::new(&Counting::default());
+        let mut rejected = RejectedLogins::new(&CountingEntropy::default());
         let old = Proof::of_password("ann", "old");
         let repeated = attempt("192.0.2.1", &old, None);
         rejected.record(START, repeated);

@@ -29,12 +29,12 @@ pub struct Rules(HashMap<String, Rights>);
 struct Rights {
     has_allowance: bool,
     cluster: Verdict,
-    topics: Names,
-    groups: Names,
+    topics: NameIndex,
+    groups: NameIndex,
 }
 
 #[derive(Debug, Default)]
-struct Names {
+struct NameIndex {
     exact: HashMap<String, Verdict>,
     prefixes: HashMap<String, Verdict>,
     /// The distinct lengths of the keys of `prefixes`.
@@ -139,7 +139,7 @@ impl<'a> Scope<'a> {
     }
 }
 
-impl Names {
+impl NameIndex {
     fn entry(&mut self, pattern: &str) -> &mut Verdict {
         let prefix = match Scope::of(pattern) {
             Scope::Exact(name) => return self.exact.entry(name.into_owned()).or_default(),
@@ -246,7 +246,7 @@ pub(crate) mod tests {
         allow anonymous write topic inbox";
 
     /// One check per line: `+` expects it to be allowed, `-` denied. The user `-` is an anonymous client.
-    const QUESTIONS: &str = "
+    const CHECKS: &str = "
         + ann write topic orders
         - ann write topic orders2
         - ann delete topic orders
@@ -306,10 +306,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn who_may_do_what() {
+    fn rules_allow_and_deny_as_expected() {
         let rules = Vec::from_iter(RULES.trim().lines().map(rule));
         let rules = Rules::new(&rules);
-        for line in QUESTIONS.trim().lines() {
+        for line in CHECKS.trim().lines() {
             let (asked, topic) = (rule(line), &mut None);
             let resource = match &asked.resource {
                 Pattern::Topic(name) => Resource::Topic(topic.insert(name.parse().unwrap())),

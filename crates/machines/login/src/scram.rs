@@ -34,10 +34,10 @@ pub struct ScramKeys<const N: usize> {
     pub server: [u8; N],
 }
 
-struct Function(pbkdf2::Algorithm, hmac::Algorithm);
+struct HashFunction(pbkdf2::Algorithm, hmac::Algorithm);
 
-static SHA256: Function = Function(pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256);
-static SHA512: Function = Function(pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512);
+static SHA256: HashFunction = HashFunction(pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256);
+static SHA512: HashFunction = HashFunction(pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512);
 
 impl PasswordKeys {
     /// Derives the keys of a new password. Takes a few milliseconds.
@@ -62,7 +62,7 @@ impl PasswordKeys {
     }
 }
 
-impl Function {
+impl HashFunction {
     fn derive<const N: usize>(&self, password: &str, salt: &[u8], rounds: u32) -> ScramKeys<N> {
         let Self(stretch, mac) = *self;
         let rounds = NonZeroU32::new(rounds).unwrap_or(NonZeroU32::MIN);
@@ -90,7 +90,7 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     /// Uses the example exchange in section 3 of RFC 7677.
     #[test]
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn only_the_password_is_accepted() {
-        let entropy = Counting::default();
+        let entropy = CountingEntropy::default();
         let keys = PasswordKeys::new("pässword", &entropy);
         assert!(PasswordKeys::accept(Some(&keys), "pässword"));
         for other in ["", "password", "pässword ", "PÄSSWORD"] {

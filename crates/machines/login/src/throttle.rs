@@ -21,7 +21,7 @@ const FREE_FOR_ADDRESS: u32 = 100;
 const PAUSE_FIRST: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A failure count resets after this time without a new failure.
-const MEMORY: Duration = Duration::from_secs(600);
+const FAILURE_TTL: Duration = Duration::from_secs(600);
 
 /// Recent failures, by client.
 #[derive(Debug, Default)]
@@ -55,7 +55,10 @@ impl Throttle {
             self.forget_older_half();
         }
         for (key, _) in keys(client, name) {
-            let recent = self.0.get(&key).filter(|it| now.since(it.last) < MEMORY);
+            let recent = self
+                .0
+                .get(&key)
+                .filter(|it| now.since(it.last) < FAILURE_TTL);
             let count = recent.map_or(1, |it| it.count.saturating_add(1));
             self.0.insert(key, Failures { count, last: now });
         }
@@ -105,7 +108,7 @@ mod tests {
             pause.as_millis()
         });
         assert_eq!(pauses, [0, 0, 0, 0, 0, 0, 0, 0, 0, 500, 1000, 2000, 2000]);
-        now = now.after(MEMORY);
+        now = now.after(FAILURE_TTL);
         throttle.failed(now, client, "ann");
         assert!(throttle.pause(now, client, "ann").is_zero());
     }

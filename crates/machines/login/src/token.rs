@@ -48,11 +48,11 @@ impl Token {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     #[test]
     fn a_token_is_known_by_its_whole_text() {
-        let (token, text) = Token::generate("änn", &Counting::default());
+        let (token, text) = Token::generate("änn", &CountingEntropy::default());
         let text = text.exposed();
         assert_eq!(Token::parse(text), Some(token.clone()));
         for at in 0..text.len() {

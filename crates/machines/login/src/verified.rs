@@ -13,14 +13,14 @@ use crate::{Hash, PasswordKeys, array};
 /// use the cache to bypass the [`Throttle`](crate::Throttle). It is also bound to the keys, so a password change
 /// invalidates it.
 #[derive(Debug)]
-pub struct Verified {
+pub struct VerifiedLogins {
     key: hmac::Key,
     recent: HashSet<Hash>,
     /// The previous generation, dropped when `recent` fills up again.
     older: HashSet<Hash>,
 }
 
-impl Verified {
+impl VerifiedLogins {
     /// Creates an empty cache with a random key.
     pub fn new(entropy: &dyn Entropy) -> Self {
         let mut key = [0; 32];
@@ -63,14 +63,14 @@ impl Verified {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     #[test]
     fn a_success_holds_for_its_client_password_and_keys() {
-        let entropy = Counting::default();
+        let entropy = CountingEntropy::default();
         let [keys, renewed] = [(); 2].map(|()| PasswordKeys::new("secret", &entropy));
         let [here, there] = [[192, 0, 2, 1], [192, 0, 2, 2]].map(IpAddr::from);
-        let mut verified = Verified::new(&entropy);
+        let mut verified = VerifiedLogins::new(&entropy);
         verified.insert(here, &keys, "secret");
         assert!(verified.contains(here, &keys, "secret"));
         assert!(!verified.contains(there, &keys, "secret"));

@@ -10,15 +10,15 @@
 
 extern crate alloc;
 
+mod assigned;
 mod cube;
 mod hash;
-mod homes;
 mod members;
 pub mod placement;
 pub mod spread;
 pub mod swarm;
 
+pub use assigned::assigned_replicas;
 pub use cube::{Cube, distance, nearness};
 pub use hash::draw;
-pub use homes::homes;
-pub use members::{Across, Members, Peer, Route};
+pub use members::{Members, Peer, Route, SubcubeMembers};

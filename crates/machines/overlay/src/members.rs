@@ -87,14 +87,14 @@ impl Members {
 
     /// Returns the members of `from`'s subcube at `level`, ordered by XOR distance to `from` with that bit flipped.
     #[must_use]
-    pub fn across(&self, from: Peer, level: u32) -> Across<'_> {
+    pub fn subcube(&self, from: Peer, level: u32) -> SubcubeMembers<'_> {
         let digit = level.saturating_sub(1).min(u32::BITS - 1);
         let opposite = from.0 ^ (1 << digit);
         let is_below = |peer: &Peer| peer.0 >> digit < opposite >> digit;
         let is_not_above = |peer: &Peer| peer.0 >> digit <= opposite >> digit;
         let first = self.0.partition_point(is_below);
         let end = self.0.partition_point(is_not_above);
-        Across {
+        SubcubeMembers {
             opposite,
             parts: Vec::from([(self.0.get(first..end).unwrap_or_default(), digit)]),
         }
@@ -106,7 +106,7 @@ impl Members {
         let (mut parent, mut depth) = (root, 1);
         loop {
             let level = level_between(parent, to);
-            let next = self.across(parent, level).next().filter(|_| level > 0)?;
+            let next = self.subcube(parent, level).next().filter(|_| level > 0)?;
             if next == to {
                 let scope = level - 1;
                 return Some(Route {
@@ -122,13 +122,13 @@ impl Members {
 
 /// An iterator over the members of a subcube, ordered by XOR distance to one id.
 #[derive(Debug)]
-pub struct Across<'a> {
+pub struct SubcubeMembers<'a> {
     opposite: u32,
     /// A stack of unvisited ranges, nearest on top, each with the number of low bits in which its ids may differ.
     parts: Vec<(&'a [Peer], u32)>,
 }
 
-impl Iterator for Across<'_> {
+impl Iterator for SubcubeMembers<'_> {
     type Item = Peer;
 
     fn next(&mut self) -> Option<Peer> {

@@ -18,8 +18,8 @@
 
 mod chain;
 mod fill;
-mod home;
 mod layout;
+mod leader;
 mod leads;
 mod plan;
 mod share;
@@ -30,8 +30,8 @@ use alloc::vec::Vec;
 use model::{NodeId, PartitionId};
 
 use crate::hash;
-use home::Homes;
 use layout::Layout;
+use leader::LeaderPicker;
 pub use plan::{Move, plan};
 
 /// A node that can hold replicas.
@@ -68,10 +68,10 @@ pub fn place(
         return None;
     }
     let keys: Vec<_> = partitions.iter().copied().map(hash::of_partition).collect();
-    let mut homes = Homes::new(candidates, keys.len());
+    let mut leaders = LeaderPicker::new(candidates, keys.len());
     let mut layout = Layout::new(candidates, keys.len(), copies);
     for (partition, key) in keys.iter().enumerate() {
-        layout.add(partition, homes.next(*key)?);
+        layout.add(partition, leaders.next(*key)?);
     }
     layout.anchor();
     layout.fill(&keys)?;

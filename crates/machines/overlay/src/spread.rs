@@ -13,10 +13,10 @@
 //! The log itself is the send buffer, so there are no message ids and no per-child record queues. A slow peer gets the
 //! next range after it acknowledges the previous one, and does not block other peers.
 
+mod announce;
 mod links;
-mod pushing;
+mod push;
 mod scope;
-mod telling;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -26,9 +26,9 @@ use core::time::Duration;
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 
 use crate::{Members, Peer};
-use links::{Duty, Link};
-use pushing::Level;
-use telling::{Telling, Wanted};
+use announce::{Announcer, PendingPull};
+use links::{ForwardTask, Link};
+use push::SubcubeProgress;
 
 /// The end offsets of a topic's origin logs.
 pub type Heads = Vec<(PartitionIndex, Offset)>;
@@ -37,13 +37,13 @@ pub type Heads = Vec<(PartitionIndex, Offset)>;
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
     /// The time without an acknowledgement after which a peer becomes a suspect.
-    pub patience: Duration,
+    pub ack_timeout: Duration,
     /// The time for which a suspect is bypassed.
     pub suspicion: Duration,
     /// The interval between announcements while a log grows.
-    pub tell_interval: Duration,
+    pub announce_interval: Duration,
     /// The upper limit of the announcement interval, which doubles while nothing changes.
-    pub tell_interval_max: Duration,
+    pub announce_interval_max: Duration,
     /// The time per tree hop that a lagging node waits for a push before it pulls.
     pub pull_after: Duration,
 }
@@ -63,7 +63,7 @@ pub enum Input {
         log: PartitionId,
         end: Offset,
         /// The source of the newest records.
-        came: Came,
+        arrival: Arrival,
     },
     /// A peer has responded to an [`Output::Push`].
     Acknowledged {
@@ -75,8 +75,8 @@ pub enum Input {
     Silent(Peer),
     /// A peer has shown that it is alive.
     Heard(Peer),
-    /// A peer has responded to an [`Output::Tell`].
-    Told {
+    /// A peer has responded to an [`Output::Announce`].
+    AnnounceResponse {
         by: Peer,
         topic: TopicId,
         /// The logs in which the peer is ahead.
@@ -100,7 +100,7 @@ pub enum Answer {
 
 /// The way in which records reached this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Came {
+pub enum Arrival {
     /// The records were on disk at startup.
     Found,
     /// This node is the origin.
@@ -115,12 +115,9 @@ pub enum Came {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Send records. At most one push per peer is in flight.
-    Push {
-        to: Peer,
-        parts: Vec<Part>,
-    },
+    Push { to: Peer, parts: Vec<Part> },
     /// Announce the local end offsets.
-    Tell {
+    Announce {
         to: Peer,
         topic: TopicId,
         /// The logs that have grown since the last announcement to this peer, or all logs.
@@ -159,7 +156,7 @@ pub struct Spread {
     topics: BTreeMap<TopicId, Topic>,
     links: BTreeMap<Peer, Link>,
     /// Forwarding tasks whose subcube currently has no responsive member.
-    unassigned: BTreeSet<Duty>,
+    unassigned: BTreeSet<ForwardTask>,
     outputs: VecDeque<Output>,
 }
 
@@ -167,7 +164,7 @@ pub struct Spread {
 struct Topic {
     members: Arc<Members>,
     logs: BTreeMap<PartitionIndex, Log>,
-    telling: Telling,
+    announcer: Announcer,
 }
 
 /// The state of one origin log on this node.
@@ -177,8 +174,8 @@ struct Log {
     /// The value of [`Announcer::changes`] when this log last grew.
     change: u64,
     /// The forwarding state of each subcube, starting at level 1.
-    levels: Vec<Level>,
-    wanted: Option<Wanted>,
+    levels: Vec<SubcubeProgress>,
+    wanted: Option<PendingPull>,
 }
 
 impl Spread {
@@ -201,11 +198,11 @@ impl Spread {
             Input::Forget(topic) => {
                 self.topics.remove(&topic);
             }
-            Input::Stored { log, end, came } => self.stored(now, log, end, came),
+            Input::Stored { log, end, arrival } => self.stored(now, log, end, arrival),
             Input::Acknowledged { by, answers } => self.acknowledged(now, by, &answers),
             Input::Silent(peer) => self.silent(now, peer),
             Input::Heard(peer) => self.heard(now, peer),
-            Input::Told { by, topic, heads } => {
+            Input::AnnounceResponse { by, topic, heads } => {
                 self.heard(now, by);
                 self.compare(now, by, topic, &heads);
             }
@@ -242,7 +239,7 @@ impl Spread {
                 .logs
                 .values()
                 .filter_map(|log| log.wanted.as_ref()?.due());
-            wanted.chain([topic.telling.next])
+            wanted.chain([topic.announcer.next])
         });
         links.chain(topics).min()
     }
@@ -266,9 +263,9 @@ impl Spread {
         for peer in late {
             self.silent(now, peer);
         }
-        self.look_again(now);
-        self.ask_for_wanted(now);
-        self.tell_neighbours(now);
+        self.retry_unassigned(now);
+        self.send_due_pulls(now);
+        self.announce_to_neighbours(now);
     }
 
     fn set_members(&mut self, now: Instant, id: TopicId, members: Arc<Members>) {
@@ -276,7 +273,7 @@ impl Spread {
         let topic = self.topics.entry(id).or_insert_with(|| Topic {
             members: Arc::default(),
             logs: BTreeMap::new(),
-            telling: Telling::new(now),
+            announcer: Announcer::new(now),
         });
         if topic.members == members {
             return;
@@ -284,7 +281,9 @@ impl Spread {
         let before = core::mem::replace(&mut topic.members, members);
         let members = Arc::clone(&topic.members);
         let is_new = |peer: Peer| peer != me && !before.contains(peer);
-        topic.telling.start_over(now, members.iter().any(is_new));
+        topic
+            .announcer
+            .members_changed(now, members.iter().any(is_new));
         // Only peers with a link have state to update.
         for (peer, link) in &mut self.links {
             if is_new(*peer) && members.contains(*peer) {
@@ -297,6 +296,6 @@ impl Spread {
         for peer in gone.collect::<Vec<_>>() {
             self.left(now, peer, id);
         }
-        self.look_again(now);
+        self.retry_unassigned(now);
     }
 }

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, Rng, TopicId};
 
-use crate::spread::{Came, Input, Spread, Timings};
+use crate::spread::{Arrival, Input, Spread, Timings};
 use crate::{Members, Peer};
 use network::Event;
 use queue::Queue;
@@ -78,9 +78,15 @@ impl Swarm {
         let members: Arc<Members> = Arc::new((0..options.nodes).map(Peer).collect());
         let mut random = Rng::new(options.seed);
         // Stagger the start times, so that the nodes do not all announce at once.
-        let mut started =
-            || Instant::ZERO.after(options.timings.tell_interval_max.mul_f64(random.fraction()));
-        let warmed_up = Instant::ZERO.after(options.timings.tell_interval_max * WARM_UP);
+        let mut started = || {
+            Instant::ZERO.after(
+                options
+                    .timings
+                    .announce_interval_max
+                    .mul_f64(random.fraction()),
+            )
+        };
+        let warmed_up = Instant::ZERO.after(options.timings.announce_interval_max * WARM_UP);
         let nodes = (0..options.nodes).map(|id| Node {
             machine: quiet_machine(Peer(id), &options.timings, &members, (started(), warmed_up)),
             is_up: true,
@@ -128,7 +134,7 @@ impl Swarm {
     }
 
     /// Appends a record at `origin`, and runs until all live nodes have it or `timeout` has passed.
-    pub fn publish(&mut self, origin: Peer, patience: Duration) -> Outcome {
+    pub fn publish(&mut self, origin: Peer, timeout: Duration) -> Outcome {
         let count = self.nodes.len();
         self.outcome = Outcome {
             reached: alloc::vec![None; count],
@@ -142,14 +148,14 @@ impl Swarm {
             index: PartitionIndex(origin.0),
         };
         let end = self.end(origin, log).saturating_add(1);
-        self.store(origin, log, (end, Came::Written), (origin, 0));
-        let until = self.now.after(patience);
+        self.store(origin, log, (end, Arrival::Written), (origin, 0));
+        let until = self.now.after(timeout);
         let mut missing = self.nodes.iter().filter(|node| node.is_up).count() - 1;
         while missing > 0
             && let Some((at, event)) = self.events.pop_until(until)
         {
             self.now = at;
-            if self.take_place(event, log, end) {
+            if self.process(event, log, end) {
                 missing -= 1;
             }
         }
@@ -166,7 +172,7 @@ impl Swarm {
                 topic: TOPIC,
                 index: PartitionIndex(u32::MAX),
             };
-            self.take_place(event, nothing, Offset::MAX);
+            self.process(event, nothing, Offset::MAX);
         }
         self.now = until;
     }

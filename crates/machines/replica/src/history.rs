@@ -30,49 +30,49 @@ pub struct Tip {
 
 /// The result of comparing a follower's log with the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Joint {
+pub enum LogMatch {
     /// The follower's log is a prefix of the leader's.
-    Fits,
+    Matches,
     /// The logs diverge at or before `end`. The follower [truncates](truncation_offset) and fetches again.
-    Parts {
+    Diverges {
         /// The offset after the last record that both logs may share.
         end: Offset,
         /// The epoch of that record in the leader's log.
         epoch: LeaderEpoch,
     },
     /// The logs have no record in common. The follower discards its log and restarts at this offset.
-    Begins(Offset),
+    Restart(Offset),
 }
 
 /// Compares the end of a follower's log with the leader's log. `leader` must cover only records on disk: after a crash,
 /// unsynced records may be replaced by different ones with the same offsets and epoch.
-pub fn compare<H: History>(leader: &H, follower: Tip) -> Result<Joint, H::Error> {
+pub fn compare<H: History>(leader: &H, follower: Tip) -> Result<LogMatch, H::Error> {
     let (start, end) = leader.bounds();
     let Some(epoch) = follower.epoch else {
         let fits = start <= follower.end && follower.end <= end;
         return Ok(if fits {
-            Joint::Fits
+            LogMatch::Matches
         } else {
-            Joint::Begins(start)
+            LogMatch::Restart(start)
         });
     };
     // The leader has already deleted the follower's last record, so the epochs cannot be compared.
     if follower.end <= start {
-        return Ok(Joint::Begins(start));
+        return Ok(LogMatch::Restart(start));
     }
     if follower.end <= end && leader.epoch_before(follower.end)? == epoch {
-        return Ok(Joint::Fits);
+        return Ok(LogMatch::Matches);
     }
     let end = leader.end_of(epoch)?.min(follower.end);
     if end <= start {
-        return Ok(Joint::Begins(start));
+        return Ok(LogMatch::Restart(start));
     }
     let epoch = leader.epoch_before(end)?;
-    Ok(Joint::Parts { end, epoch })
+    Ok(LogMatch::Diverges { end, epoch })
 }
 
 /// Returns the offset to which a follower must truncate after [`LogMatch::Diverges`].
-pub fn cut_at<H: History>(
+pub fn truncation_offset<H: History>(
     follower: &H,
     end: Offset,
     epoch: LeaderEpoch,

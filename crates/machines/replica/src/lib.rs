@@ -28,12 +28,12 @@ use core::time::Duration;
 use catalog::PartitionState;
 use model::{Instant, LeaderEpoch, NodeId, Offset};
 
-pub use history::{History, Joint, Tip, compare, cut_at};
+pub use history::{History, LogMatch, Tip, compare, truncation_offset};
 
 use progress::Followers;
 
 /// The time that a follower may lag before it leaves the ISR (Kafka's `replica.lag.time.max.ms`).
-pub const PATIENCE: Duration = Duration::from_secs(3);
+pub const LAG_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// A follower's replication lag, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,14 +53,14 @@ pub struct Replica {
     end: Offset,
     /// The high watermark: the offset after the last record known to be committed.
     committed: Offset,
-    term: Option<Term>,
+    term: Option<LeaderState>,
     epoch: LeaderEpoch,
     in_sync_min: Option<usize>,
 }
 
 /// The leader's state for one leader epoch.
 #[derive(Debug, Clone)]
-struct Term {
+struct LeaderState {
     began: Instant,
     /// The log end offset at election. The leader serves no client until the high watermark reaches it, because
     /// consumers may have seen some of those records.
@@ -68,9 +68,9 @@ struct Term {
     replicas: Vec<NodeId>,
     isr: Vec<NodeId>,
     /// The members of pending ISR requests. A request may already have taken effect, so commits wait for them too.
-    asked: Vec<NodeId>,
+    pending_isr: Vec<NodeId>,
     /// True if an ISR request got no response, so that it may still take effect.
-    is_request_in_doubt: bool,
+    has_unanswered_request: bool,
     /// Followers outside the ISR that keep up but are below the high watermark. Commits wait for them; otherwise they
     /// would never reach it under load.
     joining: Vec<NodeId>,
@@ -94,7 +94,7 @@ impl Replica {
     }
 
     /// Applies the partition's state from the catalog. `reach` is the log end offset, including unsynced records.
-    pub fn agree(&mut self, agreed: &PartitionState, reach: Offset, now: Instant) {
+    pub fn apply_state(&mut self, agreed: &PartitionState, log_end: Offset, now: Instant) {
         let is_new = agreed.leader_epoch != self.epoch || self.term.is_none();
         self.epoch = agreed.leader_epoch;
         if agreed.leader != Some(self.me) {
@@ -102,21 +102,21 @@ impl Replica {
             return;
         }
         let term = self.term.take().filter(|_| !is_new);
-        let mut term = term.unwrap_or_else(|| Term {
+        let mut term = term.unwrap_or_else(|| LeaderState {
             began: now,
-            inherited: reach,
+            inherited: log_end,
             replicas: Vec::new(),
             isr: Vec::new(),
-            asked: Vec::new(),
-            is_request_in_doubt: false,
+            pending_isr: Vec::new(),
+            has_unanswered_request: false,
             joining: Vec::new(),
             followers: Followers::default(),
             steady_since: now,
         });
         if term.isr != agreed.isr {
             term.steady_since = now;
-            term.asked.clear();
-            term.is_request_in_doubt = false;
+            term.pending_isr.clear();
+            term.has_unanswered_request = false;
             // Forget the progress of followers that left the ISR: they may return with another disk.
             let left = |node: &NodeId| term.isr.contains(node) && !agreed.isr.contains(node);
             term.followers.forget(left);
@@ -140,7 +140,7 @@ impl Replica {
     }
 
     /// Records that the local log was truncated to `end`.
-    pub fn cut(&mut self, end: Offset) {
+    pub fn truncate(&mut self, end: Offset) {
         self.end = end;
         self.committed = self.committed.min(end);
     }
@@ -149,15 +149,15 @@ impl Replica {
     pub fn follower_synced(&mut self, node: NodeId, end: Offset, now: Instant) {
         let own_end = self.end;
         if let Some(term) = &mut self.term {
-            term.followers.note(node, end, own_end, now);
+            term.followers.record_fetch(node, end, own_end, now);
             self.commit();
         }
     }
 
     /// Records a follower's log start offset.
-    pub fn follower_begins(&mut self, node: NodeId, start: Offset) {
+    pub fn set_follower_start(&mut self, node: NodeId, start: Offset) {
         if let Some(term) = &mut self.term {
-            term.followers.begins(node, start);
+            term.followers.set_start(node, start);
         }
     }
 
@@ -202,7 +202,7 @@ impl Replica {
     }
 
     /// Advances a follower's high watermark to the one that the leader reported.
-    pub fn heard_committed(&mut self, committed: Offset) {
+    pub fn advance_committed(&mut self, committed: Offset) {
         if self.term.is_none() {
             self.committed = self.committed.max(committed.min(self.end));
         }
@@ -228,24 +228,24 @@ impl Replica {
 
     /// Returns the actual and the minimum ISR size, if the ISR is too small to commit new records.
     #[must_use]
-    pub fn lacks_copies(&self) -> Option<(usize, usize)> {
+    pub fn isr_shortfall(&self) -> Option<(usize, usize)> {
         let term = self.term.as_ref()?;
-        let (there, needed) = (term.isr.len(), self.needed(term));
-        (there < needed).then_some((there, needed))
+        let (there, min_isr) = (term.isr.len(), self.min_isr(term));
+        (there < min_isr).then_some((there, min_isr))
     }
 
     /// Returns the number of replicas that the leader knows to have synced up to `end`, including itself.
     #[must_use]
     pub fn copies(&self, end: Offset) -> usize {
         let term = self.term.as_ref();
-        1 + term.map_or(0, |term| term.followers.with(end))
+        1 + term.map_or(0, |term| term.followers.count_synced(end))
     }
 
     /// Returns true if a follower's fetch can skip [`compare`]: its log already matched in this epoch, and either is
     /// unchanged or ends with a record of this epoch. Any other fetch may be delayed and describe records that the
     /// follower has since truncated. `start` is the leader's log start offset.
     #[must_use]
-    pub fn knows(&self, follower: NodeId, tip: Tip, start: Offset) -> bool {
+    pub fn can_skip_compare(&self, follower: NodeId, tip: Tip, start: Offset) -> bool {
         let Some(term) = &self.term else {
             return false;
         };
@@ -260,11 +260,13 @@ impl Replica {
             return Vec::new();
         };
         let is_silent = |node: &&NodeId| {
-            let heard = term.followers.heard(**node).unwrap_or(term.began);
-            **node != self.me && now.since(heard) >= since
+            let last_fetch = term.followers.last_fetch(**node).unwrap_or(term.began);
+            **node != self.me && now.since(last_fetch) >= since
         };
         let is_counted = |node: &&NodeId| {
-            term.isr.contains(node) || term.asked.contains(node) || term.joining.contains(node)
+            term.isr.contains(node)
+                || term.pending_isr.contains(node)
+                || term.joining.contains(node)
         };
         let counted = term.replicas.iter().filter(is_counted);
         counted.filter(is_silent).copied().collect()
@@ -289,8 +291,12 @@ impl Replica {
     /// Records that the catalog rejected the last request of [`Self::next_isr`]. Commits stop waiting for the nodes
     /// that were to join, unless an earlier request may still take effect.
     pub fn isr_request_rejected(&mut self) {
-        if let Some(term) = self.term.as_mut().filter(|term| !term.is_request_in_doubt) {
-            term.asked.clear();
+        if let Some(term) = self
+            .term
+            .as_mut()
+            .filter(|term| !term.has_unanswered_request)
+        {
+            term.pending_isr.clear();
         }
         self.commit();
     }
@@ -298,7 +304,7 @@ impl Replica {
     /// Records that the last request of [`Self::next_isr`] got no response.
     pub fn isr_request_unanswered(&mut self) {
         if let Some(term) = &mut self.term {
-            term.is_request_in_doubt = true;
+            term.has_unanswered_request = true;
         }
     }
 
@@ -312,7 +318,7 @@ impl Replica {
         let (mut wanted, mut joining) = (Vec::new(), Vec::new());
         for node in &term.replicas {
             let is_in = term.isr.contains(node);
-            let is_new = is_in && now.since(term.began) < PATIENCE;
+            let is_new = is_in && now.since(term.began) < LAG_TIME_MAX;
             if *node != self.me && is_fenced(*node) {
                 term.followers.disqualify(*node);
             } else if *node == self.me || is_new {
@@ -329,8 +335,8 @@ impl Replica {
             return None;
         }
         for node in &wanted {
-            if !term.asked.contains(node) {
-                term.asked.push(*node);
+            if !term.pending_isr.contains(node) {
+                term.pending_isr.push(*node);
             }
         }
         Some(wanted)
@@ -342,13 +348,17 @@ impl Replica {
         };
         // Inherited records may already be acknowledged, so they are committed even below a configured minimum ISR
         // size, provided that half of the replicas are in sync.
-        let needed = self.needed(term);
-        let has_enough = term.isr.len() >= needed;
-        if !has_enough && term.isr.len() < half(term.replicas.len()).min(needed) {
+        let min_isr = self.min_isr(term);
+        let has_enough = term.isr.len() >= min_isr;
+        if !has_enough && term.isr.len() < half(term.replicas.len()).min(min_isr) {
             return;
         }
         let most = if has_enough { self.end } else { term.inherited };
-        let counted = term.isr.iter().chain(&term.asked).chain(&term.joining);
+        let counted = term
+            .isr
+            .iter()
+            .chain(&term.pending_isr)
+            .chain(&term.joining);
         let ends = counted.map(|node| {
             if *node == self.me {
                 self.end
@@ -362,7 +372,7 @@ impl Replica {
     }
 
     /// Returns the minimum ISR size for committing new records.
-    fn needed(&self, term: &Term) -> usize {
+    fn min_isr(&self, term: &LeaderState) -> usize {
         self.in_sync_min
             .unwrap_or_else(|| half(term.replicas.len()))
     }

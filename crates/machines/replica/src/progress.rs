@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 
 use model::{Instant, NodeId, Offset};
 
-use crate::PATIENCE;
+use crate::LAG_TIME_MAX;
 
 /// The followers that have fetched in the current leader epoch.
 #[derive(Debug, Clone, Default)]
@@ -19,7 +19,7 @@ struct Follower {
     /// The last time that the follower had all of the leader's records.
     caught_up: Option<Instant>,
     /// The time of the last fetch, and the leader's end offset at that time.
-    heard: (Instant, Offset),
+    last_fetch: (Instant, Offset),
     /// True if the follower must fetch again before it counts as keeping up.
     is_disqualified: bool,
 }
@@ -27,28 +27,34 @@ struct Follower {
 impl Followers {
     /// Records a fetch. A follower that has reached the leader's end offset as of its previous fetch counts as caught
     /// up at that time, because under load it never has the very last record.
-    pub(crate) fn note(&mut self, node: NodeId, end: Offset, own_end: Offset, now: Instant) {
+    pub(crate) fn record_fetch(
+        &mut self,
+        node: NodeId,
+        end: Offset,
+        own_end: Offset,
+        now: Instant,
+    ) {
         let before = self.0.get(&node).copied();
         let caught_up = match before {
             _ if end >= own_end => Some(now),
-            Some(before) if end >= before.heard.1 => Some(before.heard.0),
+            Some(before) if end >= before.last_fetch.1 => Some(before.last_fetch.0),
             _ => None,
         };
         let caught_up = caught_up.max(before.and_then(|before| before.caught_up));
-        let heard = (now, own_end);
+        let last_fetch = (now, own_end);
         self.0.insert(
             node,
             Follower {
                 start: before.map_or(Offset::ZERO, |before| before.start),
                 end,
                 caught_up,
-                heard,
+                last_fetch,
                 is_disqualified: false,
             },
         );
     }
 
-    pub(crate) fn begins(&mut self, node: NodeId, start: Offset) {
+    pub(crate) fn set_start(&mut self, node: NodeId, start: Offset) {
         if let Some(follower) = self.0.get_mut(&node) {
             follower.start = start;
         }
@@ -69,8 +75,8 @@ impl Followers {
         self.0.contains_key(&node)
     }
 
-    pub(crate) fn heard(&self, node: NodeId) -> Option<Instant> {
-        self.0.get(&node).map(|it| it.heard.0)
+    pub(crate) fn last_fetch(&self, node: NodeId) -> Option<Instant> {
+        self.0.get(&node).map(|it| it.last_fetch.0)
     }
 
     pub(crate) fn start(&self, node: NodeId) -> Offset {
@@ -90,11 +96,11 @@ impl Followers {
     pub(crate) fn keeps_up(&self, node: NodeId, now: Instant) -> bool {
         let follower = self.0.get(&node).filter(|it| !it.is_disqualified);
         let caught_up = follower.and_then(|it| it.caught_up);
-        caught_up.is_some_and(|at| now.since(at) < PATIENCE)
+        caught_up.is_some_and(|at| now.since(at) < LAG_TIME_MAX)
     }
 
     /// Returns the number of followers that have synced up to `end`.
-    pub(crate) fn with(&self, end: Offset) -> usize {
+    pub(crate) fn count_synced(&self, end: Offset) -> usize {
         self.0.values().filter(|it| it.end >= end).count()
     }
 }

@@ -14,7 +14,7 @@ impl Catalog {
         if accepted {
             return Ok(());
         }
-        let held = self.only_on(id);
+        let held = self.sole_isr_topics(id);
         // The internal topic of consumer groups cannot be deleted, so it gets a different error.
         let of_users = held.iter().filter(|topic| topic.name.is_of_users());
         match (of_users.count(), held.len()) {
@@ -25,16 +25,18 @@ impl Catalog {
     }
 
     /// Removes a node from all replica sets. A partition that had no other replica restarts empty on another node.
-    pub(super) fn move_away(&mut self, id: NodeId) -> Result<(), Refusal> {
+    pub(super) fn remove_replicas(&mut self, id: NodeId) -> Result<(), Refusal> {
         let nowhere_else = |state: &PartitionState| state.replicas.iter().all(|other| *other == id);
-        let homeless = self.held_where(id, nowhere_else);
-        let homes = self.places(&homeless, 1, Some(id))?;
-        let mut homes = homeless.iter().zip(homes).peekable();
+        let orphaned = self.held_where(id, nowhere_else);
+        let new_replicas = self.places(&orphaned, 1, Some(id))?;
+        let mut new_replicas = orphaned.iter().zip(new_replicas).peekable();
         for topic in self.topics_on(id) {
             self.alter_partitions(&topic, |partition, state| {
                 state.replicas.retain(|replica| *replica != id);
-                if let Some((_, home)) = homes.next_if(|(homeless, _)| **homeless == partition) {
-                    state.replicas = home;
+                if let Some((_, preferred_leader)) =
+                    new_replicas.next_if(|(orphaned, _)| **orphaned == partition)
+                {
+                    state.replicas = preferred_leader;
                 }
                 leave_isr(state, id);
             });
@@ -43,14 +45,14 @@ impl Catalog {
     }
 
     /// Removes a node that lost its disk from every ISR. Its partitions get another leader, or restart empty.
-    pub(super) fn start_over(&mut self, id: NodeId) {
+    pub(super) fn reset_replicas(&mut self, id: NodeId) {
         for topic in self.topics_on(id) {
             self.alter_partitions(&topic, |_, state| leave_isr(state, id));
         }
     }
 
     /// Returns the topic of each partition whose only in-sync replica is this node.
-    fn only_on(&self, id: NodeId) -> Vec<&Arc<Topic>> {
+    fn sole_isr_topics(&self, id: NodeId) -> Vec<&Arc<Topic>> {
         let is_only = |state: &PartitionState| state.isr.iter().all(|other| *other == id);
         let held = self.held_by(id).filter(|(_, _, state)| is_only(state));
         held.map(|(topic, _, _)| topic).collect()

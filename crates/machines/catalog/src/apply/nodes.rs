@@ -13,21 +13,21 @@ impl Catalog {
         seen: Incarnation,
         fenced: bool,
     ) -> Result<Outcome, Refusal> {
-        let node = self.known(id)?;
+        let node = self.existing_node(id)?;
         if node.incarnation != seen || node.awaits_disk && !fenced {
             return Err(Refusal::Stale);
         }
-        let has_stepped_back = fenced && self.step_back(id);
+        let has_left_isrs = fenced && self.leave_isrs(id);
         let revision = self.revision;
         self.put_node(&node, |node| node.fenced = fenced);
-        if has_stepped_back && self.revision == revision {
+        if has_left_isrs && self.revision == revision {
             self.changed();
         }
         Ok(Outcome::Done)
     }
 
     pub(super) fn set_state(&mut self, id: NodeId, state: NodeState) -> Result<Outcome, Refusal> {
-        let node = self.known(id)?;
+        let node = self.existing_node(id)?;
         self.put_node(&node, |node| node.state = state);
         Ok(Outcome::Done)
     }
@@ -36,12 +36,12 @@ impl Catalog {
         if self.is_removed(id) {
             return Ok(Outcome::Done);
         }
-        let node = self.known(id)?;
+        let node = self.existing_node(id)?;
         if self.nodes.len() == 1 {
             return Err(Refusal::LastNode(id));
         }
         self.check_loss(id, lose_partitions)?;
-        self.move_away(id)?;
+        self.remove_replicas(id)?;
         Arc::make_mut(&mut self.nodes).remove(&id);
         Arc::make_mut(&mut self.removed).insert(id, node.slot);
         self.changed();
@@ -54,7 +54,7 @@ impl Catalog {
         seen: Incarnation,
         lose_partitions: bool,
     ) -> Result<Outcome, Refusal> {
-        let node = self.known(id)?;
+        let node = self.existing_node(id)?;
         // A delayed retry must not discard the replacement disk.
         if node.incarnation != seen {
             return Err(Refusal::Stale);
@@ -66,7 +66,7 @@ impl Catalog {
             return Err(Refusal::Running(id));
         }
         self.check_loss(id, lose_partitions)?;
-        self.start_over(id);
+        self.reset_replicas(id);
         self.put_node(&node, |node| {
             node.awaits_disk = true;
             node.disk = node.disk.saturating_add(1);
@@ -74,7 +74,7 @@ impl Catalog {
         Ok(Outcome::Done)
     }
 
-    fn known(&self, id: NodeId) -> Result<Arc<Node>, Refusal> {
+    fn existing_node(&self, id: NodeId) -> Result<Arc<Node>, Refusal> {
         match self.node(id) {
             Some(node) => Ok(Arc::clone(node)),
             None if self.is_removed(id) => Err(Refusal::Removed(id)),

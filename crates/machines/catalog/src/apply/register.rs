@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use model::limits::{ADDRESS_BYTES_MAX, KNOWN_BOOTS_MAX, NODES_MAX, RACK_BYTES_MAX};
 use model::{Incarnation, NodeId, Site, Slot};
 
-use super::{check_count, check_text};
+use super::{check_count, check_text, limit};
 use crate::{Catalog, Node, NodeState, Outcome, Refusal, Registration};
 
 impl Catalog {
@@ -129,7 +129,7 @@ fn check(start: &Registration) -> Result<(), Refusal> {
     )?;
     if start.known_boots.len() > KNOWN_BOOTS_MAX {
         let message = format!("a node names at most {KNOWN_BOOTS_MAX} earlier starts");
-        return Err(Refusal::Limit(message));
+        return Err(limit(message));
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use model::{NodeId, TopicId};
 
-use super::choose;
+use super::{limit, set_membership};
 use crate::{Catalog, Outcome, PublicKey, Refusal};
 
 /// A node gets a new key only with a new disk, so this limit is generous.
@@ -22,7 +22,7 @@ impl Catalog {
                 "whether a topic is signed is chosen when it is made".to_string(),
             ));
         }
-        choose(&mut self.signed, id, is_on);
+        set_membership(&mut self.signed, id, is_on);
         self.changed();
         Ok(Outcome::Done)
     }
@@ -33,7 +33,7 @@ impl Catalog {
             return Ok(Outcome::Done);
         }
         if self.keys_of(slot).count() >= KEYS_PER_NODE_MAX {
-            return Err(Refusal::Limit("the node has had too many keys".to_string()));
+            return Err(limit("the node has had too many keys".to_string()));
         }
         Arc::make_mut(&mut self.keys).insert((slot, key));
         self.changed();

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionId, Timestamp, TopicId};
 
 use super::topics::{NewTopic, Placement};
-use crate::succession::former_name;
+use crate::succession::predecessor_name;
 use crate::{Catalog, Outcome, Refusal, Succession, Topic};
 
 /// The first protocol version in which a topic can change its mode.
@@ -18,7 +18,7 @@ const VERSION_OF_REPARTITIONING: u8 = 7;
 
 /// The parameters of a successor topic.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Next<'a> {
+pub(super) struct Successor<'a> {
     pub(super) id: TopicId,
     pub(super) mode: Mode,
     pub(super) places: &'a [Vec<NodeId>],
@@ -27,7 +27,11 @@ pub(super) struct Next<'a> {
 
 impl Catalog {
     /// Atomically replaces topic `id` by a successor with the same name.
-    pub(super) fn switch_mode(&mut self, id: TopicId, next: Next<'_>) -> Result<Outcome, Refusal> {
+    pub(super) fn switch_mode(
+        &mut self,
+        id: TopicId,
+        next: Successor<'_>,
+    ) -> Result<Outcome, Refusal> {
         if let Some(after) = self.succession(id) {
             let successor = self.topic_by_id(after.next).filter(|it| it.id == next.id);
             return successor.map_or(Err(Refusal::Stale), |it| Ok(Outcome::Topic(Arc::clone(it))));
@@ -47,7 +51,7 @@ impl Catalog {
         }
         let mut after = self.clone();
         after.retire(&topic, next.id, next.at)?;
-        let copies = self.copies_of(id);
+        let copies = self.replication_of(id);
         let made = after.create(&NewTopic {
             id: next.id,
             name: &topic.name,
@@ -56,7 +60,7 @@ impl Catalog {
             mode: next.mode,
             settings: &topic.settings,
             created: next.at,
-            places: Placement::Chosen(next.places),
+            places: Placement::Explicit(next.places),
             fixed: copies.copies,
         })?;
         if self.is_compacted(id) {
@@ -72,7 +76,7 @@ impl Catalog {
     /// Renames a superseded topic, which frees its name, and records its successor.
     fn retire(&mut self, topic: &Topic, next: TopicId, since: Timestamp) -> Result<(), Refusal> {
         let invalid = || Refusal::Invalid("the topic cannot be renamed".to_string());
-        let name = former_name(topic.id).ok_or_else(invalid)?;
+        let name = predecessor_name(topic.id).ok_or_else(invalid)?;
         let partitions = match topic.mode {
             // The cast is safe: the length is at most PARTITIONS_PER_TOPIC_MAX.
             Mode::Leader => topic.partitions.len() as u32,

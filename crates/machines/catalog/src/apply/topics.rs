@@ -15,10 +15,10 @@ use model::{
 };
 use overlay::placement::{Candidate, Member, place};
 
-use super::{check_count, choose, limit, loss::next};
+use super::{limit, loss::next, set_membership, too_many};
 use crate::{
-    Catalog, CopyChanges, CopySettings, NodeState, Outcome, PartitionState, Refusal, Topic,
-    TopicChanges, TopicSettings,
+    Catalog, Limit, NodeState, Outcome, PartitionState, Refusal, ReplicationChanges,
+    ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
 
 /// The first protocol version with gossip topics.
@@ -45,9 +45,9 @@ pub(super) enum Placement<'a> {
     /// All partitions on this node.
     AllOn(NodeId),
     /// On the least loaded nodes, as chosen by [`overlay::placement`].
-    Drawn,
+    Balanced,
     /// The replica sets given in the command.
-    Chosen(&'a [Vec<NodeId>]),
+    Explicit(&'a [Vec<NodeId>]),
 }
 
 impl Catalog {
@@ -68,7 +68,7 @@ impl Catalog {
 
     pub(super) fn create(&mut self, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
         if let Some(present) = self.topic_by_id(new.id) {
-            return made_already(present, new);
+            return existing_topic(present, new);
         }
         if self.is_deleted(new.id) {
             return Err(Refusal::Stale);
@@ -79,26 +79,28 @@ impl Catalog {
         new.check(self.version)?;
         self.check_room(new.partitions)?;
         let places = match new.places {
-            Placement::AllOn(home) if self.node(home).is_none() => {
-                return Err(Refusal::UnknownNode(home));
+            Placement::AllOn(preferred_leader) if self.node(preferred_leader).is_none() => {
+                return Err(Refusal::UnknownNode(preferred_leader));
             }
-            Placement::AllOn(home) => (0..new.partitions).map(|_| vec![home]).collect(),
-            Placement::Drawn => self.preview(new.id, new.partitions, new.copies)?,
-            Placement::Chosen(places) => {
+            Placement::AllOn(preferred_leader) => (0..new.partitions)
+                .map(|_| vec![preferred_leader])
+                .collect(),
+            Placement::Balanced => self.preview(new.id, new.partitions, new.copies)?,
+            Placement::Explicit(places) => {
                 places
                     .iter()
-                    .try_for_each(|place| self.check_place(place))?;
+                    .try_for_each(|place| self.check_replica_set(place))?;
                 places.to_vec()
             }
         };
         if new.fixed.is_some() {
-            let settings = CopySettings {
+            let settings = ReplicationSettings {
                 copies: new.fixed,
                 in_sync_min: None,
             };
             self.copies.insert_mut(new.id, settings);
         }
-        let partitions = places.into_iter().map(first_state).map(Arc::new);
+        let partitions = places.into_iter().map(initial_state).map(Arc::new);
         let topic = Topic {
             id: new.id,
             name: new.name.clone(),
@@ -118,8 +120,8 @@ impl Catalog {
         if self.topic_by_id(id).is_none() {
             return Err(Refusal::UnknownTopic);
         }
-        for former in self.before(id) {
-            self.forget_topic(former);
+        for predecessor in self.before(id) {
+            self.forget_topic(predecessor);
         }
         self.forget_topic(id);
         self.changed();
@@ -128,7 +130,7 @@ impl Catalog {
 
     pub(super) fn discard(&mut self, id: TopicId) -> Outcome {
         if !self.is_id_used(id) {
-            choose(&mut self.signed, id, false);
+            set_membership(&mut self.signed, id, false);
             self.deleted.insert_mut(id);
             self.changed();
         }
@@ -147,8 +149,8 @@ impl Catalog {
             self.successions.remove_mut(&id);
             self.preceded.remove_mut(&after.next);
         }
-        choose(&mut self.compacted, id, false);
-        choose(&mut self.signed, id, false);
+        set_membership(&mut self.compacted, id, false);
+        set_membership(&mut self.signed, id, false);
         self.deleted.insert_mut(id);
         // The caller increments the revision.
         self.touched.note(self.revision.saturating_add(1), id);
@@ -167,7 +169,7 @@ impl Catalog {
             ));
         }
         for id in self.before(id).into_iter().chain([id]) {
-            choose(&mut self.compacted, id, is_on);
+            set_membership(&mut self.compacted, id, is_on);
         }
         let topic = Topic {
             changed: self.changed(),
@@ -188,14 +190,14 @@ impl Catalog {
             return Ok(Outcome::Topic(topic));
         }
         let changed = self.changed();
-        for former in self.before(id) {
-            if let Some(former) = self.topic_by_id(former).cloned() {
+        for predecessor in self.before(id) {
+            if let Some(predecessor) = self.topic_by_id(predecessor).cloned() {
                 let settings = settings.clone();
-                let former = Topic::clone(&former);
+                let predecessor = Topic::clone(&predecessor);
                 self.put_topic(Topic {
                     settings,
                     changed,
-                    ..former
+                    ..predecessor
                 });
             }
         }
@@ -207,19 +209,19 @@ impl Catalog {
         Ok(Outcome::Topic(self.put_topic(topic)))
     }
 
-    pub(super) fn configure_copies(
+    pub(super) fn configure_replication(
         &mut self,
         id: TopicId,
-        changes: &CopyChanges,
+        changes: &ReplicationChanges,
     ) -> Result<Outcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
-        let before = self.copies_of(id);
+        let before = self.replication_of(id);
         let settings = before.with(changes);
         settings.check()?;
         if settings == before {
             return Ok(Outcome::Topic(topic));
         }
-        if settings == CopySettings::default() {
+        if settings == ReplicationSettings::default() {
             self.copies.remove_mut(&id);
         } else {
             self.copies.insert_mut(id, settings);
@@ -239,7 +241,7 @@ impl Catalog {
         isr: &[NodeId],
     ) -> Result<Outcome, Refusal> {
         self.change_partition(partition, expected_epoch, |catalog, state| {
-            if !state.can_be(leader, isr) {
+            if !state.is_valid_isr(leader, isr) {
                 return Err(Refusal::InvalidPartition);
             }
             // A node that was fenced after it caught up must not join the ISR.
@@ -314,7 +316,7 @@ impl Catalog {
                     id: node.id,
                     rack: node.rack.as_deref(),
                 },
-                leads: load.homes,
+                leads: load.preferred_leads,
                 holds: load.holds,
                 room: PARTITIONS_PER_NODE_MAX.saturating_sub(load.holds),
             }
@@ -323,12 +325,15 @@ impl Catalog {
     }
 
     fn check_room(&self, partitions: u32) -> Result<(), Refusal> {
-        check_count("topics", self.topics.size(), TOPICS_MAX)?;
+        if self.topics.size() >= TOPICS_MAX {
+            let message = too_many("topics", TOPICS_MAX);
+            return Err(Refusal::Limit(Limit::Topics(message)));
+        }
         let ever = self.topics.size() + self.deleted.size();
         if ever >= TOPICS_EVER_MAX {
-            return Err(limit(format!(
+            return Err(Refusal::Limit(Limit::Topics(format!(
                 "this cluster has made {ever} topics in its life, and can remember at most {TOPICS_EVER_MAX} topics; make new ones in another cluster"
-            )));
+            ))));
         }
         let present = self.partition_count();
         let after = present.saturating_add(usize::try_from(partitions).unwrap_or(usize::MAX));
@@ -379,7 +384,7 @@ impl NewTopic<'_> {
 }
 
 /// Handles a creation whose topic id exists: a retry if the name matches, otherwise an id collision.
-fn made_already(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
+fn existing_topic(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
     if present.name == *new.name {
         Ok(Outcome::Topic(Arc::clone(present)))
     } else {
@@ -388,7 +393,7 @@ fn made_already(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Ref
 }
 
 /// Returns the state of a new partition. It is empty, so all replicas are in sync.
-fn first_state(replicas: Vec<NodeId>) -> PartitionState {
+fn initial_state(replicas: Vec<NodeId>) -> PartitionState {
     PartitionState {
         isr: replicas.clone(),
         leader: replicas.first().copied(),

@@ -9,12 +9,14 @@ use model::limits::REPLICAS_MAX;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
-    Compact, Reader, VERSION, VERSION_OF_COMPACTION, VERSION_OF_COPIES, VERSION_OF_COPY_SETTINGS,
-    VERSION_OF_SIGNING, VERSION_OF_SUCCESSIONS, Writer,
+    Compact, FORMAT_COMPACTION, FORMAT_MIN_ISR, FORMAT_REPLICATION, FORMAT_SIGNING,
+    FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
 use crate::load::Loads;
-use crate::touched::Touched;
-use crate::{Catalog, CopySettings, Map, Node, PartitionState, Set, Succession, Topic, User};
+use crate::touched::RecentChanges;
+use crate::{
+    Catalog, Map, Node, PartitionState, ReplicationSettings, Set, Succession, Topic, User,
+};
 
 impl Coded<Compact> for Catalog {
     fn write(&self, to: &mut Writer) {
@@ -65,9 +67,9 @@ impl Coded<Compact> for Catalog {
             compacted: Set::default(),
             signed: Set::default(),
             keys: Arc::default(),
-            touched: Touched::after(revision),
+            touched: RecentChanges::after(revision),
         };
-        from.check(catalog.is_sound(), "catalog")?;
+        from.check(catalog.is_valid(), "catalog")?;
         Ok(catalog)
     }
 }
@@ -77,15 +79,15 @@ impl Catalog {
     /// possible.
     pub(super) fn format(&self) -> u8 {
         if !self.signed.is_empty() || !self.keys.is_empty() {
-            VERSION_OF_SIGNING
+            FORMAT_SIGNING
         } else if !self.compacted.is_empty() {
-            VERSION_OF_COMPACTION
+            FORMAT_COMPACTION
         } else if !self.successions.is_empty() {
-            VERSION_OF_SUCCESSIONS
+            FORMAT_SUCCESSIONS
         } else if self.copies.values().any(|it| it.in_sync_min.is_some()) {
-            VERSION_OF_COPY_SETTINGS
+            FORMAT_MIN_ISR
         } else if self.version > 0 || !self.copies.is_empty() {
-            VERSION_OF_COPIES
+            FORMAT_REPLICATION
         } else {
             VERSION
         }
@@ -97,23 +99,23 @@ impl Catalog {
         self.copies.size().write(to);
         for (topic, settings) in &self.copies {
             topic.write(to);
-            if format == VERSION_OF_COPIES {
+            if format == FORMAT_REPLICATION {
                 settings.copies.unwrap_or_default().write(to);
             } else {
                 settings.write(to);
             }
         }
-        if format >= VERSION_OF_SUCCESSIONS {
+        if format >= FORMAT_SUCCESSIONS {
             self.successions.size().write(to);
             for (topic, after) in &self.successions {
                 topic.write(to);
                 after.write(to);
             }
         }
-        if format >= VERSION_OF_COMPACTION {
+        if format >= FORMAT_COMPACTION {
             to.list(self.compacted.iter());
         }
-        if format >= VERSION_OF_SIGNING {
+        if format >= FORMAT_SIGNING {
             to.list(self.signed.iter());
             to.list(self.keys.iter());
         }
@@ -125,8 +127,8 @@ impl Catalog {
         from: &mut Reader<'_>,
     ) -> Result<(), DecodeError> {
         self.version = from.get()?;
-        self.copies = if format == VERSION_OF_COPIES {
-            let settings = |copies| CopySettings {
+        self.copies = if format == FORMAT_REPLICATION {
+            let settings = |copies| ReplicationSettings {
                 copies: Some(copies),
                 in_sync_min: None,
             };
@@ -134,36 +136,39 @@ impl Catalog {
         } else {
             read_map(from)?.collect()
         };
-        if format >= VERSION_OF_SUCCESSIONS {
+        if format >= FORMAT_SUCCESSIONS {
             for (topic, after) in read_map::<TopicId, Arc<Succession>>(from)? {
                 self.preceded.insert_mut(after.next, topic);
                 self.successions.insert_mut(topic, after);
             }
         }
-        if format >= VERSION_OF_COMPACTION {
+        if format >= FORMAT_COMPACTION {
             self.compacted = read_set(from)?.collect();
         }
-        if format >= VERSION_OF_SIGNING {
+        if format >= FORMAT_SIGNING {
             self.signed = read_set(from)?.collect();
             self.keys = Arc::new(read_set(from)?.collect());
         }
-        let is_said = |(id, settings): (&TopicId, &CopySettings)| {
-            self.topics_by_id.contains_key(id) && *settings != CopySettings::default()
+        let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
+            self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()
         };
-        let is_sound = self.copies.iter().all(is_said)
+        let is_valid = self.copies.iter().all(is_explicit)
             && self.format() == format
-            && self.successions.iter().all(|it| self.is_followed(it))
+            && self
+                .successions
+                .iter()
+                .all(|it| self.is_valid_succession(it))
             && self
                 .compacted
                 .iter()
                 .all(|id| self.topics_by_id.contains_key(id))
             && self.signed.iter().all(|id| !self.deleted.contains(id))
             && self.keys.iter().all(|(slot, _)| slot.0 < self.next_slot);
-        from.check(is_sound, "catalog")
+        from.check(is_valid, "catalog")
     }
 
     /// Returns true if a superseded topic and its successor both exist, and the end offsets are sorted by partition.
-    fn is_followed(&self, (id, after): (&TopicId, &Arc<Succession>)) -> bool {
+    fn is_valid_succession(&self, (id, after): (&TopicId, &Arc<Succession>)) -> bool {
         let numbers = || after.ends.iter().map(|(index, _)| index);
         let is_former = |topic: &Arc<Topic>| topic.name.is_former();
         self.topic_by_id(*id).is_some_and(is_former)
@@ -175,16 +180,16 @@ impl Catalog {
 }
 
 impl PartitionState {
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         self.replicas.len() <= REPLICAS_MAX
             && are_distinct(self.replicas.iter())
-            && self.can_be(self.leader, &self.isr)
+            && self.is_valid_isr(self.leader, &self.isr)
     }
 }
 
 impl Catalog {
     /// Checks the invariants that commands preserve but the encoding does not enforce.
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let mut topic_ids = self.topics_by_id.keys();
         let slots = self.nodes.values().map(|node| &node.slot);
         let slots = slots.chain(self.removed.values());

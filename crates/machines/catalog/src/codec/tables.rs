@@ -1,7 +1,7 @@
 //! The field order of every type, and the tag byte of every enum variant. Raft logs and snapshots depend on these, so
 //! existing entries must never change. New variants get new tags.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use core::time::Duration;
 
 use model::{Mode, Site};
@@ -10,9 +10,9 @@ use wire::coded;
 
 use super::{Compact, Reader, Writer};
 use crate::{
-    AclEntry, Addresses, Basis, Command, CopyChanges, CopySettings, Effect, Guarded, Node,
-    NodeState, Operation, Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration,
-    Resource, Succession, Topic, TopicChanges, TopicSettings, User,
+    AclEntry, Addresses, Basis, Command, Effect, Guarded, Limit, Node, NodeState, Operation,
+    Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration, ReplicationChanges,
+    ReplicationSettings, Resource, Succession, Topic, TopicChanges, TopicSettings, User,
 };
 
 coded! { Compact:
@@ -23,7 +23,7 @@ coded! { Compact:
         4 => SetNodeState { id, state },
         5 => RemoveNode { id, lose_partitions },
         6 => ForgetDisk { id, incarnation, lose_partitions },
-        7 => CreateTopic { id, name, partitions, replication_factor, mode, settings, created, home },
+        7 => CreateTopic { id, name, partitions, replication_factor, mode, settings, created, preferred_leader },
         8 => DeleteTopic { id },
         9 => ConfigureTopic { id, changes },
         10 => AlterPartition { partition, expected_epoch, leader, isr },
@@ -35,7 +35,7 @@ coded! { Compact:
         16 => PlaceTopic { id, name, places, copies, mode, settings, created },
         17 => ChangePartitions { changes },
         18 => RaiseVersion { version },
-        19 => ConfigureCopies { id, changes },
+        19 => ConfigureReplication { id, changes },
         20 => SwitchMode { id, next, mode, places, at },
         21 => ClosePartition { partition, leader_epoch, end },
         22 => Compact { id, is_on },
@@ -57,8 +57,8 @@ coded! { Compact:
     enum Mode { 0 => Leader, 1 => Gossip }
     struct TopicSettings { retention, retention_bytes, segment_bytes, max_message_bytes }
     struct TopicChanges { retention, retention_bytes, segment_bytes, max_message_bytes }
-    struct CopySettings { copies, in_sync_min }
-    struct CopyChanges { copies, in_sync_min }
+    struct ReplicationSettings { copies, in_sync_min }
+    struct ReplicationChanges { copies, in_sync_min }
     struct User { name, credential }
     struct AclEntry { principal, operation, resource, effect }
     enum Operation {
@@ -103,7 +103,7 @@ coded! { Compact:
         27 => AccessChanged,
     }
     struct RaftId { 0 }
-    struct PartitionState { replicas, isr, leader, leader_epoch, epoch => Self::is_sound }
+    struct PartitionState { replicas, isr, leader, leader_epoch, epoch => Self::is_valid }
 }
 
 /// The tag of [`Command::Guarded`] in the table above.
@@ -125,6 +125,25 @@ impl Coded<Compact> for Guarded {
             digest,
             command,
         })
+    }
+}
+
+/// Encoded as the message alone, as in all releases. Decoding recognizes a topic limit by the words before the `;`, so
+/// those must not change.
+impl Coded<Compact> for Limit {
+    fn write(&self, to: &mut Writer) {
+        let (Self::Topics(message) | Self::Other(message)) = self;
+        to.put(message);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let message: String = from.get()?;
+        let limit = message.split(';').next().unwrap_or_default();
+        if limit.ends_with(" topics") || limit.contains(" topics in its life") {
+            Ok(Self::Topics(message))
+        } else {
+            Ok(Self::Other(message))
+        }
     }
 }
 

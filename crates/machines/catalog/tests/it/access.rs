@@ -2,7 +2,7 @@
 
 use catalog::{AclEntry, Catalog, Command, Effect, Operation, Refusal, Resource, User};
 
-use crate::clusters::{cluster, idle, refused, taken};
+use crate::clusters::{applied, applied_as_noop, cluster, refused};
 
 fn topic(name: &str) -> Resource {
     Resource::Topic(name.to_owned())
@@ -37,7 +37,7 @@ fn rules() -> Catalog {
     ];
     let mut catalog = cluster(1);
     for rule in rules {
-        taken(&mut catalog, &Command::PutAcl(rule));
+        applied(&mut catalog, &Command::PutAcl(rule));
     }
     catalog
 }
@@ -46,9 +46,9 @@ fn rules() -> Catalog {
 fn rules_come_and_go() {
     let mut catalog = rules();
     let first = catalog.acls().next().unwrap().clone();
-    idle(&mut catalog, &Command::PutAcl(first.clone()));
-    taken(&mut catalog, &Command::DeleteAcl(first.clone()));
-    idle(&mut catalog, &Command::DeleteAcl(first.clone()));
+    applied_as_noop(&mut catalog, &Command::PutAcl(first.clone()));
+    applied(&mut catalog, &Command::DeleteAcl(first.clone()));
+    applied_as_noop(&mut catalog, &Command::DeleteAcl(first.clone()));
     assert!(catalog.acls().all(|rule| *rule != first));
     assert_eq!(catalog.acls().count(), 8);
 }
@@ -62,16 +62,16 @@ fn users_come_and_go() {
             credential: credential.to_vec(),
         })
     };
-    taken(&mut catalog, &user(b"one"));
-    idle(&mut catalog, &user(b"one"));
-    taken(&mut catalog, &user(b"two"));
+    applied(&mut catalog, &user(b"one"));
+    applied_as_noop(&mut catalog, &user(b"one"));
+    applied(&mut catalog, &user(b"two"));
     assert_eq!(catalog.user("ann").unwrap().credential, b"two");
     assert_eq!(catalog.users().count(), 1);
     let delete = Command::DeleteUser {
         name: "ann".to_owned(),
     };
-    taken(&mut catalog, &delete);
-    idle(&mut catalog, &delete);
+    applied(&mut catalog, &delete);
+    applied_as_noop(&mut catalog, &delete);
     assert!(catalog.user("ann").is_none());
 }
 
@@ -93,30 +93,30 @@ fn remove(name: &str, may_be_last: bool) -> Command {
 #[test]
 fn a_change_of_a_user_does_not_undo_another() {
     let mut catalog = cluster(1);
-    taken(&mut catalog, &swap("ann", None, b"one"));
-    idle(&mut catalog, &swap("ann", None, b"one"));
-    taken(&mut catalog, &swap("ann", Some(b"one"), b"two"));
+    applied(&mut catalog, &swap("ann", None, b"one"));
+    applied_as_noop(&mut catalog, &swap("ann", None, b"one"));
+    applied(&mut catalog, &swap("ann", Some(b"one"), b"two"));
     for late in [None, Some(&b"one"[..])] {
         assert_eq!(
             refused(&mut catalog, &swap("ann", late, b"three")),
             Refusal::Stale
         );
     }
-    taken(&mut catalog, &remove("ann", true));
+    applied(&mut catalog, &remove("ann", true));
     let revived = swap("ann", Some(b"two"), b"three");
     assert_eq!(refused(&mut catalog, &revived), Refusal::Stale);
 }
 
 #[test]
-fn a_user_takes_its_rules_along_and_the_last_one_stays() {
+fn removing_a_user_removes_its_rules_and_the_last_user_is_protected() {
     let mut catalog = rules();
     for name in ["ann", "bob"] {
-        taken(&mut catalog, &swap(name, None, b""));
+        applied(&mut catalog, &swap(name, None, b""));
     }
     let before = catalog.clone();
     assert!(catalog.shares_access_with(&before));
-    taken(&mut catalog, &remove("ann", false));
-    idle(&mut catalog, &remove("ann", false));
+    applied(&mut catalog, &remove("ann", false));
+    applied_as_noop(&mut catalog, &remove("ann", false));
     assert!(!catalog.shares_access_with(&before));
     let of_others = before.acls().filter(|rule| rule.principal != "ann");
     assert!(catalog.acls().eq(of_others));
@@ -124,11 +124,11 @@ fn a_user_takes_its_rules_along_and_the_last_one_stays() {
         refused(&mut catalog, &remove("bob", false)),
         Refusal::LastUser
     );
-    taken(&mut catalog, &remove("bob", true));
+    applied(&mut catalog, &remove("bob", true));
 }
 
 #[test]
-fn names_and_credentials_that_cannot_be() {
+fn invalid_names_and_credentials_are_refused() {
     let user = |name: &str, credential: usize| {
         Command::PutUser(User {
             name: name.to_owned(),

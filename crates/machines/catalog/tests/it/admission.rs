@@ -1,11 +1,11 @@
-//! Who is talked to as a member.
+//! Admission of connecting peers.
 
 use catalog::{Catalog, Claim, Command, Refusal};
 use model::{ClusterId, Incarnation, NodeId};
 
-use crate::clusters::{CLUSTER, boot, cluster, fence, forget, register, start, storage, taken};
+use crate::clusters::{CLUSTER, applied, boot, cluster, fence, forget, register, start, storage};
 
-/// What node `disk - 1` of [`cluster`] says.
+/// Returns a claim of node `disk - 1` of [`cluster`].
 fn claim(disk: u8, its_boot: u8, known: &[u8], incarnation: u64) -> Claim {
     Claim {
         cluster: Some(CLUSTER),
@@ -17,65 +17,61 @@ fn claim(disk: u8, its_boot: u8, known: &[u8], incarnation: u64) -> Claim {
     }
 }
 
-/// Three nodes; the second is in its second start, the third was removed.
+/// Returns three nodes, of which node 1 is in its second boot and node 2 was removed.
 fn catalog() -> Catalog {
     let mut catalog = cluster(3);
     let mut second = start(2, 202);
     second.known_boots = vec![boot(102)];
-    taken(&mut catalog, &register(second));
+    applied(&mut catalog, &register(second));
     let remove = Command::RemoveNode {
         id: NodeId(2),
         lose_partitions: false,
     };
-    taken(&mut catalog, &remove);
+    applied(&mut catalog, &remove);
     catalog
 }
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
-fn who_is_let_in() {
+fn only_certainly_wrong_claims_are_refused() {
     let other = ClusterId::from_bytes([9; 16]);
-    let stranger = Claim {
+    let unrelated = Claim {
         cluster: None,
         id: None,
         ..claim(9, 109, &[], 0)
     };
     let cases: Vec<(&str, Claim, Result<(), Refusal>)> = vec![
-        ("a registered start", claim(2, 202, &[102], 2), Ok(())),
+        ("the registered boot", claim(2, 202, &[102], 2), Ok(())),
         (
-            "it has not heard of its registration yet",
+            "a boot whose registration is not confirmed yet",
             claim(2, 202, &[102], 1),
             Ok(()),
         ),
         (
-            "the next start, not registered yet",
+            "the next boot, not registered yet",
             claim(2, 203, &[202], 2),
             Ok(()),
         ),
         (
-            "the next one, after an answer was lost",
+            "the next boot, after a lost response",
             claim(2, 203, &[102, 202], 1),
             Ok(()),
         ),
         (
-            "starts that this catalog has not heard of",
+            "boots newer than this catalog",
             claim(2, 209, &[208], 8),
             Ok(()),
         ),
         (
-            "a new disk that it has not heard of",
+            "a disk newer than this catalog",
             Claim {
                 storage: storage(77),
                 ..claim(2, 209, &[], 3)
             },
             Ok(()),
         ),
-        (
-            "a node that it has not heard of",
-            claim(9, 109, &[], 1),
-            Ok(()),
-        ),
-        ("one that belongs to no cluster", stranger, Ok(())),
+        ("an unknown node", claim(9, 109, &[], 1), Ok(())),
+        ("a node without a cluster", unrelated, Ok(())),
         (
             "another cluster",
             Claim {
@@ -88,7 +84,7 @@ fn who_is_let_in() {
             }),
         ),
         (
-            "the process before, still running",
+            "the previous process, still running",
             claim(2, 102, &[], 1),
             Err(Refusal::OldCopy(NodeId(1))),
         ),
@@ -98,7 +94,7 @@ fn who_is_let_in() {
             Err(Refusal::OldCopy(NodeId(1))),
         ),
         (
-            "another start under the same incarnation",
+            "another boot under the same incarnation",
             claim(2, 203, &[], 2),
             Err(Refusal::OldCopy(NodeId(1))),
         ),
@@ -115,7 +111,7 @@ fn who_is_let_in() {
             }),
         ),
         (
-            "the disk of another",
+            "another node's disk",
             Claim {
                 id: Some(NodeId(0)),
                 ..claim(2, 202, &[], 9)
@@ -125,12 +121,12 @@ fn who_is_let_in() {
             }),
         ),
         (
-            "one that was removed",
+            "a removed node",
             claim(3, 103, &[], 1),
             Err(Refusal::Removed(NodeId(2))),
         ),
         (
-            "one that was removed, and keeps its cluster to itself",
+            "a removed node without a cluster id",
             Claim {
                 cluster: None,
                 ..claim(3, 103, &[], 1)
@@ -144,18 +140,18 @@ fn who_is_let_in() {
         assert_eq!(
             Catalog::default().admit(&claim),
             Ok(()),
-            "{who}, to one that knows nothing"
+            "{who}, with an empty catalog"
         );
     }
 }
 
 #[test]
-fn a_disk_that_was_given_up_is_not_let_in() {
+fn a_forgotten_disk_is_not_admitted() {
     let mut catalog = cluster(2);
     let stop = fence(&catalog, 1, true);
-    taken(&mut catalog, &stop);
+    applied(&mut catalog, &stop);
     let forget = forget(&catalog, 1, false);
-    taken(&mut catalog, &forget);
+    applied(&mut catalog, &forget);
     let refusal = Err(Refusal::DiskForgotten(NodeId(1)));
     assert_eq!(catalog.admit(&claim(2, 102, &[], 1)), refusal);
     assert_eq!(catalog.admit(&claim(2, 103, &[102], 7)), refusal);

@@ -1,4 +1,4 @@
-//! Small clusters, and short ways to say things.
+//! Fixtures and helpers for building small catalogs.
 
 use catalog::{
     Addresses, Catalog, Command, Node, Outcome, Refusal, Registration, Topic, TopicSettings,
@@ -29,7 +29,7 @@ pub(crate) fn partition(topic: u8, index: u32) -> PartitionId {
     }
 }
 
-/// The first start of a data directory.
+/// Returns the registration of a data directory's first boot.
 pub(crate) fn start(disk: u8, first_boot: u8) -> Registration {
     Registration {
         id: None,
@@ -60,30 +60,30 @@ pub(crate) fn create(topic: u8, name: &str, partitions: u32) -> Command {
         mode: Mode::Leader,
         settings: TopicSettings::default(),
         created: Timestamp::from_millis(2_000).unwrap(),
-        home: None,
+        preferred_leader: None,
     }
 }
 
-/// A cluster of this size. Node n is on disk n + 1 in its boot n + 101.
+/// Returns a cluster of `nodes` nodes. Node n has storage id n + 1 and boot id n + 101.
 pub(crate) fn cluster(nodes: u8) -> Catalog {
     let mut catalog = Catalog::default();
-    taken(&mut catalog, &Command::Found { cluster: CLUSTER });
+    applied(&mut catalog, &Command::Found { cluster: CLUSTER });
     for n in 0..nodes {
-        taken(&mut catalog, &register(start(n + 1, n + 101)));
+        applied(&mut catalog, &register(start(n + 1, n + 101)));
     }
     catalog
 }
 
 /// Applies a command that must change something.
-pub(crate) fn taken(catalog: &mut Catalog, command: &Command) -> Outcome {
+pub(crate) fn applied(catalog: &mut Catalog, command: &Command) -> Outcome {
     let revision = catalog.revision();
     let outcome = catalog.apply(command).unwrap();
     assert_eq!(catalog.revision(), revision + 1, "{command:?}");
     outcome
 }
 
-/// Applies a command that must be answered and change nothing.
-pub(crate) fn idle(catalog: &mut Catalog, command: &Command) -> Outcome {
+/// Applies a command that must succeed without changing anything.
+pub(crate) fn applied_as_noop(catalog: &mut Catalog, command: &Command) -> Outcome {
     let before = catalog.clone();
     let outcome = catalog.apply(command).unwrap();
     assert_eq!(*catalog, before, "{command:?}");
@@ -106,7 +106,7 @@ pub(crate) fn topic(catalog: &Catalog, id: u8) -> &Topic {
     catalog.topic_by_id(topic_id(id)).unwrap()
 }
 
-/// Gives up the disk that a node was last started from.
+/// Returns the command that declares a node's current disk lost.
 pub(crate) fn forget(catalog: &Catalog, id: u16, lose_partitions: bool) -> Command {
     Command::ForgetDisk {
         id: NodeId(id),

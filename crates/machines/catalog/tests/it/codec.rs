@@ -1,45 +1,47 @@
-//! Bytes: what is written is read, and nothing else is.
+//! Round trips of the encoding, and rejection of invalid bytes.
 
 use std::sync::Arc;
 
-use catalog::{Catalog, Command, Outcome, RaftId, Refusal, decode_result, encode_result};
+use catalog::{Catalog, Command, Limit, Outcome, RaftId, Refusal, decode_result, encode_result};
 use expect_test::expect;
 use model::{Incarnation, NodeId, Site, Slot};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::any::command;
-use crate::clusters::{CLUSTER, cluster, create, fence, register, start, storage, taken, topic_id};
+use crate::clusters::{
+    CLUSTER, applied, cluster, create, fence, register, start, storage, topic_id,
+};
+use crate::strategies::command;
 
-/// A catalog with something of everything.
+/// Returns a catalog with nodes, topics, removals, a user and a rule.
 fn full() -> Catalog {
     let mut catalog = cluster(3);
     let mut racked = start(9, 109);
     racked.rack = Some("r1".to_owned());
-    taken(&mut catalog, &register(racked));
-    taken(&mut catalog, &create(1, "orders", 3));
-    taken(&mut catalog, &create(2, "gone", 1));
-    taken(&mut catalog, &Command::DeleteTopic { id: topic_id(2) });
+    applied(&mut catalog, &register(racked));
+    applied(&mut catalog, &create(1, "orders", 3));
+    applied(&mut catalog, &create(2, "gone", 1));
+    applied(&mut catalog, &Command::DeleteTopic { id: topic_id(2) });
     let remove = Command::RemoveNode {
         id: NodeId(2),
         lose_partitions: true,
     };
-    taken(&mut catalog, &remove);
+    applied(&mut catalog, &remove);
     let down = fence(&catalog, 1, true);
-    taken(&mut catalog, &down);
-    taken(&mut catalog, &Command::TakeProducerIds { count: 1_000 });
+    applied(&mut catalog, &down);
+    applied(&mut catalog, &Command::TakeProducerIds { count: 1_000 });
     let user = catalog::User {
         name: "ann".to_owned(),
         credential: vec![1, 2, 3],
     };
-    taken(&mut catalog, &Command::PutUser(user));
+    applied(&mut catalog, &Command::PutUser(user));
     let rule = catalog::AclEntry {
         principal: "ann".to_owned(),
         operation: catalog::Operation::Write,
         resource: catalog::Resource::Topic("o*".to_owned()),
         effect: catalog::Effect::Allow,
     };
-    taken(&mut catalog, &Command::PutAcl(rule));
+    applied(&mut catalog, &Command::PutAcl(rule));
     catalog
 }
 
@@ -95,7 +97,7 @@ fn results() -> Vec<Result<Outcome, Refusal>> {
         Err(Refusal::NoPlace),
         Err(Refusal::InvalidPartition),
         Err(Refusal::Invalid("no".to_owned())),
-        Err(Refusal::Limit(address)),
+        Err(Refusal::Limit(Limit::Other(address))),
     ]
 }
 
@@ -106,7 +108,7 @@ fn every_result_reads_back() {
     }
 }
 
-/// What was written once is read forever.
+/// These bytes are in released logs, and must never change.
 #[test]
 fn bytes_of_a_command() {
     let hex = |command: &Command| -> String {
@@ -133,7 +135,7 @@ fn bytes_of_a_catalog() {
 }
 
 #[test]
-fn nothing_is_read_from_bytes_that_are_cut_or_go_on() {
+fn truncated_and_trailing_bytes_are_rejected() {
     let catalog = full().encode();
     for end in 0..catalog.len() {
         assert!(Catalog::decode(&catalog[..end]).is_err(), "{end}");
@@ -148,7 +150,7 @@ fn nothing_is_read_from_bytes_that_are_cut_or_go_on() {
     }
 }
 
-/// Bytes that are read are the only ones of their value: a flipped bit is another value or none.
+/// The encoding is canonical, so a flipped bit gives either a different value or an error.
 #[test]
 fn flipped_bits() {
     let bytes = full().encode();
@@ -162,7 +164,7 @@ fn flipped_bits() {
 }
 
 #[test]
-fn a_catalog_in_which_two_nodes_have_one_disk_is_none() {
+fn two_nodes_with_one_disk_fail_to_decode() {
     let mut bytes = full().encode();
     let disk = storage(9);
     let at = bytes.windows(16).position(|id| id == disk.as_bytes());
@@ -171,7 +173,7 @@ fn a_catalog_in_which_two_nodes_have_one_disk_is_none() {
 }
 
 #[test]
-fn a_partition_that_lies_on_a_node_twice_is_none() {
+fn duplicate_replicas_fail_to_decode() {
     let mut topic = catalog::Topic::clone(full().topics().next().unwrap());
     let mut partition = catalog::PartitionState::clone(&topic.partitions[0]);
     partition.replicas = vec![partition.replicas[0]; 2];
@@ -181,7 +183,7 @@ fn a_partition_that_lies_on_a_node_twice_is_none() {
 }
 
 #[test]
-fn what_is_not_a_command() {
+fn malformed_commands_fail_to_decode() {
     let name = |bytes: &[u8]| [&[1, 13], bytes].concat();
     let producer_ids = |number: &[u8]| [&[1, 11], number].concat();
     let cases: Vec<(&str, Vec<u8>, usize)> = vec![
@@ -206,11 +208,11 @@ fn what_is_not_a_command() {
             12,
         ),
         (
-            "a text that is longer than what is there",
+            "a text longer than the input",
             name(&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]),
             10,
         ),
-        ("a text that is none", name(&[1, 0xFF]), 4),
+        ("invalid UTF-8", name(&[1, 0xFF]), 4),
         (
             "too long a command",
             [name(&[0x80, 0x80, 4]), vec![b'x'; 1 << 16]].concat(),

@@ -2,7 +2,7 @@
 
 use catalog::{AclEntry, Basis, Catalog, Command, Effect, Operation, Refusal, Resource, User};
 
-use crate::clusters::{cluster, create, refused, taken};
+use crate::clusters::{applied, cluster, create, refused};
 
 fn user(name: &str, credential: u8) -> Command {
     Command::PutUser(User {
@@ -22,7 +22,7 @@ fn rule(principal: &str) -> Command {
 
 fn with_ann() -> Catalog {
     let mut catalog = cluster(1);
-    taken(&mut catalog, &user("ann", 1));
+    applied(&mut catalog, &user("ann", 1));
     catalog
 }
 
@@ -35,7 +35,7 @@ fn a_guard_holds_until_its_basis_changes() {
         Basis::Account(ann()),
         Basis::AccountAndRules(ann()),
     ];
-    // A change, and for each basis whether the guard survives it.
+    // Each row has a change and, for each basis, whether the guard survives it.
     let rows = [
         (create(2, "other", 1), [true, true, true, true]),
         (user("bob", 1), [true, true, true, true]),
@@ -53,20 +53,20 @@ fn a_guard_holds_until_its_basis_changes() {
         for (basis, survives) in bases.iter().zip(survivals) {
             let mut catalog = with_ann();
             let guarded = catalog.guard(basis.clone(), &create(1, "t", 1));
-            taken(&mut catalog, &change);
+            applied(&mut catalog, &change);
             match survives {
-                true => drop(taken(&mut catalog, &guarded)),
+                true => drop(applied(&mut catalog, &guarded)),
                 false => assert_eq!(refused(&mut catalog, &guarded), Refusal::AccessChanged),
             }
         }
     }
 }
 
-/// Logs contain digests, so a later release must compute the same ones.
+/// Raft logs contain digests, so later releases must compute the same values.
 #[test]
 fn the_digest_is_that_of_the_documented_bytes() {
     let mut catalog = with_ann();
-    taken(&mut catalog, &rule("*"));
+    applied(&mut catalog, &rule("*"));
     let basis = Basis::AccountAndRules("ann".to_owned());
     let bytes = catalog
         .guard(basis, &Command::TakeProducerIds { count: 1 })
@@ -84,7 +84,7 @@ fn guards_do_not_nest() {
     let guarded = catalog.guard(Basis::Open, &rule("ann"));
     assert_eq!(catalog.guard(Basis::Open, &guarded), guarded);
     let bytes = guarded.encode();
-    // Kind, basis and digest once more.
+    // Repeat the tag, basis and digest to form a nested guard.
     let nested = [&bytes[..35], &bytes[1..]].concat();
     assert!(Command::decode(&bytes).is_ok() && Command::decode(&nested).is_err());
 }

@@ -1,11 +1,12 @@
-//! Who a process is that registers: the rules, and the exact words of each refusal.
+//! Node registration: the identity rules, and the exact text of each refusal.
 
 use catalog::{Catalog, Command, NodeState, Outcome, RaftId, Refusal, Registration};
 use expect_test::{Expect, expect};
 use model::{Incarnation, NodeId, Slot};
 
 use crate::clusters::{
-    CLUSTER, boot, cluster, fence, forget, idle, node, refused, register, start, storage, taken,
+    CLUSTER, applied, applied_as_noop, boot, cluster, fence, forget, node, refused, register,
+    start, storage,
 };
 
 fn registered(id: u16, disk: u32, slot: u32, incarnation: u64) -> Outcome {
@@ -18,7 +19,7 @@ fn registered(id: u16, disk: u32, slot: u32, incarnation: u64) -> Outcome {
     }
 }
 
-/// The next start of the node that `cluster` made on this disk.
+/// Returns the registration of a later boot of the node that `cluster` created on `disk`.
 fn again(disk: u8, new_boot: u8, known: &[u8]) -> Registration {
     Registration {
         known_boots: known.iter().map(|n| boot(*n)).collect(),
@@ -46,7 +47,7 @@ fn ids_and_slots_of_new_nodes() {
         (start(3, 103), registered(1, 0, 2, 1)),
         (site("10x", start(4, 104)), registered(4, 0, 3, 1)),
         (site("01xx", start(5, 105)), registered(6, 0, 4, 1)),
-        // A node that names an id gets it, wherever it lies.
+        // An explicit id is granted even outside the site.
         (
             site("01xx", with_id(9, start(6, 106))),
             registered(9, 0, 5, 1),
@@ -54,11 +55,14 @@ fn ids_and_slots_of_new_nodes() {
     ];
     for (registration, expected) in cases {
         assert_eq!(
-            taken(&mut catalog, &register(registration.clone())),
+            applied(&mut catalog, &register(registration.clone())),
             expected
         );
-        // The answer was lost, and the node asks again.
-        assert_eq!(idle(&mut catalog, &register(registration)), expected);
+        // A retry gets the same response.
+        assert_eq!(
+            applied_as_noop(&mut catalog, &register(registration)),
+            expected
+        );
     }
     let held: Vec<_> = catalog.nodes().map(|node| node.id.0).collect();
     assert_eq!(held, [0, 1, 4, 5, 6, 9]);
@@ -66,28 +70,28 @@ fn ids_and_slots_of_new_nodes() {
 }
 
 #[test]
-fn a_start_after_the_last_one_is_the_next_incarnation() {
+fn each_boot_is_the_next_incarnation() {
     let mut catalog = cluster(2);
     let stop = fence(&catalog, 1, true);
-    taken(&mut catalog, &stop);
+    applied(&mut catalog, &stop);
     let moved = Registration {
         rack: Some("r2".to_owned()),
         ..again(2, 202, &[102])
     };
     assert_eq!(
-        taken(&mut catalog, &register(moved)),
+        applied(&mut catalog, &register(moved)),
         registered(1, 0, 1, 2)
     );
     let now = node(&catalog, 1);
     assert!(!now.fenced && now.boot == boot(202) && now.rack.as_deref() == Some("r2"));
-    // The next one was registered but never heard of it: it knows what was confirmed and what it tried.
+    // Boot 203 is registered but crashes before the response. Boot 204 lists both the confirmed and the attempted boot.
     assert_eq!(
-        taken(&mut catalog, &register(again(2, 203, &[202]))),
+        applied(&mut catalog, &register(again(2, 203, &[202]))),
         registered(1, 0, 1, 3)
     );
     let after_a_crash = with_id(1, again(2, 204, &[202, 203]));
     assert_eq!(
-        taken(&mut catalog, &register(after_a_crash)),
+        applied(&mut catalog, &register(after_a_crash)),
         registered(1, 0, 1, 4)
     );
     assert_eq!(node(&catalog, 1).joined, node(&cluster(2), 1).joined);
@@ -100,26 +104,26 @@ fn a_draining_node_is_still_draining_after_a_restart() {
         id: NodeId(1),
         state: NodeState::Draining,
     };
-    taken(&mut catalog, &drain);
-    taken(&mut catalog, &register(again(2, 202, &[102])));
+    applied(&mut catalog, &drain);
+    applied(&mut catalog, &register(again(2, 202, &[102])));
     assert_eq!(node(&catalog, 1).state, NodeState::Draining);
 }
 
 #[test]
 fn another_disk_after_the_first_was_given_up() {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &fence(&cluster(3), 1, true));
+    applied(&mut catalog, &fence(&cluster(3), 1, true));
     let forget = forget(&catalog, 1, false);
-    taken(&mut catalog, &forget);
-    idle(&mut catalog, &forget);
+    applied(&mut catalog, &forget);
+    applied_as_noop(&mut catalog, &forget);
     assert_eq!(node(&catalog, 1).raft_id(), RaftId::new(NodeId(1), 1));
     let new_disk = with_id(1, start(50, 150));
     assert_eq!(
-        taken(&mut catalog, &register(new_disk.clone())),
+        applied(&mut catalog, &register(new_disk.clone())),
         registered(1, 1, 1, 2)
     );
     assert_eq!(
-        idle(&mut catalog, &register(new_disk)),
+        applied_as_noop(&mut catalog, &register(new_disk)),
         registered(1, 1, 1, 2)
     );
     let old_disk = refused(&mut catalog, &register(with_id(1, again(2, 203, &[102]))));
@@ -127,23 +131,22 @@ fn another_disk_after_the_first_was_given_up() {
         .assert_eq(&old_disk.to_string());
 }
 
-/// The command that gave up the first disk comes once more, when the node has another and is down again.
+/// Replays `ForgetDisk` after the node has registered a new disk and is down again.
 #[test]
-fn a_late_repeat_does_not_give_up_the_new_disk() {
+fn a_delayed_retry_does_not_forget_the_new_disk() {
     let mut catalog = cluster(3);
     let down = fence(&catalog, 1, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     let forget = forget(&catalog, 1, true);
-    taken(&mut catalog, &forget);
-    taken(&mut catalog, &register(with_id(1, start(50, 150))));
+    applied(&mut catalog, &forget);
+    applied(&mut catalog, &register(with_id(1, start(50, 150))));
     assert_eq!(refused(&mut catalog, &forget), Refusal::Stale);
     let down = fence(&catalog, 1, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     assert_eq!(refused(&mut catalog, &forget), Refusal::Stale);
     assert!(!node(&catalog, 1).awaits_disk);
 }
 
-/// What is refused, and in which words.
 #[test]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 fn refusals() {
@@ -190,7 +193,7 @@ fn refusals() {
         (
             "a copy of a directory whose original has run since",
             |catalog| {
-                taken(catalog, &register(again(2, 202, &[102])));
+                applied(catalog, &register(again(2, 202, &[102])));
             },
             again(2, 203, &[102]),
             expect![
@@ -200,7 +203,7 @@ fn refusals() {
         (
             "a start that came late, after the next one",
             |catalog| {
-                taken(catalog, &register(again(2, 203, &[102, 202])));
+                applied(catalog, &register(again(2, 203, &[102, 202])));
             },
             again(2, 202, &[102]),
             expect![
@@ -219,9 +222,9 @@ fn refusals() {
             "a directory that was given up",
             |catalog| {
                 let stop = fence(catalog, 1, true);
-                taken(catalog, &stop);
+                applied(catalog, &stop);
                 let forget = forget(catalog, 1, false);
-                taken(catalog, &forget);
+                applied(catalog, &forget);
             },
             again(2, 202, &[102]),
             expect![
@@ -295,8 +298,8 @@ fn nothing_comes_before_the_founding() {
     let refusal = refused(&mut catalog, &register(start(1, 101)));
     expect!["the cluster was founded already, or not yet"].assert_eq(&refusal.to_string());
     let found = Command::Found { cluster: CLUSTER };
-    taken(&mut catalog, &found);
-    idle(&mut catalog, &found);
+    applied(&mut catalog, &found);
+    applied_as_noop(&mut catalog, &found);
     let other = Command::Found {
         cluster: model::ClusterId::from_bytes([9; 16]),
     };
@@ -309,6 +312,6 @@ fn remove(catalog: &mut Catalog, id: u16) {
         id: NodeId(id),
         lose_partitions: false,
     };
-    taken(catalog, &remove);
+    applied(catalog, &remove);
     assert!(catalog.is_removed(NodeId(id)));
 }

@@ -1,15 +1,15 @@
-//! Partitions of nodes and disks that are gone.
+//! Partitions on removed nodes and lost disks.
 
 use catalog::{Catalog, Command, PartitionState, Refusal};
 use model::{LeaderEpoch, NodeId};
 
-use crate::clusters::{cluster, create, fence, forget, refused, taken, topic, topic_id};
+use crate::clusters::{applied, cluster, create, fence, forget, refused, topic, topic_id};
 
-/// Three nodes with two topics on them.
+/// Returns a cluster of three nodes with two topics.
 fn loaded() -> Catalog {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &create(1, "a", 7));
-    taken(&mut catalog, &create(2, "b", 5));
+    applied(&mut catalog, &create(1, "a", 7));
+    applied(&mut catalog, &create(2, "b", 5));
     catalog
 }
 
@@ -37,7 +37,7 @@ fn a_node_that_holds_partitions_is_removed_only_if_their_loss_is_accepted() {
             partitions: held
         }
     );
-    taken(&mut catalog, &remove(true));
+    applied(&mut catalog, &remove(true));
     assert_eq!(catalog.held_by(NodeId(1)).count(), 0);
     for (before, after) in before.iter().zip(states(&catalog)) {
         if !before.is_held_by(NodeId(1)) {
@@ -45,7 +45,7 @@ fn a_node_that_holds_partitions_is_removed_only_if_their_loss_is_accepted() {
             continue;
         }
         assert_eq!((after.leader_epoch, after.epoch), (LeaderEpoch(1), 1));
-        assert_eq!(after.leader, after.home());
+        assert_eq!(after.leader, after.preferred_leader());
         assert_eq!(after.isr, after.replicas);
         assert!(after.is_held_by(NodeId(0)) || after.is_held_by(NodeId(2)));
     }
@@ -54,12 +54,12 @@ fn a_node_that_holds_partitions_is_removed_only_if_their_loss_is_accepted() {
     assert_eq!(topic(&catalog, 1).changed, catalog.revision());
 }
 
-/// The internal topic cannot be deleted, so nobody is told to.
+/// The internal topic cannot be deleted, so the error must not suggest deleting it.
 #[test]
 fn a_node_that_coordinates_groups_is_removed_only_if_their_loss_is_accepted() {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &create(1, "__groups", 32));
-    taken(&mut catalog, &create(2, "t", 6));
+    applied(&mut catalog, &create(1, "__groups", 32));
+    applied(&mut catalog, &create(2, "t", 6));
     let id = NodeId(1);
     let held = catalog.held_by(id);
     let partitions = held.filter(|(topic, ..)| topic.id == topic_id(2)).count();
@@ -70,19 +70,19 @@ fn a_node_that_coordinates_groups_is_removed_only_if_their_loss_is_accepted() {
     };
     let refusal = refused(&mut catalog, &remove(false));
     assert_eq!(refusal, Refusal::HoldsPartitions { id, partitions });
-    taken(&mut catalog, &Command::DeleteTopic { id: topic_id(2) });
+    applied(&mut catalog, &Command::DeleteTopic { id: topic_id(2) });
     let refusal = refused(&mut catalog, &remove(false));
     assert_eq!(refusal, Refusal::HoldsGroups(id));
     assert!(!refusal.to_string().contains("Delete"), "{refusal}");
-    taken(&mut catalog, &remove(true));
+    applied(&mut catalog, &remove(true));
 }
 
 #[test]
-fn nothing_is_lost_where_there_is_no_new_home() {
+fn removal_is_refused_if_no_node_can_take_the_partitions() {
     let mut catalog = loaded();
     for id in [0, 2] {
         let down = fence(&catalog, id, true);
-        taken(&mut catalog, &down);
+        applied(&mut catalog, &down);
     }
     let remove = Command::RemoveNode {
         id: NodeId(1),
@@ -97,7 +97,7 @@ fn partitions_start_over_on_a_new_disk() {
     let before = states(&catalog);
     let held = catalog.held_by(NodeId(2)).count();
     let down = fence(&catalog, 2, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     let keeping = forget(&catalog, 2, false);
     let refusal = refused(&mut catalog, &keeping);
     assert_eq!(
@@ -108,7 +108,7 @@ fn partitions_start_over_on_a_new_disk() {
         }
     );
     let losing = forget(&catalog, 2, true);
-    taken_with_loss(&mut catalog, &losing);
+    applied_with_loss(&mut catalog, &losing);
     for (before, after) in before.iter().zip(states(&catalog)) {
         let mut expected = before.clone();
         if before.is_held_by(NodeId(2)) {
@@ -119,8 +119,8 @@ fn partitions_start_over_on_a_new_disk() {
     }
 }
 
-fn taken_with_loss(catalog: &mut Catalog, command: &Command) {
-    taken(catalog, command);
+fn applied_with_loss(catalog: &mut Catalog, command: &Command) {
+    applied(catalog, command);
     let changed = catalog.topics().map(|topic| topic.changed);
     assert_eq!(changed.max(), Some(catalog.revision()));
 }

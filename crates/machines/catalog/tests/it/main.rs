@@ -1,13 +1,11 @@
-//! The catalog from outside: what each command leads to, and that its bytes read back.
+//! Tests of the catalog's commands and encoding through its public API.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
 mod admission;
-mod any;
 mod clusters;
 mod codec;
-mod copies;
 mod guard;
 mod identity;
 mod loss;
@@ -15,8 +13,10 @@ mod nodes;
 mod provisional;
 mod recovery;
 mod replay;
+mod replicas;
 mod sharing;
 mod signing;
+mod strategies;
 mod switching;
 mod topics;
 mod versions;

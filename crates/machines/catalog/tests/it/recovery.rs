@@ -1,26 +1,26 @@
-//! Going on from one survivor.
+//! Recovery from one surviving node.
 
 use catalog::{Catalog, Command, Outcome, TopicSettings};
 use model::{ClusterId, Mode, NodeId, Timestamp};
 
-use crate::clusters::{CLUSTER, cluster, create, partition, taken, topic, topic_id};
+use crate::clusters::{CLUSTER, applied, cluster, create, partition, topic, topic_id};
 
 #[test]
-fn a_recovered_catalog_keeps_everything_and_gives_nothing_new_to_the_lost() {
+fn recovery_keeps_topics_and_places_nothing_on_lost_nodes() {
     let mut before = cluster(3);
-    taken(&mut before, &create(1, "orders", 6));
+    applied(&mut before, &create(1, "orders", 6));
     let ids = Command::TakeProducerIds { count: 10 };
-    taken(&mut before, &ids);
+    applied(&mut before, &ids);
     let after = CLUSTER.recovered([9; 4]);
     let mut catalog = before.clone().recovered(NodeId(1), after);
 
     assert_eq!(catalog.cluster(), Some(after));
     assert_eq!(topic(&catalog, 1), topic(&before, 1));
     assert_eq!(catalog.nodes().count(), 3);
-    taken(&mut catalog, &create(2, "more", 6));
+    applied(&mut catalog, &create(2, "more", 6));
     assert_eq!(topic(&catalog, 2).leaders(), [NodeId(1)]);
-    // Ids that were given out after the survivor's last news are not given out again.
-    let Outcome::ProducerIds { first, .. } = taken(&mut catalog, &ids) else {
+    // Producer ids whose allocation the survivor may have missed are not reused.
+    let Outcome::ProducerIds { first, .. } = applied(&mut catalog, &ids) else {
         panic!("no ids");
     };
     assert!(first >= 1 << 32, "{first}");
@@ -28,7 +28,7 @@ fn a_recovered_catalog_keeps_everything_and_gives_nothing_new_to_the_lost() {
 }
 
 #[test]
-fn the_survivor_does_not_wait_for_copies_that_may_be_lost() {
+fn the_survivor_does_not_wait_for_lost_replicas() {
     let mut before = cluster(3);
     let ids = |ids: &[u16]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
     let place = Command::PlaceTopic {
@@ -40,7 +40,7 @@ fn the_survivor_does_not_wait_for_copies_that_may_be_lost() {
         settings: TopicSettings::default(),
         created: Timestamp::default(),
     };
-    taken(&mut before, &place);
+    applied(&mut before, &place);
     let catalog = before.recovered(NodeId(1), CLUSTER.recovered([9; 4]));
     let after = |index| {
         let state = catalog.partition(partition(1, index)).unwrap();
@@ -51,21 +51,21 @@ fn the_survivor_does_not_wait_for_copies_that_may_be_lost() {
     assert_eq!(
         after(2),
         (ids(&[2, 0]), Some(NodeId(2)), 0),
-        "it has nothing of it"
+        "the survivor has no replica of this partition"
     );
 }
 
 #[test]
-fn who_missed_a_recovery_is_told_what_to_do() {
+fn the_error_after_a_missed_recovery_names_the_next_step() {
     let recovered = CLUSTER.recovered([9; 4]);
-    let told = |theirs: ClusterId, ours: ClusterId| {
+    let message = |theirs: ClusterId, ours: ClusterId| {
         catalog::Refusal::OtherCluster { theirs, ours }.to_string()
     };
     let rejoin = format!("recover --rejoin {recovered}");
-    assert!(told(CLUSTER, recovered).contains(&rejoin));
-    assert_eq!(told(CLUSTER, recovered), told(recovered, CLUSTER));
+    assert!(message(CLUSTER, recovered).contains(&rejoin));
+    assert_eq!(message(CLUSTER, recovered), message(recovered, CLUSTER));
     let sibling = CLUSTER.recovered([8; 4]);
-    assert!(told(sibling, recovered).contains("keep one of the two"));
-    let stranger = ClusterId::from_bytes([1; 16]);
-    assert!(told(stranger, CLUSTER).contains("peers of its own cluster"));
+    assert!(message(sibling, recovered).contains("keep one of the two"));
+    let unrelated = ClusterId::from_bytes([1; 16]);
+    assert!(message(unrelated, CLUSTER).contains("peers of its own cluster"));
 }

@@ -1,4 +1,4 @@
-//! Any history: what holds after it, and that it leads to one catalog whichever way it is replayed.
+//! Random command sequences: invariants, and equal results from a full replay and from a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use model::{ClusterId, Incarnation, NodeId, TopicId};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::any::command;
 use crate::clusters::CLUSTER;
+use crate::strategies::command;
 
-/// A catalog, and what may never happen again.
+/// A catalog, with the history needed to check that ids are never reused.
 #[derive(Debug, Default)]
-struct Watched {
+struct CheckedCatalog {
     catalog: Catalog,
     topics_deleted: BTreeSet<TopicId>,
     nodes_removed: BTreeSet<NodeId>,
@@ -21,7 +21,7 @@ struct Watched {
     producer_ids: u64,
 }
 
-impl Watched {
+impl CheckedCatalog {
     fn found() -> Self {
         let mut watched = Self::default();
         watched.apply(&Command::Found { cluster: CLUSTER });
@@ -66,7 +66,7 @@ impl Watched {
         }
     }
 
-    /// An observer looks at the topics that have changed, and at no others.
+    /// Checks that `touched_since` lists exactly the changed topics.
     fn check_touched(&self, before: &Catalog) {
         let topics = before.topics().chain(self.catalog.topics());
         let has_changed = |id: &TopicId| before.topic_by_id(*id) != self.catalog.topic_by_id(*id);
@@ -75,7 +75,7 @@ impl Watched {
         assert_eq!(touched.collect::<BTreeSet<_>>(), changed);
     }
 
-    /// What always holds.
+    /// Checks the catalog's invariants.
     fn check(&self) {
         let catalog = &self.catalog;
         let storages: BTreeSet<_> = catalog.nodes().map(|node| node.storage).collect();
@@ -112,7 +112,7 @@ proptest! {
 
     #[test]
     fn any_history_leads_to_a_sound_catalog(commands in vec(command(), 0..120)) {
-        let mut watched = Watched::found();
+        let mut watched = CheckedCatalog::found();
         commands.iter().for_each(|command| watched.apply(command));
     }
 

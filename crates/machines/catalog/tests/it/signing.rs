@@ -3,7 +3,7 @@
 use catalog::{Catalog, Command, Refusal};
 use model::{NodeId, Slot};
 
-use crate::clusters::{cluster, create, idle, refused, taken, topic_id};
+use crate::clusters::{applied, applied_as_noop, cluster, create, refused, topic_id};
 
 #[test]
 fn a_topic_is_signed_from_its_first_batch_or_never() {
@@ -12,10 +12,10 @@ fn a_topic_is_signed_from_its_first_batch_or_never() {
         id: topic_id(id),
         is_on,
     };
-    taken(&mut catalog, &sign(1, true));
-    taken(&mut catalog, &create(1, "orders", 1));
+    applied(&mut catalog, &sign(1, true));
+    applied(&mut catalog, &create(1, "orders", 1));
     assert!(catalog.is_signed(topic_id(1)));
-    taken(&mut catalog, &create(2, "plain", 1));
+    applied(&mut catalog, &create(2, "plain", 1));
     for late in [sign(1, false), sign(2, true)] {
         let refusal = refused(&mut catalog, &late);
         assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
@@ -29,7 +29,7 @@ fn a_topic_is_signed_from_its_first_batch_or_never() {
         Refusal::Invalid(_)
     ));
     assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
-    taken(&mut catalog, &Command::DeleteTopic { id: topic_id(1) });
+    applied(&mut catalog, &Command::DeleteTopic { id: topic_id(1) });
     assert!(!catalog.is_signed(topic_id(1)));
 }
 
@@ -41,14 +41,14 @@ fn a_node_keeps_its_old_keys() {
         key: [key; 32],
     };
     let slot = catalog.node(NodeId(1)).unwrap().slot;
-    taken(&mut catalog, &add(9));
-    taken(&mut catalog, &add(3));
-    idle(&mut catalog, &add(9));
+    applied(&mut catalog, &add(9));
+    applied(&mut catalog, &add(3));
+    applied_as_noop(&mut catalog, &add(9));
     let keys: Vec<_> = catalog.keys_of(slot).copied().collect();
     assert_eq!(keys, [[3; 32], [9; 32]]);
     assert_eq!(catalog.keys_of(Slot(0)).count(), 0);
     assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
-    (10..72).for_each(|key| drop(taken(&mut catalog, &add(key))));
+    (10..72).for_each(|key| drop(applied(&mut catalog, &add(key))));
     assert!(matches!(
         refused(&mut catalog, &add(200)),
         Refusal::Limit(_)

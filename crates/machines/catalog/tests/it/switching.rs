@@ -1,9 +1,9 @@
-//! Topics that go on in another mode.
+//! Mode switches and repartitioning.
 
 use catalog::{Catalog, Command, Outcome, Refusal, Topic, TopicChanges};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 
-use crate::clusters::{cluster, create, idle, partition, refused, taken, topic_id};
+use crate::clusters::{applied, applied_as_noop, cluster, create, partition, refused, topic_id};
 
 const VERSION: Command = Command::RaiseVersion { version: 4 };
 
@@ -32,17 +32,17 @@ fn named(catalog: &Catalog) -> &Topic {
     catalog.topic(&"t".parse().unwrap()).unwrap()
 }
 
-/// A topic of two partitions that is now gossiped.
+/// Returns a catalog whose two-partition topic was switched to gossip mode.
 fn switched() -> Catalog {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &VERSION);
-    taken(&mut catalog, &create(1, "t", 2));
-    taken(&mut catalog, &switch(1, 2, Mode::Gossip));
+    applied(&mut catalog, &VERSION);
+    applied(&mut catalog, &create(1, "t", 2));
+    applied(&mut catalog, &switch(1, 2, Mode::Gossip));
     catalog
 }
 
 #[test]
-fn the_name_means_the_next_topic_and_the_old_one_is_still_there() {
+fn the_successor_takes_the_name_and_the_predecessor_remains() {
     let mut catalog = switched();
     assert_eq!(
         (named(&catalog).id, named(&catalog).mode),
@@ -53,7 +53,7 @@ fn the_name_means_the_next_topic_and_the_old_one_is_still_there() {
     assert_eq!(catalog.public_name(old).as_str(), "t");
     assert_eq!(catalog.before(topic_id(2)), [topic_id(1)]);
 
-    // The same command again is answered as before.
+    // A retry gets the same response.
     let before = catalog.clone();
     let again = catalog.apply(&switch(1, 2, Mode::Gossip));
     assert!(matches!(again, Ok(Outcome::Topic(topic)) if topic.id == topic_id(2)));
@@ -63,17 +63,17 @@ fn the_name_means_the_next_topic_and_the_old_one_is_still_there() {
         Refusal::Stale
     );
 
-    // And back.
-    taken(&mut catalog, &switch(2, 3, Mode::Leader));
+    // Switch back to leader mode.
+    applied(&mut catalog, &switch(2, 3, Mode::Leader));
     assert_eq!(catalog.before(topic_id(3)), [topic_id(1), topic_id(2)]);
     let old = catalog.topic_by_id(topic_id(1)).unwrap();
     assert_eq!(catalog.public_name(old).as_str(), "t");
-    // Three nodes may have written to it.
+    // Each of the three nodes may have an origin log of the gossip topic.
     assert_eq!(catalog.succession(topic_id(2)).unwrap().partitions, 3);
 }
 
 #[test]
-fn a_topic_is_complete_once_every_leader_has_said_where_it_ends() {
+fn a_predecessor_is_complete_once_all_partitions_are_closed() {
     let mut catalog = switched();
     let after = |catalog: &Catalog| catalog.succession(topic_id(1)).unwrap().clone();
     assert_eq!(refused(&mut catalog, &close(1, 1, 7, 9)), Refusal::Stale);
@@ -82,11 +82,11 @@ fn a_topic_is_complete_once_every_leader_has_said_where_it_ends() {
         Refusal::UnknownTopic
     );
     assert_eq!(refused(&mut catalog, &close(2, 0, 0, 9)), Refusal::Stale);
-    taken(&mut catalog, &close(1, 1, 0, 9));
+    applied(&mut catalog, &close(1, 1, 0, 9));
     assert!(!after(&catalog).is_complete());
-    taken(&mut catalog, &close(1, 0, 0, 4));
-    // Only the first word counts.
-    idle(&mut catalog, &close(1, 0, 0, 5));
+    applied(&mut catalog, &close(1, 0, 0, 4));
+    // Only the first reported end offset counts.
+    applied_as_noop(&mut catalog, &close(1, 0, 0, 5));
     let ends = [0, 1, 2].map(|index| after(&catalog).end_of(PartitionIndex(index)));
     assert_eq!(
         ends.map(|end| end.map(Offset::get)),
@@ -96,17 +96,17 @@ fn a_topic_is_complete_once_every_leader_has_said_where_it_ends() {
 }
 
 #[test]
-fn settings_and_deletion_are_for_all_that_had_the_name() {
+fn settings_and_deletion_apply_to_predecessors() {
     let mut catalog = switched();
     let changes = TopicChanges {
         retention_bytes: Some(Some(7)),
         ..TopicChanges::default()
     };
     let id = topic_id(2);
-    taken(&mut catalog, &Command::ConfigureTopic { id, changes });
+    applied(&mut catalog, &Command::ConfigureTopic { id, changes });
     let old = catalog.topic_by_id(topic_id(1)).unwrap();
     assert_eq!(old.settings.retention_bytes, Some(7));
-    taken(&mut catalog, &Command::DeleteTopic { id });
+    applied(&mut catalog, &Command::DeleteTopic { id });
     assert!(catalog.is_deleted(topic_id(1)) && catalog.is_deleted(topic_id(2)));
     assert_eq!(catalog.topics().count(), 0);
     assert_eq!(catalog.successions().count(), 0);
@@ -114,41 +114,41 @@ fn settings_and_deletion_are_for_all_that_had_the_name() {
 }
 
 #[test]
-fn a_led_topic_goes_on_with_more_partitions_once_all_nodes_know_of_that() {
+fn repartitioning_needs_version_7() {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &VERSION);
-    taken(&mut catalog, &create(1, "t", 1));
-    idle(&mut catalog, &switch(1, 2, Mode::Leader));
-    taken(&mut catalog, &Command::RaiseVersion { version: 7 });
-    taken(&mut catalog, &switch(1, 2, Mode::Leader));
+    applied(&mut catalog, &VERSION);
+    applied(&mut catalog, &create(1, "t", 1));
+    applied_as_noop(&mut catalog, &switch(1, 2, Mode::Leader));
+    applied(&mut catalog, &Command::RaiseVersion { version: 7 });
+    applied(&mut catalog, &switch(1, 2, Mode::Leader));
     assert_eq!(
         (named(&catalog).id, named(&catalog).partitions.len()),
         (topic_id(2), 2)
     );
     assert_eq!(catalog.before(topic_id(2)), [topic_id(1)]);
-    idle(&mut catalog, &switch(2, 3, Mode::Leader));
+    applied_as_noop(&mut catalog, &switch(2, 3, Mode::Leader));
 }
 
 #[test]
-fn older_nodes_are_waited_for() {
+fn a_mode_switch_needs_version_4() {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &create(1, "t", 2));
+    applied(&mut catalog, &create(1, "t", 2));
     assert_eq!(
         refused(&mut catalog, &switch(1, 2, Mode::Gossip)),
         Refusal::Mode
     );
-    // To the mode that it has: nothing is to be done.
+    // Switching to the current mode is a no-op.
     let same = catalog.apply(&switch(1, 2, Mode::Leader));
     assert!(matches!(same, Ok(Outcome::Topic(topic)) if topic.id == topic_id(1)));
 }
 
 #[test]
-fn what_came_after_a_topic_is_written_down_in_format_4() {
+fn successions_are_encoded_in_format_4() {
     let mut catalog = switched();
-    taken(&mut catalog, &close(1, 1, 0, 300));
+    applied(&mut catalog, &close(1, 1, 0, 300));
     let bytes = catalog.encode();
     assert_eq!(bytes[0], 4);
-    // One succession: its topic, the next one, 5,000 ms, two partitions, and the end of number 1.
+    // One succession: predecessor, successor, 5,000 ms, two partitions, and the end offset of partition 1.
     let mut written = vec![1];
     written.extend([1; 16]);
     written.extend([2; 16]);

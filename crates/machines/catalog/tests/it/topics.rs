@@ -1,4 +1,4 @@
-//! Topics: made, changed, deleted, led.
+//! Creating, configuring and deleting topics, and changing leaders.
 
 use std::time::Duration;
 
@@ -6,19 +6,21 @@ use catalog::{Catalog, Command, Outcome, Refusal, TopicChanges, TopicSettings};
 use expect_test::{Expect, expect};
 use model::{LeaderEpoch, Mode, NodeId, PartitionId};
 
-use crate::clusters::{cluster, create, idle, partition, refused, taken, topic, topic_id};
+use crate::clusters::{
+    applied, applied_as_noop, cluster, create, partition, refused, topic, topic_id,
+};
 
 #[test]
 fn a_topic_is_spread_over_the_nodes() {
     let mut catalog = cluster(3);
-    let made = taken(&mut catalog, &create(1, "orders", 12));
+    let made = applied(&mut catalog, &create(1, "orders", 12));
     assert_eq!(
         made,
         Outcome::Topic(catalog.topic_by_id(topic_id(1)).unwrap().clone())
     );
     let loads: Vec<_> = catalog
         .loads()
-        .map(|(_, load)| (load.homes, load.leads, load.holds))
+        .map(|(_, load)| (load.preferred_leads, load.leads, load.holds))
         .collect();
     assert_eq!(loads, [(4, 4, 4); 3]);
     assert_eq!(catalog.partition_count(), 12);
@@ -27,16 +29,19 @@ fn a_topic_is_spread_over_the_nodes() {
     let name = "orders".parse().unwrap();
     assert_eq!(catalog.topic(&name), catalog.topic_by_id(topic_id(1)));
     let state = catalog.partition(partition(1, 11)).unwrap();
-    assert_eq!((&state.isr, state.leader), (&state.replicas, state.home()));
+    assert_eq!(
+        (&state.isr, state.leader),
+        (&state.replicas, state.preferred_leader())
+    );
     assert_eq!(catalog.partition(partition(1, 12)), None);
 }
 
 #[test]
-fn a_preview_tells_what_will_be() {
+fn a_preview_matches_the_placement() {
     let mut catalog = cluster(5);
-    taken(&mut catalog, &create(1, "orders", 7));
+    applied(&mut catalog, &create(1, "orders", 7));
     let preview = catalog.preview(topic_id(2), 11, 1).unwrap();
-    taken(&mut catalog, &create(2, "more", 11));
+    applied(&mut catalog, &create(2, "more", 11));
     let placed: Vec<_> = topic(&catalog, 2)
         .partitions
         .iter()
@@ -53,7 +58,7 @@ fn a_preview_tells_what_will_be() {
 fn many_topics_fill_the_nodes_evenly() {
     let mut catalog = cluster(7);
     for n in 0..200 {
-        taken(
+        applied(
             &mut catalog,
             &create(n, &format!("t{n}"), 1 + u32::from(n) % 5),
         );
@@ -64,12 +69,16 @@ fn many_topics_fill_the_nodes_evenly() {
 }
 
 #[test]
-fn a_topic_whose_records_lie_somewhere_stays_there() {
+fn a_topic_can_be_pinned_to_one_node() {
     let mut catalog = cluster(3);
-    let at = |home| {
+    let at = |preferred_leader| {
         let mut command = create(1, "old", 5);
-        if let Command::CreateTopic { home: wanted, .. } = &mut command {
-            *wanted = Some(NodeId(home));
+        if let Command::CreateTopic {
+            preferred_leader: wanted,
+            ..
+        } = &mut command
+        {
+            *wanted = Some(NodeId(preferred_leader));
         }
         command
     };
@@ -77,37 +86,40 @@ fn a_topic_whose_records_lie_somewhere_stays_there() {
         refused(&mut catalog, &at(9)),
         Refusal::UnknownNode(NodeId(9))
     );
-    taken(&mut catalog, &at(2));
+    applied(&mut catalog, &at(2));
     assert_eq!(topic(&catalog, 1).leaders(), [NodeId(2)]);
     assert_eq!(catalog.held_by(NodeId(2)).count(), 5);
 }
 
 #[test]
-fn commands_that_come_twice() {
+fn topic_commands_are_idempotent() {
     let mut catalog = cluster(2);
-    let first = taken(&mut catalog, &create(1, "orders", 2));
-    assert_eq!(idle(&mut catalog, &create(1, "orders", 2)), first);
+    let first = applied(&mut catalog, &create(1, "orders", 2));
+    assert_eq!(
+        applied_as_noop(&mut catalog, &create(1, "orders", 2)),
+        first
+    );
     let exists = Refusal::TopicExists("orders".to_owned());
     assert_eq!(refused(&mut catalog, &create(2, "orders", 2)), exists);
     assert_eq!(refused(&mut catalog, &create(1, "other", 2)), exists);
     let delete = Command::DeleteTopic { id: topic_id(1) };
-    taken(&mut catalog, &delete);
-    idle(&mut catalog, &delete);
+    applied(&mut catalog, &delete);
+    applied_as_noop(&mut catalog, &delete);
     assert!(catalog.is_deleted(topic_id(1)));
     assert!(catalog.topic_by_id(topic_id(1)).is_none());
-    // An identity is used once, a name as often as one likes.
+    // A topic id cannot be reused, but a name can.
     assert_eq!(
         refused(&mut catalog, &create(1, "orders", 2)),
         Refusal::Stale
     );
-    taken(&mut catalog, &create(2, "orders", 2));
-    idle(&mut catalog, &delete);
+    applied(&mut catalog, &create(2, "orders", 2));
+    applied_as_noop(&mut catalog, &delete);
     let unknown = Command::DeleteTopic { id: topic_id(9) };
     assert_eq!(refused(&mut catalog, &unknown), Refusal::UnknownTopic);
 }
 
 #[test]
-fn what_a_topic_cannot_be() {
+fn invalid_topics_are_refused() {
     type Change = fn(&mut TopicSettings);
     let with = |change: Change| {
         let mut command = create(1, "t", 1);
@@ -188,35 +200,35 @@ fn a_gossiped_topic_has_no_partitions_that_the_cluster_places() {
         command
     };
     let mut catalog = cluster(2);
-    taken(&mut catalog, &Command::RaiseVersion { version: 3 });
+    applied(&mut catalog, &Command::RaiseVersion { version: 3 });
     let why = refused(&mut catalog, &gossiped(1));
     assert_eq!(why, Refusal::Partitions(1));
-    taken(&mut catalog, &gossiped(0));
+    applied(&mut catalog, &gossiped(0));
     let topic = catalog.topic(&"t".parse().unwrap()).unwrap();
     assert_eq!((topic.mode, topic.partitions.len()), (Mode::Gossip, 0));
     assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
-    taken(&mut catalog, &Command::DeleteTopic { id: topic_id(1) });
+    applied(&mut catalog, &Command::DeleteTopic { id: topic_id(1) });
 }
 
 #[test]
 fn limits_of_a_cluster() {
     let mut catalog = cluster(2);
     for n in 0..40 {
-        taken(&mut catalog, &create(n, &format!("t{n}"), 10_000));
+        applied(&mut catalog, &create(n, &format!("t{n}"), 10_000));
     }
     let full = refused(&mut catalog, &create(99, "more", 1));
     expect!["the nodes have no room for 1 more partitions: each holds at most 200000; add a node, or delete topics that are no longer needed"]
         .assert_eq(&full.to_string());
     let third = crate::clusters::start(9, 109);
-    taken(&mut catalog, &crate::clusters::register(third));
-    taken(&mut catalog, &create(99, "more", 10_000));
+    applied(&mut catalog, &crate::clusters::register(third));
+    applied(&mut catalog, &create(99, "more", 10_000));
     assert_eq!(topic(&catalog, 99).leaders(), [NodeId(2)]);
 }
 
 #[test]
 fn settings_change_one_by_one() {
     let mut catalog = cluster(1);
-    taken(&mut catalog, &create(1, "t", 1));
+    applied(&mut catalog, &create(1, "t", 1));
     let configure = |changes| Command::ConfigureTopic {
         id: topic_id(1),
         changes,
@@ -227,15 +239,15 @@ fn settings_change_one_by_one() {
         segment_bytes: Some(Some(1 << 20)),
         ..TopicChanges::default()
     };
-    taken(&mut catalog, &configure(one.clone()));
-    idle(&mut catalog, &configure(one));
-    idle(&mut catalog, &configure(TopicChanges::default()));
+    applied(&mut catalog, &configure(one.clone()));
+    applied_as_noop(&mut catalog, &configure(one));
+    applied_as_noop(&mut catalog, &configure(TopicChanges::default()));
     let back = TopicChanges {
         segment_bytes: Some(None),
         retention_bytes: Some(Some(5)),
         ..TopicChanges::default()
     };
-    taken(&mut catalog, &configure(back));
+    applied(&mut catalog, &configure(back));
     let expected = TopicSettings {
         retention: day,
         retention_bytes: Some(5),
@@ -261,7 +273,7 @@ fn settings_change_one_by_one() {
 #[test]
 fn leaders_change_by_comparing_and_setting() {
     let mut catalog = cluster(1);
-    taken(&mut catalog, &create(1, "t", 1));
+    applied(&mut catalog, &create(1, "t", 1));
     let alter = |partition: PartitionId, expected_epoch, leader: Option<u16>, isr: &[u16]| {
         Command::AlterPartition {
             partition,
@@ -271,14 +283,14 @@ fn leaders_change_by_comparing_and_setting() {
         }
     };
     let it = partition(1, 0);
-    taken(&mut catalog, &alter(it, 0, None, &[0]));
+    applied(&mut catalog, &alter(it, 0, None, &[0]));
     let state = |catalog: &Catalog| {
         let state = catalog.partition(it).unwrap();
         (state.leader, state.leader_epoch, state.epoch)
     };
     assert_eq!(state(&catalog), (None, LeaderEpoch(1), 1));
-    idle(&mut catalog, &alter(it, 1, None, &[0]));
-    taken(&mut catalog, &alter(it, 1, Some(0), &[0]));
+    applied_as_noop(&mut catalog, &alter(it, 1, None, &[0]));
+    applied(&mut catalog, &alter(it, 1, Some(0), &[0]));
     assert_eq!(state(&catalog), (Some(NodeId(0)), LeaderEpoch(2), 2));
     let cases = [
         (alter(it, 1, None, &[0]), Refusal::Stale),
@@ -298,7 +310,7 @@ fn leaders_change_by_comparing_and_setting() {
 fn producer_ids_are_given_once() {
     let mut catalog = cluster(1);
     let take = |count| Command::TakeProducerIds { count };
-    let first = taken(&mut catalog, &take(1_000));
+    let first = applied(&mut catalog, &take(1_000));
     assert_eq!(
         first,
         Outcome::ProducerIds {
@@ -306,7 +318,7 @@ fn producer_ids_are_given_once() {
             count: 1_000
         }
     );
-    let next = taken(&mut catalog, &take(7));
+    let next = applied(&mut catalog, &take(7));
     assert_eq!(
         next,
         Outcome::ProducerIds {

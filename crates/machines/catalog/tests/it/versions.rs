@@ -3,16 +3,16 @@
 use catalog::{Catalog, Command, NEWEST_VERSION, Registration, new_boot_id};
 use model::BootId;
 
-use crate::clusters::{boot, cluster, fence, forget, node, register, start, taken};
+use crate::clusters::{applied, boot, cluster, fence, forget, node, register, start};
 
-/// Registers another start of node `id` of [`cluster`].
+/// Registers another boot of node `id` of [`cluster`].
 fn restart(catalog: &mut Catalog, id: u8, boot: BootId) {
     let registration = Registration {
         boot,
         known_boots: vec![node(catalog, id.into()).boot],
         ..start(id + 1, 0)
     };
-    taken(catalog, &register(registration));
+    applied(catalog, &register(registration));
 }
 
 fn upgraded(nodes: u8) -> Catalog {
@@ -34,7 +34,7 @@ fn a_boot_id_ends_with_the_marker_and_the_version() {
 fn an_upgrade_is_recorded_without_raising_the_version_or_the_format() {
     let mut catalog = upgraded(3);
     let down = fence(&catalog, 2, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     let bytes = catalog.encode();
     assert_eq!(bytes.first(), cluster(3).encode().first());
     let restored = Catalog::decode(&bytes).unwrap();
@@ -48,7 +48,7 @@ fn a_rollback_or_a_new_node_of_an_older_release_withdraws_the_version() {
     let mut rolled_back = upgraded(3);
     restart(&mut rolled_back, 1, boot(200));
     let mut joined = upgraded(3);
-    taken(&mut joined, &register(start(9, 200)));
+    applied(&mut joined, &register(start(9, 200)));
     for (catalog, older) in [(rolled_back, 1), (joined, 3)] {
         assert!(!catalog.all_understand(NEWEST_VERSION));
         let nodes = catalog.nodes_not_announcing(NEWEST_VERSION);
@@ -61,16 +61,16 @@ fn a_node_whose_disk_was_given_up_does_not_count() {
     let mut catalog = upgraded(3);
     restart(&mut catalog, 1, boot(200));
     let down = fence(&catalog, 1, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     assert!(!catalog.all_understand(NEWEST_VERSION));
     let given_up = forget(&catalog, 1, false);
-    taken(&mut catalog, &given_up);
+    applied(&mut catalog, &given_up);
     assert!(catalog.all_understand(NEWEST_VERSION));
 }
 
 #[test]
 fn a_raised_version_needs_no_announcement() {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &Command::RaiseVersion { version: 4 });
+    applied(&mut catalog, &Command::RaiseVersion { version: 4 });
     assert!(catalog.all_understand(4) && !catalog.all_understand(5));
 }

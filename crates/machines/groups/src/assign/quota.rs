@@ -25,17 +25,12 @@ pub(super) fn quotas(
     for (index, class) in classes.iter().enumerate() {
         let demands = demands(index, class, holdings, shares);
         let extras = Extras::choose(&class.members, &demands);
-        for (demand, lucky) in demands.iter().zip(&extras.of_topic) {
+        for (demand, chosen) in demands.iter().zip(&extras.of_topic) {
             let of_topic = quotas.entry(demand.topic).or_default();
-            if demand.everybody > 0 {
-                of_topic.extend(
-                    class
-                        .members
-                        .iter()
-                        .map(|member| (*member, demand.everybody)),
-                );
+            if demand.base > 0 {
+                of_topic.extend(class.members.iter().map(|member| (*member, demand.base)));
             }
-            lucky
+            chosen
                 .iter()
                 .for_each(|member| *of_topic.entry(*member).or_insert(0) += 1);
         }
@@ -46,10 +41,10 @@ pub(super) fn quotas(
 /// One topic's partition counts within a class.
 struct Demand {
     topic: TopicId,
-    everybody: u32,
+    base: u32,
     extras: usize,
     /// The members that own more than the base quota. An extra lets them keep a partition.
-    keen: BTreeSet<usize>,
+    preferred: BTreeSet<usize>,
 }
 
 fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) -> Vec<Demand> {
@@ -60,19 +55,19 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
             .get(topic)?
             .iter()
             .find(|share| share.class == index)?;
-        let everybody = share.partitions / count;
+        let base = share.partitions / count;
         let holders = holdings.get(topic).unwrap_or(&nobody);
-        let is_keen = |held: &BTreeSet<u32>| held.len() > everybody as usize;
+        let is_preferred = |held: &BTreeSet<u32>| held.len() > base as usize;
         let of_class = class.members.iter();
-        let keen = of_class
-            .filter(|member| holders.get(member).is_some_and(is_keen))
+        let preferred = of_class
+            .filter(|member| holders.get(member).is_some_and(is_preferred))
             .copied();
         let extras = (share.partitions % count) as usize;
         Some(Demand {
             topic: *topic,
-            everybody,
+            base,
             extras,
-            keen: keen.insert_all(),
+            preferred: preferred.insert_all(),
         })
     };
     class.topics.iter().filter_map(demand).collect()
@@ -94,7 +89,9 @@ impl Extras {
             ranking: members.iter().map(|member| (0, *member)).insert_all(),
             counts: members.iter().map(|member| (*member, 0)).insert_all(),
         };
-        demands.iter().for_each(|demand| extras.give_keen(demand));
+        demands
+            .iter()
+            .for_each(|demand| extras.give_preferred(demand));
         for (place, demand) in demands.iter().enumerate() {
             extras.give_rest(place, demand);
         }
@@ -103,19 +100,19 @@ impl Extras {
     }
 
     /// Gives extras to preferred members, starting with those that have the fewest.
-    fn give_keen(&mut self, demand: &Demand) {
+    fn give_preferred(&mut self, demand: &Demand) {
         let ranked = demand
-            .keen
+            .preferred
             .iter()
             .map(|member| (self.count(*member), *member));
         let ranked: BTreeSet<(usize, usize)> = ranked.insert_all();
-        let lucky: BTreeSet<usize> = ranked
+        let chosen: BTreeSet<usize> = ranked
             .into_iter()
             .take(demand.extras)
             .map(|(_, member)| member)
             .insert_all();
-        lucky.iter().for_each(|member| self.change(*member, 1));
-        self.of_topic.push(lucky);
+        chosen.iter().for_each(|member| self.change(*member, 1));
+        self.of_topic.push(chosen);
     }
 
     /// Gives the remaining extras to the members that have the fewest.
@@ -125,12 +122,12 @@ impl Extras {
         };
         let missing = demand.extras - receivers.len();
         let free = self.ranking.iter().map(|(_, member)| *member);
-        let lucky: Vec<usize> = free
+        let chosen: Vec<usize> = free
             .filter(|member| !receivers.contains(member))
             .take(missing)
             .collect();
-        receivers.extend(&lucky);
-        lucky.into_iter().for_each(|member| self.change(member, 1));
+        receivers.extend(&chosen);
+        chosen.into_iter().for_each(|member| self.change(member, 1));
     }
 
     /// Moves one extra from the member with the most to the member with the fewest, if they differ by at least two.
@@ -144,14 +141,15 @@ impl Extras {
         }
         let movable = self.of_topic.iter().zip(demands).enumerate();
         let movable =
-            movable.filter(|(_, (lucky, _))| lucky.contains(&giver) && !lucky.contains(&taker));
+            movable.filter(|(_, (chosen, _))| chosen.contains(&giver) && !chosen.contains(&taker));
         let cost = |demand: &Demand| {
-            i8::from(demand.keen.contains(&giver)) - i8::from(demand.keen.contains(&taker))
+            i8::from(demand.preferred.contains(&giver))
+                - i8::from(demand.preferred.contains(&taker))
         };
         let (place, _) = movable.min_by_key(|(_, (_, demand))| cost(demand))?;
-        let lucky = self.of_topic.get_mut(place)?;
-        lucky.remove(&giver);
-        lucky.insert(taker);
+        let chosen = self.of_topic.get_mut(place)?;
+        chosen.remove(&giver);
+        chosen.insert(taker);
         self.change(giver, -1);
         self.change(taker, 1);
         Some(())

@@ -18,7 +18,7 @@ pub(super) struct Consumer {
     pub(super) batch: Option<(Batch, Cursor)>,
     /// Set once this consumer or its group has had a timeout.
     pub(super) pace: Option<Pace>,
-    pub(super) heard: Instant,
+    pub(super) last_seen: Instant,
     /// The time of the last commit.
     pub(super) progressed: Instant,
     pub(super) requested_session: Duration,
@@ -45,7 +45,7 @@ pub(super) struct Hold {
 impl Consumer {
     /// Measures the time since the last request, if a batch was in progress. Returns the new pace.
     pub(super) fn measure(&mut self, now: Instant) -> Option<Pace> {
-        let took = now.since(core::mem::replace(&mut self.heard, now));
+        let took = now.since(core::mem::replace(&mut self.last_seen, now));
         let (batch, requested) = (self.batch.as_ref()?.0, self.requested_session);
         if took > self.session {
             let pace = self.pace.get_or_insert_default();
@@ -85,7 +85,7 @@ impl Consumer {
     }
 
     /// Records that another member claims a held partition. Returns true if that member must keep waiting.
-    pub(super) fn defends(&mut self, now: Instant, partition: PartitionId) -> bool {
+    pub(super) fn blocks_handover(&mut self, now: Instant, partition: PartitionId) -> bool {
         // A consumer that has never committed may not intend to.
         let timeout = match self.will_commit {
             true => self.session.max(HANDOVER_TIMEOUT),
@@ -106,7 +106,7 @@ impl Consumer {
 
     /// Returns true if the consumer may be processing records or about to poll.
     pub(super) fn is_active(&self, now: Instant) -> bool {
-        self.batch.is_some() || now.since(self.heard) < self.session
+        self.batch.is_some() || now.since(self.last_seen) < self.session
     }
 }
 

@@ -93,20 +93,20 @@ impl Group {
     fn check_committer(&mut self, cx: &Context<'_>, fence: Option<&Fence>) -> Result<(), Error> {
         match (fence, self.state) {
             (None, State::Empty { .. }) => {
-                self.lapsed.forget();
+                self.expired.forget();
                 self.state = State::Empty { since: cx.now };
                 self.wake_at(cx.now.after(retention(cx)));
                 Ok(())
             }
             (None, _) => Err(Error::GroupNotEmpty),
-            (Some(fence), _) if self.lapsed.has(fence) => Ok(()),
+            (Some(fence), _) if self.expired.has(fence) => Ok(()),
             (Some(fence), state) => {
                 self.check(fence)?;
                 // A member that has joined but not synced does not know its partitions yet.
                 if matches!(state, State::Completing { .. }) {
                     return Err(Error::RebalanceInProgress);
                 }
-                self.heard_from(&fence.member, cx.now);
+                self.renew_session(&fence.member, cx.now);
                 Ok(())
             }
         }
@@ -133,7 +133,7 @@ impl Group {
     /// trusted.
     fn may_commit(&self, fence: &Fence, partition: PartitionId) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
-            return self.lapsed.held(fence, partition);
+            return self.expired.held(fence, partition);
         };
         let owned = member.assignment.partitions();
         owned.is_none_or(|owned| owned.binary_search(&partition).is_ok())

@@ -22,7 +22,7 @@ impl Group {
         mut join: Join,
     ) -> Result<(), Error> {
         check_limits(cx, &join)?;
-        join.assigns = join.assigns.deduplicated();
+        join.subscription = join.subscription.deduplicated();
         let replaced = join
             .instance
             .as_ref()
@@ -77,7 +77,7 @@ impl Group {
         let unchanged = self
             .members
             .get(id)
-            .is_some_and(|m| m.assigns == join.assigns);
+            .is_some_and(|m| m.subscription == join.subscription);
         let answered_at_once = match self.state {
             State::Completing { .. } => unchanged,
             // When the leader rejoins a stable group, it is requesting a rebalance.
@@ -87,8 +87,8 @@ impl Group {
         self.members.update(id, join);
         if answered_at_once {
             self.wait(cx, id, Waiting::No);
-            self.heard_from(id, cx.now);
-            self.tell_joined(cx, token, id, false);
+            self.renew_session(id, cx.now);
+            self.reply_joined(cx, token, id, false);
         } else {
             self.prepare(cx);
             self.wait(cx, id, Waiting::Join(token));
@@ -113,8 +113,8 @@ impl Group {
         if let Some(parked) = before.waiting.token() {
             cx.out.refuse(parked, Error::FencedInstance);
         }
-        let same_wish = before.assigns.topics() == join.assigns.topics()
-            && before.assigns.is_by_server() == join.assigns.is_by_server();
+        let same_subscription = before.subscription.topics() == join.subscription.topics()
+            && before.subscription.is_by_server() == join.subscription.is_by_server();
         let new = cx.ids.next(join.instance.as_ref(), &join.client);
         let mut member = Member::new(new.clone(), join);
         member.assignment = before.assignment;
@@ -122,7 +122,7 @@ impl Group {
         if self.leader.as_ref() == Some(old) {
             self.leader = Some(new.clone());
         }
-        if self.state == State::Stable && same_wish && self.vote() == self.protocol {
+        if self.state == State::Stable && same_subscription && self.vote() == self.protocol {
             let answer = self.joined(&new, led);
             let ticket = self.store(cx, [(token, answer)].into());
             self.wait(cx, &new, Waiting::Write(ticket));
@@ -137,7 +137,7 @@ impl Group {
     /// Checks that the joining member's protocols are compatible and its metadata fits. `except` is the member it
     /// replaces.
     fn check_room(&self, join: &Join, except: Option<&MemberId>) -> Result<(), Error> {
-        if !self.members.is_compatible(&join.assigns, except) {
+        if !self.members.is_compatible(&join.subscription, except) {
             return Err(Error::InconsistentProtocol);
         }
         let freed = except
@@ -159,7 +159,7 @@ impl Group {
         let candidate = |member: &Member| CandidateMember {
             member: member.id.clone(),
             instance: member.instance.clone(),
-            metadata: member.assigns.metadata(protocol),
+            metadata: member.subscription.metadata(protocol),
         };
         Answer::Joined(Joined {
             member: id.clone(),
@@ -178,7 +178,7 @@ impl Group {
     }
 
     /// Sends the join response once the membership is persisted.
-    fn tell_joined(&mut self, cx: &mut Context<'_>, token: Token, id: &MemberId, skip: bool) {
+    fn reply_joined(&mut self, cx: &mut Context<'_>, token: Token, id: &MemberId, skip: bool) {
         let answer = self.joined(id, skip);
         if let Some(ticket) = self.unwritten {
             self.wait(cx, id, Waiting::Write(ticket));
@@ -194,7 +194,7 @@ impl Group {
         }
     }
 
-    pub(super) fn heard_from(&mut self, id: &MemberId, now: Instant) {
+    pub(super) fn renew_session(&mut self, id: &MemberId, now: Instant) {
         if let Some(expires) = self.members.touch(id, now) {
             self.wake_at(expires);
         }
@@ -206,10 +206,10 @@ fn check_limits(cx: &Context<'_>, join: &Join) -> Result<(), Error> {
     if !allowed.contains(&join.session_timeout) {
         return Err(Error::InvalidSessionTimeout);
     }
-    if !join.assigns.is_by_server() && join.assigns.protocols().is_empty() {
+    if !join.subscription.is_by_server() && join.subscription.protocols().is_empty() {
         return Err(Error::InconsistentProtocol);
     }
-    if join.assigns.is_within_limits() && join.size() <= GROUP_MEMBER_BYTES_MAX {
+    if join.subscription.is_within_limits() && join.size() <= GROUP_MEMBER_BYTES_MAX {
         Ok(())
     } else {
         Err(Error::TooLarge)

@@ -34,7 +34,7 @@ impl Group {
             .ids_where(|member| matches!(member.waiting, Waiting::Sync(_)))
         {
             self.wait(cx, &id, Waiting::No);
-            self.heard_from(&id, cx.now);
+            self.renew_session(&id, cx.now);
         }
         let deadline = cx.now.after(self.rebalance_timeout());
         self.state = State::Preparing {
@@ -112,7 +112,7 @@ impl Group {
         let wanted = self
             .members
             .iter()
-            .flat_map(|member| member.assigns.topics());
+            .flat_map(|member| member.subscription.topics());
         wanted.filter_map(|name| topics.get(name)).insert_all()
     }
 
@@ -146,8 +146,8 @@ impl Group {
         if self.members.is_empty() {
             return self.become_empty(cx);
         }
-        self.lapsed.forget();
-        if self.members.want_server() {
+        self.expired.forget();
+        if self.members.needs_server_assignment() {
             self.assign_all(cx);
         } else {
             self.elect(cx);
@@ -170,13 +170,13 @@ impl Group {
         self.leader = self
             .members
             .iter()
-            .find(|m| m.assigns.is_by_server())
+            .find(|m| m.subscription.is_by_server())
             .map(|m| m.id.clone());
-        for (id, partitions) in self.computed(cx) {
+        for (id, partitions) in self.compute_assignment(cx) {
             self.members
                 .set_assignment(&id, Assignment::Partitions(partitions));
         }
-        self.tell_all_joined(cx);
+        self.reply_to_joins(cx);
     }
 
     /// Elects the client that will assign partitions, preferring the previous leader.
@@ -196,13 +196,13 @@ impl Group {
         for id in self.members.ids_where(|_| true) {
             self.members.set_assignment(&id, Assignment::None);
         }
-        self.tell_all_joined(cx);
+        self.reply_to_joins(cx);
     }
 
     /// Persists the new generation, then replies to all waiting joins.
-    fn tell_all_joined(&mut self, cx: &mut Context<'_>) {
+    fn reply_to_joins(&mut self, cx: &mut Context<'_>) {
         if let Some(member) = self.members.iter().next() {
-            self.protocol_type = Arc::from(member.assigns.protocol_type());
+            self.protocol_type = Arc::from(member.subscription.protocol_type());
         }
         let joining = self.members.iter().filter(|member| member.is_joining());
         let replies: Vec<Reply> = joining
@@ -223,7 +223,7 @@ impl Group {
             .map(|name| (name, 0))
             .insert_all();
         for member in self.members.iter() {
-            let mut known = member.assigns.protocols().iter().map(|(name, _)| name);
+            let mut known = member.subscription.protocols().iter().map(|(name, _)| name);
             if let Some(first) = known.find(|name| votes.contains_key(name)) {
                 votes.entry(first).and_modify(|count| *count += 1);
             }
@@ -236,10 +236,10 @@ impl Group {
     }
 
     /// Runs the sticky assignor on the members' subscriptions.
-    fn computed(&self, cx: &Context<'_>) -> Vec<(MemberId, Arc<[PartitionId]>)> {
+    fn compute_assignment(&self, cx: &Context<'_>) -> Vec<(MemberId, Arc<[PartitionId]>)> {
         let ids = |member: &Member| {
             let found = member
-                .assigns
+                .subscription
                 .topics()
                 .iter()
                 .filter_map(|name| cx.topics.get(name));

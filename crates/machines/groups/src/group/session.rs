@@ -17,7 +17,7 @@ impl Group {
 
     fn try_heartbeat(&mut self, cx: &Context<'_>, fence: &Fence) -> Result<Answer, Error> {
         self.check(fence)?;
-        self.heard_from(&fence.member, cx.now);
+        self.renew_session(&fence.member, cx.now);
         match self.state {
             State::Preparing { .. } => Err(Error::RebalanceInProgress),
             State::Empty { .. } | State::Completing { .. } | State::Stable => {
@@ -83,12 +83,12 @@ impl Group {
     }
 
     /// Expires reserved ids, sessions, rebalance deadlines and the retention of an empty group.
-    pub(crate) fn on_time(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>) {
         let members_before = self.members.len();
         self.reserved.retain(|_, until| *until > cx.now);
         for id in self.members.ids_where(|member| member.is_expired(cx.now)) {
             if let Some(member) = self.take_out(cx, &id) {
-                self.lapsed.add(self.generation, member);
+                self.expired.add(self.generation, member);
             }
         }
         self.after_loss(cx, members_before);
@@ -125,14 +125,14 @@ impl Group {
     /// Deletes an expired group's state. If the write fails, it is retried after another retention period.
     fn expire(&mut self, cx: &mut Context<'_>) {
         self.state = State::Empty { since: cx.now };
-        self.lapsed.forget();
+        self.expired.forget();
         self.erase(cx, Vec::new());
     }
 
     /// Deletes the group if it has no members.
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, token: Token) {
         if self.members.is_empty() && self.reserved.is_empty() {
-            self.lapsed.forget();
+            self.expired.forget();
             self.erase(cx, [(token, Answer::Deleted)].into());
         } else {
             cx.out.refuse(token, Error::GroupNotEmpty);

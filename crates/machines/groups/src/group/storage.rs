@@ -208,7 +208,7 @@ impl Group {
             .ids_where(|member| member.waiting == Waiting::Write(ticket))
         {
             self.members.set_waiting(&id, Waiting::No);
-            self.heard_from(&id, cx.now);
+            self.renew_session(&id, cx.now);
         }
     }
 }

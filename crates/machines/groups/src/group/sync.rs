@@ -26,12 +26,12 @@ impl Group {
             return Err(Error::InconsistentProtocol);
         }
         let id = sync.fence.member;
-        self.heard_from(&id, cx.now);
+        self.renew_session(&id, cx.now);
         match self.state {
             State::Empty { .. } => return Err(Error::UnknownMember),
             State::Preparing { .. } => return Err(Error::RebalanceInProgress),
             State::Completing { .. } if self.is_leading_client(&id) => {
-                self.take_assignments(cx, token, &id, sync.assignments)?;
+                self.accept_assignments(cx, token, &id, sync.assignments)?;
             }
             State::Completing { .. } => self.wait(cx, &id, Waiting::Sync(token)),
             State::Stable => {
@@ -42,7 +42,7 @@ impl Group {
         Ok(())
     }
 
-    fn take_assignments(
+    fn accept_assignments(
         &mut self,
         cx: &mut Context<'_>,
         token: Token,
@@ -63,11 +63,11 @@ impl Group {
         self.wait(cx, leader, Waiting::Sync(token));
         self.state = State::Stable;
         self.assigner = Assigner::Leader;
-        self.tell_all_synced(cx);
+        self.reply_to_syncs(cx);
         Ok(())
     }
 
-    fn tell_all_synced(&mut self, cx: &mut Context<'_>) {
+    fn reply_to_syncs(&mut self, cx: &mut Context<'_>) {
         let syncing = self
             .members
             .ids_where(|member| matches!(member.waiting, Waiting::Sync(_)));

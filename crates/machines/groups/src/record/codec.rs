@@ -10,21 +10,21 @@ use wire::codec::{Coded, DecodeError, Format};
 use wire::coded;
 
 use super::{Assigner, Membership, StateRecord, StoredMember};
-use crate::{Assignment, Assigns, Commit, GroupName, InstanceId, MemberId};
+use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription};
 
 const KEY_COMMIT: u8 = 1;
 const KEY_MEMBERSHIP: u8 = 2;
 const VERSION: u8 = 1;
 
 #[derive(Debug)]
-struct Stored;
+struct RecordFormat;
 
-impl Format for Stored {
+impl Format for RecordFormat {
     const NAME: &str = "the records of groups";
 }
 
-type Reader<'a> = wire::codec::Reader<'a, Stored>;
-type Writer = wire::codec::Writer<Stored>;
+type Reader<'a> = wire::codec::Reader<'a, RecordFormat>;
+type Writer = wire::codec::Writer<RecordFormat>;
 
 pub(super) fn key(record: &StateRecord) -> Bytes {
     let mut to = Writer::default();
@@ -62,24 +62,24 @@ pub(super) fn record(key: &[u8], value: Option<&[u8]>) -> Result<StateRecord, De
     }
 }
 
-fn versioned<T: Coded<Stored>>(value: &[u8]) -> Result<T, DecodeError> {
+fn versioned<T: Coded<RecordFormat>>(value: &[u8]) -> Result<T, DecodeError> {
     Reader::new(value).version(VERSION)?.last()
 }
 
-coded! { Stored:
+coded! { RecordFormat:
     struct Commit { offset, leader_epoch, metadata }
     struct Membership { generation, assigner, protocol_type, protocol, leader, members }
     enum Assigner { 0 => Nobody, 1 => Leader, 2 => Coordinator }
     struct StoredMember {
-        member, instance, client, host, session_timeout, rebalance_timeout, assigns, assignment,
+        member, instance, client, host, session_timeout, rebalance_timeout, subscription, assignment,
     }
-    enum Assigns { 1 => ByClient { protocol_type, protocols, topics }, 2 => ByServer { topics } }
+    enum MemberSubscription { 1 => ByClient { protocol_type, protocols, topics }, 2 => ByServer { topics } }
     enum Assignment { 0 => None, 1 => Opaque(bytes), 2 => Partitions(partitions) }
 }
 
 macro_rules! name {
     ($($name:ty),+) => { $(
-        impl Coded<Stored> for $name {
+        impl Coded<RecordFormat> for $name {
             fn write(&self, to: &mut Writer) {
                 to.sized(self.as_str().as_bytes());
             }
@@ -93,7 +93,7 @@ macro_rules! name {
 name!(GroupName, InstanceId, MemberId);
 
 /// Encoded as `u32` milliseconds, which covers 49 days. Timeouts are limited to about an hour.
-impl Coded<Stored> for Duration {
+impl Coded<RecordFormat> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&u32::try_from(self.as_millis()).unwrap_or(u32::MAX));
     }
@@ -104,7 +104,7 @@ impl Coded<Stored> for Duration {
 }
 
 /// Adjacent partitions of one topic share a single 16-byte topic id.
-impl Coded<Stored> for Arc<[PartitionId]> {
+impl Coded<RecordFormat> for Arc<[PartitionId]> {
     fn write(&self, to: &mut Writer) {
         let shares = || self.chunk_by(|a, b| a.topic == b.topic);
         to.count(shares().count());

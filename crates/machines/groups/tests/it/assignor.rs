@@ -8,15 +8,15 @@ use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 
 type Topics = BTreeMap<TopicId, u32>;
-type Wishes = Vec<BTreeSet<TopicId>>;
+type Subscriptions = Vec<BTreeSet<TopicId>>;
 type Assigned = Vec<Vec<PartitionId>>;
 
 fn topic(number: u8) -> TopicId {
     TopicId::from_bytes([number; 16])
 }
 
-fn run(topics: &Topics, wishes: &Wishes, held: &Assigned) -> Assigned {
-    let subscribers: Vec<Subscriber<'_>> = wishes
+fn run(topics: &Topics, subscriptions: &Subscriptions, held: &Assigned) -> Assigned {
+    let subscribers: Vec<Subscriber<'_>> = subscriptions
         .iter()
         .enumerate()
         .map(|(index, topics)| Subscriber {
@@ -31,18 +31,18 @@ fn topics() -> impl Strategy<Value = Topics> {
     vec(1..12_u32, 1..5).prop_map(|counts| (0..).map(topic).zip(counts).collect())
 }
 
-/// Members with one and the same wish, or with any.
-fn wishes(same: bool) -> impl Strategy<Value = Wishes> {
+/// Generates the members' subscriptions, all equal if `same`.
+fn subscriptions(same: bool) -> impl Strategy<Value = Subscriptions> {
     let any = btree_set(0..5_u8, 0..5).prop_map(|set| set.into_iter().map(topic).collect());
-    vec(any, 1..9).prop_map(move |mut wishes: Wishes| {
+    vec(any, 1..9).prop_map(move |mut subscriptions: Subscriptions| {
         if same {
-            wishes.fill((0..5).map(topic).collect());
+            subscriptions.fill((0..5).map(topic).collect());
         }
-        wishes
+        subscriptions
     })
 }
 
-/// Any history: claims that may be void, doubled or lopsided.
+/// Generates a previous assignment, which may be invalid, conflicting or unbalanced.
 fn claims() -> impl Strategy<Value = Assigned> {
     let partition = (0..5_u8, 0..12_u32).prop_map(|(number, index)| PartitionId {
         topic: topic(number),
@@ -58,33 +58,37 @@ fn count(assigned: &[PartitionId], topic: TopicId) -> usize {
         .count()
 }
 
-fn check_complete(topics: &Topics, wishes: &Wishes, assigned: &Assigned) {
+fn check_complete(topics: &Topics, subscriptions: &Subscriptions, assigned: &Assigned) {
     let all: Vec<PartitionId> = assigned.iter().flatten().copied().collect();
     let distinct: BTreeSet<PartitionId> = all.iter().copied().collect();
     assert_eq!(all.len(), distinct.len(), "a partition has two owners");
     for (topic, partitions) in topics {
-        let wanted = wishes.iter().any(|wish| wish.contains(topic));
+        let wanted = subscriptions
+            .iter()
+            .any(|topics_wanted| topics_wanted.contains(topic));
         let expected = if wanted { *partitions as usize } else { 0 };
         assert_eq!(count(&all, *topic), expected, "a partition has no owner");
     }
-    for (wish, own) in wishes.iter().zip(assigned) {
+    for (topics_wanted, own) in subscriptions.iter().zip(assigned) {
         assert!(
-            own.iter().all(|partition| wish.contains(&partition.topic)),
+            own.iter()
+                .all(|partition| topics_wanted.contains(&partition.topic)),
             "unwanted"
         );
         assert!(own.is_sorted());
     }
 }
 
-fn check_balanced(topics: &Topics, wishes: &Wishes, assigned: &Assigned) {
-    let real = |wish: &BTreeSet<TopicId>| {
-        wish.iter()
+fn check_balanced(topics: &Topics, subscriptions: &Subscriptions, assigned: &Assigned) {
+    let real = |topics_wanted: &BTreeSet<TopicId>| {
+        topics_wanted
+            .iter()
             .filter(|topic| topics.contains_key(topic))
             .copied()
             .collect::<BTreeSet<_>>()
     };
-    for (a, wish_a) in wishes.iter().enumerate() {
-        for (b, wish_b) in wishes.iter().enumerate() {
+    for (a, wish_a) in subscriptions.iter().enumerate() {
+        for (b, wish_b) in subscriptions.iter().enumerate() {
             let (of_a, of_b) = (&assigned[a], &assigned[b]);
             if real(wish_a) == real(wish_b) {
                 assert!(of_a.len() <= of_b.len() + 1, "{of_a:?} and {of_b:?}");
@@ -102,24 +106,29 @@ fn check_balanced(topics: &Topics, wishes: &Wishes, assigned: &Assigned) {
     }
 }
 
-/// Partitions whose holder is still there and wants them, but lost them.
-fn moved(topics: &Topics, wishes: &Wishes, before: &Assigned, after: &Assigned) -> usize {
+/// Counts the partitions that moved although their owner still subscribes to the topic.
+fn moved(
+    topics: &Topics,
+    subscriptions: &Subscriptions,
+    before: &Assigned,
+    after: &Assigned,
+) -> usize {
     let mut claimed = BTreeSet::new();
     let mut moved = 0;
-    for ((wish, held), now) in wishes.iter().zip(before).zip(after) {
+    for ((topics_wanted, held), now) in subscriptions.iter().zip(before).zip(after) {
         for partition in held {
             let exists = topics
                 .get(&partition.topic)
                 .is_some_and(|n| partition.index.0 < *n);
-            let valid = exists && wish.contains(&partition.topic) && claimed.insert(*partition);
+            let valid =
+                exists && topics_wanted.contains(&partition.topic) && claimed.insert(*partition);
             moved += usize::from(valid && !now.contains(partition));
         }
     }
     moved
 }
 
-/// The fewest moves of one topic from `held` partitions each to an even share: the largest
-/// shares go to those who hold most.
+/// Returns the minimum number of moves that balances one topic, given each member's current count in `held`.
 fn fewest_moves(mut held: Vec<usize>, partitions: usize) -> usize {
     held.sort_unstable_by(|a, b| b.cmp(a));
     let (each, extras) = (partitions / held.len(), partitions % held.len());
@@ -133,27 +142,27 @@ fn fewest_moves(mut held: Vec<usize>, partitions: usize) -> usize {
 proptest! {
     #[test]
     fn every_partition_has_one_reader_and_all_have_the_same_share(
-        topics in topics(), wishes in any::<bool>().prop_flat_map(wishes), held in claims(),
+        topics in topics(), subscriptions in any::<bool>().prop_flat_map(subscriptions), held in claims(),
     ) {
-        let assigned = run(&topics, &wishes, &held);
-        check_complete(&topics, &wishes, &assigned);
-        check_balanced(&topics, &wishes, &assigned);
+        let assigned = run(&topics, &subscriptions, &held);
+        check_complete(&topics, &subscriptions, &assigned);
+        check_balanced(&topics, &subscriptions, &assigned);
     }
 
     #[test]
     fn assigning_again_moves_nothing(
-        topics in topics(), wishes in any::<bool>().prop_flat_map(wishes), held in claims(),
+        topics in topics(), subscriptions in any::<bool>().prop_flat_map(subscriptions), held in claims(),
     ) {
-        let assigned = run(&topics, &wishes, &held);
-        prop_assert_eq!(&run(&topics, &wishes, &assigned), &assigned);
+        let assigned = run(&topics, &subscriptions, &held);
+        prop_assert_eq!(&run(&topics, &subscriptions, &assigned), &assigned);
     }
 
     #[test]
     fn one_topic_moves_as_little_as_possible(
-        partitions in 1..12_u32, wishes in wishes(true), held in claims(),
+        partitions in 1..12_u32, subscriptions in subscriptions(true), held in claims(),
     ) {
         let topics = Topics::from([(topic(0), partitions)]);
-        let assigned = run(&topics, &wishes, &held);
+        let assigned = run(&topics, &subscriptions, &held);
         let mut valid = BTreeSet::new();
         let mut holds = |own: &Vec<PartitionId>| {
             own.iter()
@@ -161,21 +170,21 @@ proptest! {
                 .count()
         };
         let mut held_by = |index| held.get(index).map_or(0, &mut holds);
-        let held_counts: Vec<usize> = (0..wishes.len()).map(&mut held_by).collect();
+        let held_counts: Vec<usize> = (0..subscriptions.len()).map(&mut held_by).collect();
         prop_assert_eq!(
-            moved(&topics, &wishes, &held, &assigned),
+            moved(&topics, &subscriptions, &held, &assigned),
             fewest_moves(held_counts, partitions as usize)
         );
     }
 
     #[test]
-    fn a_newcomer_takes_and_the_others_do_not_swap(topics in topics(), wishes in wishes(true)) {
-        let before = run(&topics, &wishes, &vec![]);
-        let more: Wishes = wishes.iter().chain(wishes.first()).cloned().collect();
+    fn a_new_member_causes_few_moves_between_other_members(topics in topics(), subscriptions in subscriptions(true)) {
+        let before = run(&topics, &subscriptions, &vec![]);
+        let more: Subscriptions = subscriptions.iter().chain(subscriptions.first()).cloned().collect();
         let after = run(&topics, &more, &before);
         let taken = after.last().unwrap().len();
-        let moves = moved(&topics, &wishes, &before, &after);
-        // Evenness in every topic may cost a swap on top of what the newcomer gets.
+        let moves = moved(&topics, &subscriptions, &before, &after);
+        // Per-topic balance may cost one swap per topic, on top of the newcomer's partitions.
         prop_assert!(moves <= taken + topics.len(), "{} moves for {}", moves, taken);
         if topics.len() == 1 {
             prop_assert_eq!(moves, taken);
@@ -186,9 +195,9 @@ proptest! {
 #[test]
 fn a_leaver_s_partitions_are_spread_and_nothing_else_moves() {
     let topics = Topics::from([(topic(0), 12)]);
-    let wish: BTreeSet<TopicId> = [topic(0)].into();
-    let before = run(&topics, &vec![wish.clone(); 4], &vec![]);
-    let after = run(&topics, &vec![wish; 3], &before[1..].to_vec());
+    let topics_wanted: BTreeSet<TopicId> = [topic(0)].into();
+    let before = run(&topics, &vec![topics_wanted.clone(); 4], &vec![]);
+    let after = run(&topics, &vec![topics_wanted; 3], &before[1..].to_vec());
     for (was, is) in before[1..].iter().zip(&after) {
         assert!(was.iter().all(|partition| is.contains(partition)));
         assert_eq!(is.len(), 4);
@@ -196,22 +205,22 @@ fn a_leaver_s_partitions_are_spread_and_nothing_else_moves() {
 }
 
 #[test]
-fn new_partitions_go_to_those_with_the_fewest() {
-    let wish: BTreeSet<TopicId> = [topic(0), topic(1)].into();
-    let wishes = vec![wish; 3];
-    let before = run(&Topics::from([(topic(0), 4)]), &wishes, &vec![]);
+fn new_partitions_go_to_the_least_loaded_members() {
+    let topics_wanted: BTreeSet<TopicId> = [topic(0), topic(1)].into();
+    let subscriptions = vec![topics_wanted; 3];
+    let before = run(&Topics::from([(topic(0), 4)]), &subscriptions, &vec![]);
     let grown = Topics::from([(topic(0), 5), (topic(1), 1)]);
-    let after = run(&grown, &wishes, &before);
-    assert_eq!(moved(&grown, &wishes, &before, &after), 0);
+    let after = run(&grown, &subscriptions, &before);
+    assert_eq!(moved(&grown, &subscriptions, &before, &after), 0);
     assert_eq!(after.iter().map(Vec::len).collect::<Vec<_>>(), [2, 2, 2]);
 }
 
 #[test]
 fn a_large_group_is_assigned_in_reasonable_time() {
     let topics: Topics = (0..100).map(|number| (topic(number), 100)).collect();
-    let wishes: Wishes = vec![topics.keys().copied().collect(); 1_000];
-    let before = run(&topics, &wishes, &vec![]);
-    let after = run(&topics, &wishes[1..].to_vec(), &before[1..].to_vec());
-    check_complete(&topics, &wishes[1..].to_vec(), &after);
+    let subscriptions: Subscriptions = vec![topics.keys().copied().collect(); 1_000];
+    let before = run(&topics, &subscriptions, &vec![]);
+    let after = run(&topics, &subscriptions[1..].to_vec(), &before[1..].to_vec());
+    check_complete(&topics, &subscriptions[1..].to_vec(), &after);
     assert!(after.iter().all(|own| own.len() == 10 || own.len() == 11));
 }

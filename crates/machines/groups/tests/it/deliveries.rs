@@ -102,7 +102,8 @@ impl World {
 
 #[test]
 fn a_slow_member_times_out_once_and_then_fits() {
-    // Milliseconds for each batch and for each record, whether it is alone, and the batch size that it ends with.
+    // Each row has milliseconds per batch and per record, whether the member is alone, and the expected final batch
+    // size.
     let cases = [
         (0, 1, false, 500..=500),
         (0, 30, false, 100..=120),

@@ -1,7 +1,6 @@
-//! Random histories: clients that join, sleep and commit with whatever they last knew, a disk that
-//! is slow or fails, restarts. The promises of the coordinator hold in each.
+//! Checks the coordinator's invariants in random histories with stale clients, slow or failing writes, and restarts.
 
-mod promises;
+mod invariants;
 mod world;
 
 use std::collections::BTreeMap;
@@ -16,7 +15,7 @@ const TOPICS: u8 = 2;
 
 #[derive(Debug, Clone)]
 enum Op {
-    /// A client joins with what it knows; a process that restarted knows nothing.
+    /// A client joins with its last member id, or with none if it has restarted.
     Join {
         client: usize,
         restarted: bool,
@@ -32,8 +31,8 @@ enum Op {
     Leave {
         client: usize,
     },
-    /// `memory` picks one of the (member, generation) pairs that the client was ever told, `pick`
-    /// a partition of its own, or any if it has none.
+    /// A client commits. `memory` selects one of its past (member id, generation) pairs. `pick` selects one of its
+    /// partitions, or any partition if it has none.
     Commit {
         client: usize,
         memory: usize,
@@ -57,12 +56,12 @@ enum Op {
     Advance {
         millis: u64,
     },
-    /// One of the writes on their way ends.
+    /// An in-flight write succeeds or fails.
     EndWrite {
         which: usize,
         ok: bool,
     },
-    /// The process dies; of the writes on their way the first few are on disk.
+    /// The coordinator crashes. The first `survive` in-flight writes reach the disk.
     Restart {
         survive: usize,
     },
@@ -98,7 +97,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_promises_hold_in_every_history(ops in vec(op(), 1..120)) {
+    fn the_invariants_hold_in_every_history(ops in vec(op(), 1..120)) {
         let mut world = World::new();
         ops.iter().for_each(|op| world.step(op));
         world.finish();
@@ -115,7 +114,7 @@ proptest! {
     }
 }
 
-/// The histories above must reach the interesting places, or they prove nothing.
+/// Checks that the random histories reach each outcome of interest, so that the property tests are meaningful.
 #[test]
 fn random_histories_are_not_trivial() {
     use proptest::strategy::ValueTree;

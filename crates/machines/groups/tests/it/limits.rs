@@ -1,11 +1,11 @@
-//! What is too large is refused, and a refusal changes nothing.
+//! Requests over a limit are refused and change nothing.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use groups::{
-    Answer, Assigns, Commit, CommitRequest, Coordinator, Error, Input, Join, Options, Output,
-    Request, Restoring, Token,
+    Answer, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, Input, Join,
+    MemberSubscription, Options, Output, Request, Token,
 };
 use model::limits::{
     COMMIT_METADATA_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX,
@@ -14,11 +14,11 @@ use model::limits::{
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 
 fn coordinator() -> Coordinator {
-    Restoring::new().start(Instant::ZERO, Options::default(), 1, [])
+    CoordinatorLoader::new().start(Instant::ZERO, Options::default(), 1, [])
 }
 
-/// The answer to `request`, with a disk that never fails.
-fn ask(coordinator: &mut Coordinator, request: Request) -> Option<Result<Answer, Error>> {
+/// Returns the response to `request`, with a disk that never fails.
+fn send(coordinator: &mut Coordinator, request: Request) -> Option<Result<Answer, Error>> {
     coordinator.handle(
         Instant::ZERO,
         Input::Request {
@@ -38,7 +38,7 @@ fn ask(coordinator: &mut Coordinator, request: Request) -> Option<Result<Answer,
     answer
 }
 
-fn join(client: &str, assigns: Assigns) -> Request {
+fn join(client: &str, subscription: MemberSubscription) -> Request {
     Request::Join(Join {
         group: "g".parse().unwrap(),
         member: None,
@@ -47,14 +47,14 @@ fn join(client: &str, assigns: Assigns) -> Request {
         host: "".into(),
         session_timeout: Duration::from_secs(10),
         rebalance_timeout: Duration::MAX,
-        assigns,
+        subscription,
         member_id_required: false,
     })
 }
 
-fn by_client(protocols: usize, bytes: usize) -> Assigns {
+fn by_client(protocols: usize, bytes: usize) -> MemberSubscription {
     let protocol = |number: usize| (format!("p{number}").into(), Bytes::from(vec![0; bytes]));
-    Assigns::ByClient {
+    MemberSubscription::ByClient {
         protocol_type: "consumer".into(),
         protocols: (0..protocols).map(protocol).collect(),
         topics: [].into(),
@@ -63,7 +63,7 @@ fn by_client(protocols: usize, bytes: usize) -> Assigns {
 
 #[test]
 fn oversized_joins_are_refused() {
-    let topics = |count: usize| Assigns::ByServer {
+    let topics = |count: usize| MemberSubscription::ByServer {
         topics: (0..count)
             .map(|number| format!("t{number}").parse().unwrap())
             .collect(),
@@ -95,11 +95,11 @@ fn oversized_joins_are_refused() {
     ];
     for (request, expected) in cases {
         let mut coordinator = coordinator();
-        let answer = ask(&mut coordinator, request).unwrap();
+        let answer = send(&mut coordinator, request).unwrap();
         assert_eq!(answer.err(), expected);
         if expected.is_some() {
             assert_eq!(
-                ask(&mut coordinator, Request::List),
+                send(&mut coordinator, Request::List),
                 Some(Ok(Answer::List(vec![])))
             );
             assert_eq!(coordinator.deadline(), None);
@@ -108,18 +108,18 @@ fn oversized_joins_are_refused() {
 }
 
 #[test]
-fn a_group_takes_members_up_to_its_bytes() {
+fn a_group_accepts_members_up_to_its_size_limit() {
     let mut coordinator = coordinator();
     let bytes = GROUP_MEMBER_BYTES_MAX - 100;
     let mut taken = 0;
-    while ask(&mut coordinator, join("c", by_client(1, bytes))) != Some(Err(Error::GroupFull)) {
+    while send(&mut coordinator, join("c", by_client(1, bytes))) != Some(Err(Error::GroupFull)) {
         taken += 1;
     }
     assert_eq!(taken, GROUP_BYTES_MAX / (bytes + 23));
 }
 
 #[test]
-fn a_long_note_is_refused_for_its_partition_alone() {
+fn oversized_metadata_fails_only_its_partition() {
     let note = |length: usize| "x".repeat(length);
     let row = |index, length| {
         let topic = TopicId::from_bytes([1; 16]);
@@ -146,7 +146,7 @@ fn a_long_note_is_refused_for_its_partition_alone() {
         fence: None,
         offsets,
     };
-    let Some(Ok(Answer::Committed(rows))) = ask(&mut coordinator(), Request::Commit(request))
+    let Some(Ok(Answer::Committed(rows))) = send(&mut coordinator(), Request::Commit(request))
     else {
         panic!("the request as a whole is good");
     };

@@ -1,10 +1,10 @@
-//! The coordinator from outside: scripts with readable traces, and properties of random histories.
+//! Tests of the coordinator through its public API: scripted scenarios and random histories.
 
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::indexing_slicing,
-    reason = "a test that panics has failed, which is what it should do then"
+    reason = "a test fails by panicking"
 )]
 
 mod assignor;

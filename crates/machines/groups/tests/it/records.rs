@@ -1,4 +1,4 @@
-//! The stored records: what is written is read back, and nothing else is taken for a record.
+//! Round trips of the stored records, and rejection of invalid bytes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use expect_test::expect;
-use groups::{Assigner, Assignment, Assigns, Commit, Membership, StateRecord, StoredMember};
+use groups::{
+    Assigner, Assignment, Commit, MemberSubscription, Membership, StateRecord, StoredMember,
+};
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use proptest::collection::{btree_set, vec};
 use proptest::option;
@@ -43,11 +45,11 @@ fn text() -> impl Strategy<Value = Arc<str>> {
     ".{0,9}".prop_map(Arc::from)
 }
 
-fn assigns() -> impl Strategy<Value = Assigns> {
+fn subscription() -> impl Strategy<Value = MemberSubscription> {
     prop_oneof![
-        topics().prop_map(|topics| Assigns::ByServer { topics }),
+        topics().prop_map(|topics| MemberSubscription::ByServer { topics }),
         (text(), vec((text(), bytes()), 0..3), topics()).prop_map(
-            |(protocol_type, protocols, topics)| Assigns::ByClient {
+            |(protocol_type, protocols, topics)| MemberSubscription::ByClient {
                 protocol_type,
                 protocols,
                 topics
@@ -67,18 +69,27 @@ fn assignment() -> impl Strategy<Value = Assignment> {
 
 fn member() -> impl Strategy<Value = StoredMember> {
     let names = (".{1,9}", option::of(".{1,9}"), text(), text());
-    (names, any::<u32>(), any::<u32>(), assigns(), assignment()).prop_map(
-        |((id, instance, client, host), session, rebalance, assigns, assignment)| StoredMember {
-            member: id.parse().unwrap(),
-            instance: instance.map(|name| name.parse().unwrap()),
-            client,
-            host,
-            session_timeout: Duration::from_millis(session.into()),
-            rebalance_timeout: Duration::from_millis(rebalance.into()),
-            assigns,
-            assignment,
-        },
+    (
+        names,
+        any::<u32>(),
+        any::<u32>(),
+        subscription(),
+        assignment(),
     )
+        .prop_map(
+            |((id, instance, client, host), session, rebalance, subscription, assignment)| {
+                StoredMember {
+                    member: id.parse().unwrap(),
+                    instance: instance.map(|name| name.parse().unwrap()),
+                    client,
+                    host,
+                    session_timeout: Duration::from_millis(session.into()),
+                    rebalance_timeout: Duration::from_millis(rebalance.into()),
+                    subscription,
+                    assignment,
+                }
+            },
+        )
 }
 
 fn membership() -> impl Strategy<Value = Membership> {
@@ -146,7 +157,7 @@ proptest! {
             let mut damaged = value.to_vec();
             damaged[at.index(value.len())] = byte;
             if let Ok(read) = StateRecord::decode(&key, Some(&damaged)) {
-                // What is read can be written and read again.
+                // Anything that decodes must also round-trip.
                 prop_assert_eq!(StateRecord::decode(&read.key(), read.value().as_deref()), Ok(read));
             }
         }
@@ -199,7 +210,7 @@ fn a_count_without_its_elements_is_cut_short() {
 }
 
 #[test]
-fn another_version_is_not_guessed_at() {
+fn unknown_versions_and_tags_are_rejected() {
     let record = StateRecord::Membership {
         group: "g".parse().unwrap(),
         value: None,

@@ -1,5 +1,5 @@
-//! Each scenario is a file: its `> ` lines are the script, all others what must come of it.
-//! `UPDATE_EXPECT=1` rewrites them.
+//! Each scenario is a file in which `> ` lines are commands and the other lines are the expected output.
+//! `UPDATE_EXPECT=1` rewrites the output.
 
 use expect_test::expect_file;
 

@@ -1,4 +1,4 @@
-//! A small language for histories of a coordinator.
+//! The scripting language of the coordinator scenarios.
 //!
 //! ```text
 //! topic NAME COUNT                        a topic has COUNT partitions from now on
@@ -8,13 +8,13 @@
 //! commit GROUP WHO@GENERATION|- T-P=OFFSET…
 //! fetch GROUP [T-P…]    describe GROUP    list    delete GROUP
 //! advance SECONDS       time passes, with a tick at each deadline
-//! disk ok|hold|fail     what becomes of writes; `disk ok` and `disk fail` also end the held ones
-//! restart               a new process with what is on disk
+//! disk ok|hold|fail     the outcome of writes; `disk ok` and `disk fail` also complete held writes
+//! restart               restarts the coordinator from the persisted records
 //! options delay=S|retention=S|members=N|groups=N   at the start
 //! ```
 //!
-//! A new member is called by its client's name; the trace calls it NAME#1, NAME#2 … by the order
-//! of its ids, and so does the script from then on.
+//! A new member joins under its client name. The trace and later commands refer to its successive member ids
+//! as NAME#1, NAME#2 and so on.
 
 mod print;
 
@@ -24,13 +24,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groups::{
-    Answer, Assigns, Commit, CommitRequest, Coordinator, Departure, Error, Fence, FetchCommits,
-    Input, Join, Leave, MemberId, Options, Output, Request, Restoring, StateRecord, Sync, Ticket,
-    Token,
+    Answer, Commit, CommitRequest, Coordinator, CoordinatorLoader, Departure, Error, Fence,
+    FetchCommits, Input, Join, Leave, MemberId, MemberSubscription, Options, Output, Request,
+    StateRecord, Sync, Ticket, Token,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 
-/// Runs the `> ` lines of `text`; returns them with what came of each.
+/// Runs the `> ` lines of `text`, and returns them with their output.
 pub(crate) fn run(text: &str) -> String {
     let mut script = Script::new();
     for line in text.lines() {
@@ -70,7 +70,7 @@ impl Script {
     fn new() -> Self {
         let options = Options::default();
         Self {
-            coordinator: Restoring::new().start(Instant::ZERO, options.clone(), 0, []),
+            coordinator: CoordinatorLoader::new().start(Instant::ZERO, options.clone(), 0, []),
             options,
             now: Instant::ZERO,
             disk: Disk::Ok,
@@ -157,9 +157,9 @@ impl Script {
         let topics: BTreeSet<TopicName> =
             list("topics").map(|name| name.parse().unwrap()).collect();
         let metadata = Bytes::from(format!("{who} wants {topics:?}").replace("TopicName", ""));
-        let assigns = match options.get("by") {
-            None | Some(&"server") => Assigns::ByServer { topics },
-            Some(_) => Assigns::ByClient {
+        let subscription = match options.get("by") {
+            None | Some(&"server") => MemberSubscription::ByServer { topics },
+            Some(_) => MemberSubscription::ByClient {
                 protocol_type: (*options.get("type").unwrap_or(&"consumer")).into(),
                 protocols: list("by")
                     .map(|name| (name.into(), metadata.clone()))
@@ -179,12 +179,12 @@ impl Script {
             rebalance_timeout: options
                 .get("rebalance")
                 .map_or(Duration::from_secs(30), |s| duration(s)),
-            assigns,
+            subscription,
             member_id_required: options.contains_key("id-first"),
         }
     }
 
-    /// `NAME#N`, or `NAME#N/INSTANCE` of a static member.
+    /// Parses `NAME#N`, or `NAME#N/INSTANCE` for a static member.
     fn fence(&self, who: &str, generation: &str) -> Fence {
         let (who, instance) = who
             .split_once('/')
@@ -236,7 +236,7 @@ impl Script {
         }
     }
 
-    /// A name that nobody has is a member id that was never given out.
+    /// Resolves a script name to a member id. An unknown name becomes an id that was never issued.
     fn id(&self, who: &str) -> MemberId {
         self.ids
             .get(who)
@@ -303,18 +303,18 @@ impl Script {
         self.restart();
     }
 
-    /// The records make the trip through their bytes, as in a log.
+    /// Restarts the coordinator from the log, encoding and decoding each record.
     fn restart(&mut self) {
         self.held.clear();
         self.processes += 1;
-        let mut restoring = Restoring::new();
+        let mut loader = CoordinatorLoader::new();
         for record in &self.log {
             let (key, value) = (record.key(), record.value());
-            restoring.apply(StateRecord::decode(&key, value.as_deref()).unwrap());
+            loader.apply(StateRecord::decode(&key, value.as_deref()).unwrap());
         }
         let topics = self.topics.iter().filter(|(_, (_, count))| *count > 0);
         let topics = topics.map(|(name, (topic, count))| (*topic, name.parse().unwrap(), *count));
-        self.coordinator = restoring.start(self.now, self.options.clone(), self.processes, topics);
+        self.coordinator = loader.start(self.now, self.options.clone(), self.processes, topics);
         self.drain();
     }
 

@@ -10,13 +10,13 @@
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "places of nodes are those of the layout, and the lists are as long as it has nodes"
+    reason = "node indices come from the layout, and the lists have one entry per node"
 )]
 
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::layout::{Layout, Spot};
+use super::layout::{Layout, NodeLoad};
 
 /// The move of one replica between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,11 +29,11 @@ pub(super) struct Step {
 impl Layout {
     /// Shifts one replica of load from a node that matches `from` to a node that matches `to`, by the cheapest chain.
     /// Returns false if no chain fits the budget.
-    pub(super) fn hand_on(
+    pub(super) fn shift_load(
         &mut self,
         budget: usize,
-        from: impl Fn(&Spot) -> bool,
-        to: impl Fn(&Spot) -> bool,
+        from: impl Fn(&NodeLoad) -> bool,
+        to: impl Fn(&NodeLoad) -> bool,
     ) -> bool {
         let chain = self.cheapest_chain(&self.nodes_where(from), budget, to);
         chain.is_some_and(|steps| self.follow(&steps))
@@ -45,7 +45,7 @@ impl Layout {
         &self,
         starts: &[usize],
         budget: usize,
-        ends: impl Fn(&Spot) -> bool,
+        ends: impl Fn(&NodeLoad) -> bool,
     ) -> Option<Vec<Step>> {
         if !self.nodes.iter().any(&ends) {
             return None;
@@ -82,12 +82,12 @@ impl Layout {
 
 /// The state of Dijkstra's algorithm over nodes.
 struct Search {
-    reached: Vec<Reached>,
+    reached: Vec<BestPath>,
 }
 
 /// The best known path to a node.
 #[derive(Debug, Clone, Copy)]
-struct Reached {
+struct BestPath {
     /// The path's cost and number of steps.
     at: (usize, usize),
     /// The last step, or `None` for a start node.
@@ -98,7 +98,7 @@ struct Reached {
 
 impl Search {
     fn new(nodes: usize, starts: &[usize]) -> Self {
-        let far = Reached {
+        let far = BestPath {
             at: (usize::MAX, usize::MAX),
             by: None,
             done: false,
@@ -138,7 +138,7 @@ impl Search {
                             from,
                             to,
                         });
-                        self.reached[to] = Reached {
+                        self.reached[to] = BestPath {
                             at,
                             by,
                             done: false,

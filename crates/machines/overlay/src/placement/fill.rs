@@ -5,13 +5,13 @@ use core::cmp::Reverse;
 
 use model::NodeId;
 
-use super::layout::{Layout, Spot};
+use super::layout::{Layout, NodeLoad};
 use crate::{distance, hash};
 
 impl Layout {
     /// Adds the missing replicas of every partition that has a leader. Returns `None` if the nodes lack room.
     pub(super) fn fill(&mut self, keys: &[u64]) -> Option<()> {
-        let mut filling = Filling::new(self, keys);
+        let mut filling = Filler::new(self, keys);
         for partition in 0..filling.layout.partitions() {
             while filling.lacks(partition) {
                 filling.add(partition)?;
@@ -22,15 +22,19 @@ impl Layout {
 
     /// Balances the load: exactly where only planned replicas must move, and within the slack where existing ones must.
     pub(super) fn even_out(&mut self) {
-        while self.hand_on(0, |node| node.load > node.most, Spot::takes) {}
-        while self.hand_on(0, |node| node.load > node.least, Spot::lacks) {}
-        let too_full = |node: &Spot| node.load > node.most + node.slack;
-        while self.hand_on(usize::MAX, too_full, Spot::takes) {}
-        while self.hand_on(usize::MAX, |node| node.load > node.least, Spot::lacks_much) {}
+        while self.shift_load(0, |node| node.load > node.most, NodeLoad::fits_share) {}
+        while self.shift_load(0, |node| node.load > node.least, NodeLoad::lacks) {}
+        let too_full = |node: &NodeLoad| node.load > node.most + node.slack;
+        while self.shift_load(usize::MAX, too_full, NodeLoad::fits_share) {}
+        while self.shift_load(
+            usize::MAX,
+            |node| node.load > node.least,
+            NodeLoad::is_far_below_share,
+        ) {}
     }
 
     /// Cancels moves of existing replicas where moving planned replicas can restore the balance instead.
-    pub(super) fn stay_put(&mut self) {
+    pub(super) fn cancel_avoidable_moves(&mut self) {
         for partition in 0..self.partitions() {
             while let Some((new, left)) = self.avoidable(partition) {
                 if !self.keep(partition, new, left) {
@@ -46,15 +50,15 @@ impl Layout {
         let (Some(from), Some(to)) = (self.nodes.get(new), self.nodes.get(left)) else {
             return false;
         };
-        let (id, lacks) = (from.id, from.lacks_much());
+        let (id, lacks) = (from.id, from.is_far_below_share());
         if !lacks && to.load <= to.most + to.slack {
             return true;
         }
-        let makes_up = |node: &Spot| {
+        let makes_up = |node: &NodeLoad| {
             if lacks {
                 node.id == id
             } else {
-                node.tolerates()
+                node.fits_slack()
             }
         };
         let steps = self.cheapest_chain(&[left], 0, makes_up);
@@ -67,7 +71,7 @@ impl Layout {
 }
 
 /// The state of one [`Layout::fill`] run.
-struct Filling<'a> {
+struct Filler<'a> {
     layout: &'a mut Layout,
     /// The hash of each partition.
     keys: &'a [u64],
@@ -76,19 +80,19 @@ struct Filling<'a> {
     done: usize,
     missing: usize,
     /// True once a chain search has failed for lack of room. Further searches are skipped, because they would be slow.
-    cramped: bool,
+    is_out_of_room: bool,
 }
 
-impl<'a> Filling<'a> {
+impl<'a> Filler<'a> {
     fn new(layout: &'a mut Layout, keys: &'a [u64]) -> Self {
-        let with_home = (0..layout.partitions()).map(|at| layout.replicas(at).len());
-        let with_home = with_home.filter(|copies| *copies > 0);
-        let missing = with_home.map(|copies| layout.copies.saturating_sub(copies));
+        let with_leader = (0..layout.partitions()).map(|at| layout.replicas(at).len());
+        let with_leader = with_leader.filter(|copies| *copies > 0);
+        let missing = with_leader.map(|copies| layout.copies.saturating_sub(copies));
         Self {
             began: layout.nodes.iter().map(|node| node.load).collect(),
             done: 0,
             missing: missing.sum(),
-            cramped: false,
+            is_out_of_room: false,
             keys,
             layout,
         }
@@ -105,13 +109,13 @@ impl<'a> Filling<'a> {
         let apart = |layout: &Layout, node| layout.may_add(partition, node);
         let anywhere = |layout: &Layout, node| !layout.replicas(partition).contains(&node);
         let node = self
-            .best(partition, apart, Spot::takes)
-            .or_else(|| self.relieve(partition, 0, Spot::takes))
-            .or_else(|| self.best(partition, apart, Spot::tolerates))
-            .or_else(|| self.relieve(partition, usize::MAX, Spot::tolerates))
-            .or_else(|| self.best(partition, apart, Spot::has_room))
-            .or_else(|| self.best(partition, anywhere, Spot::has_room))
-            .or_else(|| self.relieved(anywhere, usize::MAX, Spot::has_room))?;
+            .best(partition, apart, NodeLoad::fits_share)
+            .or_else(|| self.relieve(partition, 0, NodeLoad::fits_share))
+            .or_else(|| self.best(partition, apart, NodeLoad::fits_slack))
+            .or_else(|| self.relieve(partition, usize::MAX, NodeLoad::fits_slack))
+            .or_else(|| self.best(partition, apart, NodeLoad::has_room))
+            .or_else(|| self.best(partition, anywhere, NodeLoad::has_room))
+            .or_else(|| self.relieved(anywhere, usize::MAX, NodeLoad::has_room))?;
         self.layout.add(partition, node);
         self.done += 1;
         Some(())
@@ -122,22 +126,22 @@ impl<'a> Filling<'a> {
         &self,
         partition: usize,
         allowed: impl Fn(&Layout, usize) -> bool,
-        fit: impl Fn(&Spot) -> bool,
+        fit: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
         let key = *self.keys.get(partition)?;
-        let home = *self.layout.replicas(partition).first()?;
-        let home = self.layout.nodes.get(home)?.id;
-        let near = self.near(home);
+        let leader = *self.layout.replicas(partition).first()?;
+        let leader = self.layout.nodes.get(leader)?.id;
+        let near = self.near(leader);
         let mean = self.layout.mean();
         let nodes = self.layout.nodes.iter().zip(&self.began).enumerate();
         let fit = nodes.filter(|(at, (node, _))| fit(node) && allowed(self.layout, *at));
         let best = fit.min_by_key(|(_, (node, began))| {
             (
-                self.stray(node, **began),
-                stray_of_all(node, self.layout.mean_in_rack(node)),
-                stray_of_all(node, mean),
+                self.load_rank(node, **began),
+                total_load_rank(node, self.layout.mean_in_rack(node)),
+                total_load_rank(node, mean),
                 !node.lacks(),
-                distance(home, node.id).max(near),
+                distance(leader, node.id).max(near),
                 Reverse(hash::affinity(key, node.id)),
             )
         });
@@ -147,9 +151,9 @@ impl<'a> Filling<'a> {
     /// Returns the smallest distance from `leader` that includes as many other nodes as there are replicas. Nodes
     /// within it rank equally. Otherwise two nodes far from the rest would share all their partitions, and neither
     /// could take over replicas from the other.
-    fn near(&self, home: NodeId) -> u32 {
-        let others = self.layout.nodes.iter().filter(|node| node.id != home);
-        let mut distances: Vec<_> = others.map(|node| distance(home, node.id)).collect();
+    fn near(&self, leader: NodeId) -> u32 {
+        let others = self.layout.nodes.iter().filter(|node| node.id != leader);
+        let mut distances: Vec<_> = others.map(|node| distance(leader, node.id)).collect();
         let last = self.layout.copies.min(distances.len()).checked_sub(1);
         last.map_or(0, |last| *distances.select_nth_unstable(last).1)
     }
@@ -159,14 +163,14 @@ impl<'a> Filling<'a> {
         &mut self,
         partition: usize,
         budget: usize,
-        ends: impl Fn(&Spot) -> bool,
+        ends: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
-        if self.cramped {
+        if self.is_out_of_room {
             return None;
         }
         let apart = |layout: &Layout, node| layout.may_add(partition, node);
         let node = self.relieved(apart, budget, ends);
-        self.cramped = node.is_none() && budget > 0;
+        self.is_out_of_room = node.is_none() && budget > 0;
         node
     }
 
@@ -174,7 +178,7 @@ impl<'a> Filling<'a> {
         &mut self,
         allowed: impl Fn(&Layout, usize) -> bool,
         budget: usize,
-        ends: impl Fn(&Spot) -> bool,
+        ends: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
         let nodes = 0..self.layout.nodes.len();
         let starts: Vec<_> = nodes.filter(|node| allowed(self.layout, *node)).collect();
@@ -192,16 +196,16 @@ impl<'a> Filling<'a> {
 
     /// Ranks a node by how far it is ahead of schedule, so that all nodes reach their share at about the same time. A
     /// remote node that fell behind could not catch up at the end, because it can hold each partition only once.
-    fn stray(&self, node: &Spot, began: usize) -> usize {
+    fn load_rank(&self, node: &NodeLoad, began: usize) -> usize {
         let gets = node.least.saturating_sub(began);
         let by_now = began + gets.saturating_mul(self.done) / self.missing.max(1);
-        stray(node.load, by_now, 1 + node.least / 16)
+        load_rank(node.load, by_now, 1 + node.least / 16)
     }
 }
 
 /// Ranks a node by its total load, including other topics, relative to `mean`.
-fn stray_of_all(node: &Spot, mean: usize) -> usize {
-    stray(
+fn total_load_rank(node: &NodeLoad, mean: usize) -> usize {
+    load_rank(
         node.elsewhere.saturating_add(node.load),
         mean,
         1 + mean / 32,
@@ -209,7 +213,7 @@ fn stray_of_all(node: &Spot, mean: usize) -> usize {
 }
 
 /// Returns 0 for a load below the target, 1 for a load within `slack` of it, and more for a load above it.
-const fn stray(load: usize, should_be: usize, slack: usize) -> usize {
+const fn load_rank(load: usize, should_be: usize, slack: usize) -> usize {
     if load + slack < should_be {
         return 0;
     }

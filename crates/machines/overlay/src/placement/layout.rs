@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "places of nodes and partitions are made by the layout that they are looked up in"
+    reason = "node and partition indices come from this layout"
 )]
 
 use alloc::collections::BTreeMap;
@@ -16,12 +16,12 @@ use super::span::spans;
 
 /// Existing replicas stay put while a node is within `1 / SLACK_DIVISOR` of its share. With racks of unequal size,
 /// exact shares would cost far more moves.
-const TOLERATED: usize = 8;
+const SLACK_DIVISOR: usize = 8;
 
 /// An assignment of replicas to nodes.
 #[derive(Debug)]
 pub(super) struct Layout {
-    pub(super) nodes: Vec<Spot>,
+    pub(super) nodes: Vec<NodeLoad>,
     /// The replicas of each partition, preferred leader first.
     replicas: Vec<Vec<usize>>,
     /// The partitions on each node.
@@ -39,7 +39,7 @@ pub(super) struct Layout {
 
 /// A node's load and target share.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Spot {
+pub(super) struct NodeLoad {
     pub(super) id: NodeId,
     rack: usize,
     /// The number of replicas in this layout.
@@ -70,7 +70,7 @@ struct Rack {
 impl Layout {
     /// Creates an empty layout. The candidates' current replicas count as outside it.
     pub(super) fn new(candidates: &[Candidate<'_>], partitions: usize, copies: usize) -> Self {
-        let mut nodes: Vec<_> = candidates.iter().map(Spot::from).collect();
+        let mut nodes: Vec<_> = candidates.iter().map(NodeLoad::from).collect();
         let racks = form_racks(&mut nodes, candidates);
         let sizes = racks.iter().map(|rack| rack.nodes);
         let shares = spans(&sizes.clone().collect::<Vec<_>>(), partitions, copies);
@@ -98,7 +98,7 @@ impl Layout {
     pub(super) fn mark_present(&mut self) {
         self.present.clone_from(&self.replicas);
         for node in &mut self.nodes {
-            node.slack = node.least / TOLERATED;
+            node.slack = node.least / SLACK_DIVISOR;
             node.new = node.load == 0;
         }
     }
@@ -124,7 +124,7 @@ impl Layout {
     }
 
     /// Returns the indices of the nodes that match the predicate.
-    pub(super) fn nodes_where(&self, holds: impl Fn(&Spot) -> bool) -> Vec<usize> {
+    pub(super) fn nodes_where(&self, holds: impl Fn(&NodeLoad) -> bool) -> Vec<usize> {
         let nodes = self.nodes.iter().enumerate();
         nodes
             .filter(|(_, node)| holds(node))
@@ -144,12 +144,12 @@ impl Layout {
     /// Returns the partitions whose replica may move off `node`: planned replicas if `new`, otherwise existing ones.
     /// Partitions that the node leads come last.
     pub(super) fn movable(&self, node: usize, new: bool) -> impl Iterator<Item = usize> {
-        let is_home = move |partition: &&usize| self.replicas[**partition].first() == Some(&node);
+        let is_leader = move |partition: &&usize| self.replicas[**partition].first() == Some(&node);
         let is_new = move |partition: &&usize| !self.present[**partition].contains(&node);
         let held = self.held[node].iter();
         let held = held.filter(move |partition| is_new(partition) == new);
-        let led = held.clone().filter(move |p| is_home(p) && !self.anchored);
-        held.filter(move |p| !is_home(p)).chain(led).copied()
+        let led = held.clone().filter(move |p| is_leader(p) && !self.anchored);
+        held.filter(move |p| !is_leader(p)).chain(led).copied()
     }
 
     /// Returns true if `node` has no replica of the partition, and adding one still allows the maximum rack spread.
@@ -178,7 +178,7 @@ impl Layout {
     }
 
     /// Returns the mean number of replicas per node in this node's rack.
-    pub(super) fn mean_in_rack(&self, node: &Spot) -> usize {
+    pub(super) fn mean_in_rack(&self, node: &NodeLoad) -> usize {
         let rack = self.racks[node.rack];
         rack.held / rack.nodes.max(1)
     }
@@ -244,7 +244,7 @@ impl Layout {
 }
 
 /// Numbers the racks. A node without a rack gets its own.
-fn form_racks(nodes: &mut [Spot], candidates: &[Candidate<'_>]) -> Vec<Rack> {
+fn form_racks(nodes: &mut [NodeLoad], candidates: &[Candidate<'_>]) -> Vec<Rack> {
     let mut names = BTreeMap::new();
     let mut racks = Vec::new();
     for (node, candidate) in nodes.iter_mut().zip(candidates) {
@@ -261,25 +261,25 @@ fn form_racks(nodes: &mut [Spot], candidates: &[Candidate<'_>]) -> Vec<Rack> {
     racks
 }
 
-impl Spot {
+impl NodeLoad {
     /// Returns true if the load is below the rounded-down share.
     pub(super) const fn lacks(&self) -> bool {
         self.load < self.least
     }
 
     /// Returns true if the load is low enough to justify moving existing replicas. A new node gets no slack.
-    pub(super) const fn lacks_much(&self) -> bool {
+    pub(super) const fn is_far_below_share(&self) -> bool {
         let slack = if self.new { 0 } else { self.slack };
         self.load + slack < self.least
     }
 
     /// Returns true if another replica fits within the rounded-up share.
-    pub(super) const fn takes(&self) -> bool {
+    pub(super) const fn fits_share(&self) -> bool {
         self.load < self.most && self.has_room()
     }
 
     /// Returns true if another replica fits within the share plus the slack.
-    pub(super) const fn tolerates(&self) -> bool {
+    pub(super) const fn fits_slack(&self) -> bool {
         self.load < self.most + self.slack && self.has_room()
     }
 
@@ -288,7 +288,7 @@ impl Spot {
     }
 }
 
-impl From<&Candidate<'_>> for Spot {
+impl From<&Candidate<'_>> for NodeLoad {
     fn from(candidate: &Candidate<'_>) -> Self {
         Self {
             id: candidate.member.id,

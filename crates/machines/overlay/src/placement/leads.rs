@@ -27,13 +27,13 @@ pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
             let mut own = leads(layout, partitions);
             for partition in partitions {
                 // Swap only if the topic stays equally balanced and the totals improve.
-                let pick = |home: usize, node: usize| {
-                    of(&own, home) == of(&own, node) + 1 && of(&all, home) > of(&all, node) + 1
+                let pick = |leader: usize, node: usize| {
+                    of(&own, leader) == of(&own, node) + 1 && of(&all, leader) > of(&all, node) + 1
                 };
-                if let Some((home, node)) = follower(layout, *partition, &all, pick) {
-                    make_home(layout, *partition, node);
-                    hand_over(&mut own, home, node);
-                    hand_over(&mut all, home, node);
+                if let Some((leader, node)) = follower(layout, *partition, &all, pick) {
+                    make_leader(layout, *partition, node);
+                    transfer_leadership(&mut own, leader, node);
+                    transfer_leadership(&mut all, leader, node);
                     has_changed = true;
                 }
             }
@@ -49,10 +49,10 @@ fn even_out_one(layout: &mut Layout, partitions: &[usize]) {
     for _ in 0..ROUNDS_MAX {
         let mut has_changed = false;
         for partition in partitions {
-            let pick = |home: usize, node: usize| of(&leads, home) > of(&leads, node) + 1;
-            if let Some((home, node)) = follower(layout, *partition, &leads, pick) {
-                make_home(layout, *partition, node);
-                hand_over(&mut leads, home, node);
+            let pick = |leader: usize, node: usize| of(&leads, leader) > of(&leads, node) + 1;
+            if let Some((leader, node)) = follower(layout, *partition, &leads, pick) {
+                make_leader(layout, *partition, node);
+                transfer_leadership(&mut leads, leader, node);
                 has_changed = true;
             }
         }
@@ -63,9 +63,9 @@ fn even_out_one(layout: &mut Layout, partitions: &[usize]) {
     // If two nodes share no partition, shift leaderships between them through other nodes.
     while let Some(steps) = chain(layout, partitions, &leads) {
         for (partition, node) in steps {
-            if let Some(home) = layout.replicas(partition).first().copied() {
-                make_home(layout, partition, node);
-                hand_over(&mut leads, home, node);
+            if let Some(leader) = layout.replicas(partition).first().copied() {
+                make_leader(layout, partition, node);
+                transfer_leadership(&mut leads, leader, node);
             }
         }
     }
@@ -85,7 +85,7 @@ fn of(leads: &Leads, node: usize) -> usize {
     leads.get(&node).copied().unwrap_or_default()
 }
 
-fn hand_over(leads: &mut Leads, from: usize, to: usize) {
+fn transfer_leadership(leads: &mut Leads, from: usize, to: usize) {
     if let Some(count) = leads.get_mut(&from) {
         *count = count.saturating_sub(1);
     }
@@ -99,13 +99,13 @@ fn follower(
     leads: &Leads,
     may: impl Fn(usize, usize) -> bool,
 ) -> Option<(usize, usize)> {
-    let (home, followers) = layout.replicas(partition).split_first()?;
-    let followers = followers.iter().copied().filter(|node| may(*home, *node));
+    let (leader, followers) = layout.replicas(partition).split_first()?;
+    let followers = followers.iter().copied().filter(|node| may(*leader, *node));
     let least = followers.min_by_key(|node| (of(leads, *node), *node));
-    Some((*home, least?))
+    Some((*leader, least?))
 }
 
-fn make_home(layout: &mut Layout, partition: usize, node: usize) {
+fn make_leader(layout: &mut Layout, partition: usize, node: usize) {
     let replicas = layout.replicas_mut(partition);
     if let Some(place) = replicas.iter().position(|held| *held == node) {
         replicas.swap(0, place);
@@ -118,8 +118,8 @@ fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(us
     let least = leads.values().min()?;
     let mut led: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for partition in partitions {
-        if let Some(home) = layout.replicas(*partition).first() {
-            led.entry(*home).or_default().push(*partition);
+        if let Some(leader) = layout.replicas(*partition).first() {
+            led.entry(*leader).or_default().push(*partition);
         }
     }
     let too_many = leads.iter().filter(|(_, count)| **count > least + 1);

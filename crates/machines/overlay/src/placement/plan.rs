@@ -7,8 +7,8 @@ use core::cmp::Reverse;
 
 use model::{NodeId, PartitionId, TopicId};
 
-use super::home::Homes;
-use super::layout::{Layout, Spot};
+use super::layout::{Layout, NodeLoad};
+use super::leader::LeaderPicker;
 use super::{Candidate, Member, leads};
 use crate::hash;
 
@@ -41,13 +41,13 @@ pub fn plan(
         return lost(present);
     }
     let mut plan = Plan::new(present, copies, &members);
-    plan.find_homes(&members);
+    plan.pick_leaders(&members);
     // This cannot fail: room is unlimited, and there are at least `copies` members.
     let _filled = plan.layout.fill(&plan.keys);
     plan.spread_out();
     plan.take_shares();
     plan.layout.even_out();
-    plan.layout.stay_put();
+    plan.layout.cancel_avoidable_moves();
     leads::even_out(&mut plan.layout, &by_topic(present));
     plan.moves(present)
 }
@@ -100,7 +100,7 @@ impl Plan {
     }
 
     /// Picks a leader for each partition that has lost all replicas.
-    fn find_homes(&mut self, members: &[Member<'_>]) {
+    fn pick_leaders(&mut self, members: &[Member<'_>]) {
         let partitions = 0..self.layout.partitions();
         let lost = partitions.filter(|at| self.layout.replicas(*at).is_empty());
         let lost: Vec<_> = lost.collect();
@@ -109,11 +109,11 @@ impl Plan {
             leads,
             ..idle(*member)
         });
-        let mut homes = Homes::new(&candidates.collect::<Vec<_>>(), lost.len());
+        let mut leaders = LeaderPicker::new(&candidates.collect::<Vec<_>>(), lost.len());
         for partition in lost {
             let key = self.keys.get(partition).copied();
-            if let Some(home) = key.and_then(|key| homes.next(key)) {
-                self.layout.add(partition, home);
+            if let Some(leader) = key.and_then(|key| leaders.next(key)) {
+                self.layout.add(partition, leader);
             }
         }
     }
@@ -149,7 +149,7 @@ impl Plan {
     /// Moves replicas to nodes far below their share, from nodes above theirs. Each receiver takes the partitions for
     /// which it has the highest affinity.
     fn take_shares(&mut self) {
-        for receiver in self.layout.nodes_where(Spot::lacks_much) {
+        for receiver in self.layout.nodes_where(NodeLoad::is_far_below_share) {
             let mut order: Vec<_> = (0..self.layout.partitions()).collect();
             order.sort_by_cached_key(|partition| Reverse(self.affinity(*partition, receiver)));
             self.take(receiver, &order, |node| node.load > node.most);
@@ -157,13 +157,13 @@ impl Plan {
         }
     }
 
-    fn take(&mut self, receiver: usize, order: &[usize], gives: impl Fn(&Spot) -> bool) {
+    fn take(&mut self, receiver: usize, order: &[usize], gives: impl Fn(&NodeLoad) -> bool) {
         for partition in order {
             if !self
                 .layout
                 .nodes
                 .get(receiver)
-                .is_some_and(Spot::lacks_much)
+                .is_some_and(NodeLoad::is_far_below_share)
             {
                 break;
             }
@@ -178,7 +178,7 @@ impl Plan {
         &self,
         partition: usize,
         receiver: usize,
-        gives: impl Fn(&Spot) -> bool,
+        gives: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
         let layout = &self.layout;
         let replicas = layout.replicas(partition).iter().copied().enumerate();
@@ -194,8 +194,8 @@ impl Plan {
     fn leads(&self) -> Vec<usize> {
         let mut leads = vec![0; self.layout.nodes.len()];
         for partition in 0..self.layout.partitions() {
-            let home = self.layout.replicas(partition).first();
-            if let Some(leads) = home.and_then(|home| leads.get_mut(*home)) {
+            let leader = self.layout.replicas(partition).first();
+            if let Some(leads) = leader.and_then(|leader| leads.get_mut(*leader)) {
                 *leads += 1;
             }
         }

@@ -12,7 +12,7 @@ const DOUBLINGS_MAX: u32 = 5;
 
 /// A pending task to forward one log's records into one subcube.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Duty {
+pub(super) struct ForwardTask {
     pub(super) log: PartitionId,
     /// The subcube's level, starting at 1.
     pub(super) level: u32,
@@ -20,20 +20,20 @@ pub(super) struct Duty {
 
 /// A push in flight.
 #[derive(Debug)]
-pub(super) struct Sending {
+pub(super) struct InFlightPush {
     pub(super) since: Instant,
     /// Each task, with the first offset that was sent.
-    pub(super) duties: Vec<(Duty, Offset)>,
+    pub(super) tasks: Vec<(ForwardTask, Offset)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Link {
     /// The tasks for the next push.
-    pub(super) queue: Vec<Duty>,
-    pub(super) sending: Option<Sending>,
+    pub(super) queue: Vec<ForwardTask>,
+    pub(super) sending: Option<InFlightPush>,
     suspect_until: Option<Instant>,
     /// The earliest time to probe a suspect again, if its subcube has no other member to use.
-    ask_again: Option<Instant>,
+    next_probe: Option<Instant>,
     /// The number of consecutive timeouts.
     silences: u32,
     heard: Option<Instant>,
@@ -63,9 +63,9 @@ impl Link {
         self.suspect_until = Some(now.after(timings.suspicion));
         let pause = match self.silences {
             0 => Duration::ZERO,
-            more => timings.patience * (1 << more.min(DOUBLINGS_MAX)),
+            more => timings.ack_timeout * (1 << more.min(DOUBLINGS_MAX)),
         };
-        self.ask_again = Some(now.after(pause.min(timings.suspicion)));
+        self.next_probe = Some(now.after(pause.min(timings.suspicion)));
         self.silences += 1;
         self.probed = None;
         self.heard = None;
@@ -80,18 +80,18 @@ impl Link {
     /// Clears the suspicion, so that the peer is used again.
     pub(super) const fn trust(&mut self) {
         self.suspect_until = None;
-        self.ask_again = None;
+        self.next_probe = None;
         self.probed = None;
     }
 
     /// Returns true if a suspect is due for another probe.
-    pub(super) fn is_to_be_asked(&self, now: Instant) -> bool {
-        self.probed.is_none() && self.ask_again.is_none_or(|at| at <= now)
+    pub(super) fn is_probe_due(&self, now: Instant) -> bool {
+        self.probed.is_none() && self.next_probe.is_none_or(|at| at <= now)
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
         self.suspect_until.take_if(|until| *until <= now);
-        self.ask_again.take_if(|at| *at <= now);
+        self.next_probe.take_if(|at| *at <= now);
     }
 
     /// Returns the send time of the oldest unanswered push or probe.
@@ -102,14 +102,14 @@ impl Link {
 
     pub(super) fn is_late(&self, now: Instant, timings: &Timings) -> bool {
         let since = self.waits_since();
-        since.is_some_and(|since| now.since(since) >= timings.patience)
+        since.is_some_and(|since| now.since(since) >= timings.ack_timeout)
     }
 
     pub(super) fn deadline(&self, timings: &Timings) -> Option<Instant> {
         let late = self
             .waits_since()
-            .map(|since| since.after(timings.patience));
-        let suspected = self.suspect_until.into_iter().chain(self.ask_again);
+            .map(|since| since.after(timings.ack_timeout));
+        let suspected = self.suspect_until.into_iter().chain(self.next_probe);
         late.into_iter().chain(suspected).min()
     }
 }

@@ -4,7 +4,7 @@
 const LEVEL_BITS: u32 = 5;
 const LEVEL_MAX: u32 = (1 << LEVEL_BITS) - 1;
 /// The highest suspect level that fits into the remaining bits.
-const DOUBTFUL_MAX: u32 = 7;
+const SUSPECT_LEVEL_MAX: u32 = 7;
 
 /// The subcubes to which the receiver of a push must forward it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,28 +12,31 @@ pub(super) struct Scope {
     /// The receiver forwards to its subcubes up to this level.
     pub(super) level: u32,
     /// The level at which the sender had a timeout, so that the receiver should probe before it forwards. 0 for none.
-    pub(super) doubtful: u32,
+    pub(super) suspect_level: u32,
 }
 
 impl Scope {
     pub(super) const fn up_to(level: u32) -> Self {
-        Self { level, doubtful: 0 }
+        Self {
+            level,
+            suspect_level: 0,
+        }
     }
 
     pub(super) const fn from_number(number: u32) -> Self {
         Self {
             level: number & LEVEL_MAX,
-            doubtful: number >> LEVEL_BITS & DOUBTFUL_MAX,
+            suspect_level: number >> LEVEL_BITS & SUSPECT_LEVEL_MAX,
         }
     }
 
     /// Packs the scope. Omits a suspect level that does not fit; the receiver then detects the failure itself.
     pub(super) const fn number(self) -> u32 {
-        let doubtful = match self.doubtful {
-            0..=DOUBTFUL_MAX => self.doubtful,
+        let suspect_level = match self.suspect_level {
+            0..=SUSPECT_LEVEL_MAX => self.suspect_level,
             _ => 0,
         };
-        self.level | doubtful << LEVEL_BITS
+        self.level | suspect_level << LEVEL_BITS
     }
 }
 
@@ -44,13 +47,22 @@ mod tests {
     #[test]
     fn a_scope_survives_as_a_byte() {
         for level in 0..=LEVEL_MAX {
-            for doubtful in 0..=level {
-                let scope = Scope { level, doubtful };
+            for suspect_level in 0..=level {
+                let scope = Scope {
+                    level,
+                    suspect_level,
+                };
                 let number = scope.number();
                 assert!(u8::try_from(number).is_ok(), "{scope:?}");
-                let known = if doubtful > 7 { 0 } else { doubtful };
-                let doubtful = known;
-                assert_eq!(Scope::from_number(number), Scope { level, doubtful });
+                let known = if suspect_level > 7 { 0 } else { suspect_level };
+                let suspect_level = known;
+                assert_eq!(
+                    Scope::from_number(number),
+                    Scope {
+                        level,
+                        suspect_level
+                    }
+                );
             }
         }
     }

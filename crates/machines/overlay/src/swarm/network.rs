@@ -7,23 +7,23 @@ use model::{Instant, Offset, PartitionId, TopicId};
 
 use super::Swarm;
 use crate::Peer;
-use crate::spread::{Answer, Came, Heads, Input, Output, Part};
+use crate::spread::{Answer, Arrival, Heads, Input, Output, Part};
 
 /// The simulated RPC timeout.
-const CALL_PATIENCE: Duration = Duration::from_secs(3);
+const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial retransmission timeout of the simulated TCP connections. It doubles with each loss.
-const SENT_AGAIN_AFTER: Duration = Duration::from_millis(200);
-const SENT_AGAIN_AFTER_MAX: Duration = Duration::from_secs(120);
+const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
+const RETRANSMIT_TIMEOUT_MAX: Duration = Duration::from_secs(120);
 
 /// A scheduled event for one node.
 #[derive(Debug)]
 pub(super) struct Event {
     to: Peer,
-    what: What,
+    what: EventKind,
 }
 
 #[derive(Debug)]
-enum What {
+enum EventKind {
     Wake,
     Message {
         from: Peer,
@@ -38,8 +38,8 @@ enum Message {
     /// Each part, with the sender's end offset and hop count.
     Push(Vec<(Part, Offset, u32)>),
     Acknowledge(Vec<Answer>),
-    Tell(TopicId, Heads, bool),
-    Told(TopicId, Heads),
+    Announce(TopicId, Heads, bool),
+    AnnounceResponse(TopicId, Heads),
     Pull(PartitionId, Offset),
     Pulled(PartitionId, Option<(Offset, u32)>),
     Probe,
@@ -47,8 +47,8 @@ enum Message {
 }
 
 impl Swarm {
-    /// Processes an event. Returns true if it brought the node's copy of `log` up to `end` for the first time.
-    pub(super) fn take_place(&mut self, event: Event, log: PartitionId, end: Offset) -> bool {
+    /// Processes an event. Returns true if it brought the node's `log` up to `end` for the first time.
+    pub(super) fn process(&mut self, event: Event, log: PartitionId, end: Offset) -> bool {
         let to = event.to;
         if !self.is_up(to) {
             self.fail(event);
@@ -56,14 +56,14 @@ impl Swarm {
         }
         let had = self.end(to, log) >= end;
         match event.what {
-            What::Wake => {
+            EventKind::Wake => {
                 if let Some(node) = self.node_mut(to) {
                     node.wakes = None;
                 }
-                self.tell(to, Input::Tick);
+                self.handle_input(to, Input::Tick);
             }
-            What::Message { from, message } => self.arrive(from, to, message),
-            What::Failed(input) => self.tell(to, input),
+            EventKind::Message { from, message } => self.arrive(from, to, message),
+            EventKind::Failed(input) => self.handle_input(to, input),
         }
         let has_now = !had && self.end(to, log) >= end;
         if has_now {
@@ -81,7 +81,7 @@ impl Swarm {
         &mut self,
         peer: Peer,
         log: PartitionId,
-        (end, came): (Offset, Came),
+        (end, arrival): (Offset, Arrival),
         (from, hops): (Peer, u32),
     ) {
         if end > self.end(peer, log) {
@@ -93,7 +93,7 @@ impl Swarm {
                 *path = Some((from, hops));
             }
         }
-        self.tell(peer, Input::Stored { log, end, came });
+        self.handle_input(peer, Input::Stored { log, end, arrival });
     }
 
     fn arrive(&mut self, from: Peer, to: Peer, message: Message) {
@@ -102,26 +102,33 @@ impl Swarm {
                 let mut answers = Vec::with_capacity(parts.len());
                 for (part, end, hops) in parts {
                     if part.from <= self.end(to, part.log) {
-                        let came = (end, Came::Pushed(part.scope));
-                        self.store(to, part.log, came, (from, hops + 1));
+                        let arrival = (end, Arrival::Pushed(part.scope));
+                        self.store(to, part.log, arrival, (from, hops + 1));
                     }
                     answers.push(Answer::Has(self.end(to, part.log)));
                 }
                 self.send(to, from, Message::Acknowledge(answers));
             }
             Message::Acknowledge(answers) => {
-                self.tell(to, Input::Acknowledged { by: from, answers });
+                self.handle_input(to, Input::Acknowledged { by: from, answers });
             }
-            Message::Tell(topic, heads, is_all) => {
+            Message::Announce(topic, heads, is_all) => {
                 let now = self.now;
                 let node = self.node_mut(to);
-                let ahead = node.map(|node| node.machine.hear(now, from, topic, &heads, is_all));
-                self.carry_out(to);
-                self.send(to, from, Message::Told(topic, ahead.unwrap_or_default()));
+                let ahead = node.map(|node| {
+                    node.machine
+                        .handle_announcement(now, from, topic, &heads, is_all)
+                });
+                self.run_outputs(to);
+                self.send(
+                    to,
+                    from,
+                    Message::AnnounceResponse(topic, ahead.unwrap_or_default()),
+                );
             }
-            Message::Told(topic, heads) => {
+            Message::AnnounceResponse(topic, heads) => {
                 let by = from;
-                self.tell(to, Input::Told { by, topic, heads });
+                self.handle_input(to, Input::AnnounceResponse { by, topic, heads });
             }
             Message::Pull(log, at) => {
                 let end = self.end(to, log);
@@ -134,25 +141,25 @@ impl Swarm {
             }
             Message::Pulled(log, found) => {
                 if let Some((end, hops)) = found {
-                    self.store(to, log, (end, Came::Pulled), (from, hops + 1));
+                    self.store(to, log, (end, Arrival::Pulled), (from, hops + 1));
                 }
-                self.tell(to, Input::Pulled(log));
+                self.handle_input(to, Input::Pulled(log));
             }
             Message::Probe => self.send(to, from, Message::Alive),
-            Message::Alive => self.tell(to, Input::Heard(from)),
+            Message::Alive => self.handle_input(to, Input::Heard(from)),
         }
     }
 
-    fn tell(&mut self, peer: Peer, input: Input) {
+    fn handle_input(&mut self, peer: Peer, input: Input) {
         let now = self.now;
         if let Some(node) = self.node_mut(peer) {
             node.machine.handle(now, input);
         }
-        self.carry_out(peer);
+        self.run_outputs(peer);
     }
 
     /// Executes a node's pending outputs.
-    fn carry_out(&mut self, me: Peer) {
+    fn run_outputs(&mut self, me: Peer) {
         while let Some(output) = self.node_mut(me).and_then(|node| node.machine.poll()) {
             match output {
                 Output::Push { to, parts } => {
@@ -162,12 +169,12 @@ impl Swarm {
                     self.count_copy(me);
                     self.send(me, to, Message::Push(parts));
                 }
-                Output::Tell {
+                Output::Announce {
                     to,
                     topic,
                     heads,
                     is_all,
-                } => self.send(me, to, Message::Tell(topic, heads, is_all)),
+                } => self.send(me, to, Message::Announce(topic, heads, is_all)),
                 Output::Pull { from, log, at } => self.send(me, from, Message::Pull(log, at)),
                 Output::Probe(to) => self.send(me, to, Message::Probe),
             }
@@ -184,16 +191,16 @@ impl Swarm {
 
     /// Handles a message to a stopped node: the sender's RPC times out.
     fn fail(&mut self, event: Event) {
-        let What::Message { from, message } = event.what else {
+        let EventKind::Message { from, message } = event.what else {
             return;
         };
         let input = match message {
-            Message::Tell(..) => Input::Silent(event.to),
+            Message::Announce(..) => Input::Silent(event.to),
             Message::Pull(log, _) => Input::Pulled(log),
             // The state machine has its own timeout for pushes and probes.
             _ => return,
         };
-        self.put(self.now.after(CALL_PATIENCE), from, What::Failed(input));
+        self.put(self.now.after(RPC_TIMEOUT), from, EventKind::Failed(input));
     }
 
     fn send(&mut self, from: Peer, to: Peer, message: Message) {
@@ -204,12 +211,12 @@ impl Swarm {
         let mut at = self
             .now
             .after(min + (max - min).mul_f64(self.random.fraction()));
-        let mut again = SENT_AGAIN_AFTER;
+        let mut again = RETRANSMIT_TIMEOUT;
         while self.chance(self.options.loss) {
             at = at.after(again);
-            again = (again * 2).min(SENT_AGAIN_AFTER_MAX);
+            again = (again * 2).min(RETRANSMIT_TIMEOUT_MAX);
         }
-        self.put(at, to, What::Message { from, message });
+        self.put(at, to, EventKind::Message { from, message });
     }
 
     /// Schedules a tick at the node's deadline, unless an earlier tick is scheduled.
@@ -222,11 +229,11 @@ impl Swarm {
         };
         if node.wakes.is_none_or(|wakes| at < wakes) {
             node.wakes = Some(at);
-            self.put(at.max(self.now), peer, What::Wake);
+            self.put(at.max(self.now), peer, EventKind::Wake);
         }
     }
 
-    fn put(&mut self, at: Instant, to: Peer, what: What) {
+    fn put(&mut self, at: Instant, to: Peer, what: EventKind) {
         self.events.push(at, Event { to, what });
     }
 }

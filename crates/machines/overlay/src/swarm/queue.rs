@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_happen_in_order_of_time_and_then_of_making() {
+    fn events_are_ordered_by_time_then_by_insertion() {
         let mut queue = Queue::new();
         let at = |micros| Instant::ZERO.after(Duration::from_micros(micros));
         let times = [5_000, 70, 5_000, 0, 900_000, 71, 2_000_000];

@@ -1,4 +1,4 @@
-//! Clusters to try things on, from seeds.
+//! Generates test clusters from seeds, and measures their balance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,16 +7,15 @@ use overlay::placement::{Candidate, Member, place};
 
 pub(crate) const PARTITIONS: u32 = 10_000;
 
-/// A small generator of numbers: the same seed gives the same ones.
+/// A small seeded random number generator.
 #[derive(Debug)]
-pub(crate) struct Numbers(u64);
+pub(crate) struct Random(u64);
 
-impl Numbers {
+impl Random {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// A number below `end`.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.0 = self
             .0
@@ -25,7 +24,7 @@ impl Numbers {
         (self.0 >> 33) % end
     }
 
-    /// This number of ids of a cube of 64, or of 1,024 when the seed is odd; the rest are holes.
+    /// Returns `count` distinct ids, below either 64 or 1,024.
     pub(crate) fn ids(&mut self, count: usize) -> Vec<NodeId> {
         let cube = if self.below(2) == 0 { 64 } else { 1_024 };
         let mut ids = Vec::new();
@@ -45,19 +44,19 @@ impl Numbers {
     }
 }
 
-/// How the nodes of a cluster are spread over racks: of which the n-th is.
+/// A rack layout, which maps a node's index to its rack.
 pub(crate) type Racks = fn(usize) -> Option<&'static str>;
 
 pub(crate) const NO_RACKS: Racks = |_| None;
-/// Equally large.
+/// Two racks of equal size.
 pub(crate) const TWO: Racks = |place| ["a", "b"].get(place % 2).copied();
 pub(crate) const THREE: Racks = |place| ["a", "b", "c"].get(place % 3).copied();
 pub(crate) const FOUR: Racks = |place| ["a", "b", "c", "d"].get(place % 4).copied();
-/// Of one, two, and all other nodes.
+/// Racks with one node, two nodes, and all remaining nodes.
 pub(crate) const ONE_TWO_MANY: Racks = |place| Some(*["a", "b", "b"].get(place).unwrap_or(&"c"));
-/// Three of one, and all other nodes.
+/// Three racks with one node each, and one with all remaining nodes.
 pub(crate) const ONES_AND_MANY: Racks = |place| Some(*["a", "b", "c"].get(place).unwrap_or(&"d"));
-/// Of one, two, four, eight and all other nodes.
+/// Racks with one, two, four, eight and all remaining nodes.
 pub(crate) const DOUBLING: Racks = |place| match place {
     0 => Some("a"),
     1..3 => Some("b"),
@@ -89,7 +88,7 @@ pub(crate) fn members(ids: &[NodeId], racks: Racks) -> Vec<Member<'static>> {
         .collect()
 }
 
-/// Where partitions lie, and how much each node has.
+/// A replica assignment, with each node's load.
 #[derive(Debug, Default)]
 pub(crate) struct Placed {
     pub(crate) partitions: Vec<(PartitionId, Vec<NodeId>)>,
@@ -119,8 +118,8 @@ impl Placed {
     }
 
     pub(crate) fn push(&mut self, id: PartitionId, replicas: Vec<NodeId>) {
-        if let Some(home) = replicas.first() {
-            *self.leads.entry(*home).or_default() += 1;
+        if let Some(leader) = replicas.first() {
+            *self.leads.entry(*leader).or_default() += 1;
         }
         for replica in &replicas {
             *self.holds.entry(*replica).or_default() += 1;
@@ -140,7 +139,7 @@ impl Placed {
     }
 }
 
-/// How far the fullest and the emptiest of these nodes are from the mean, in thousandths of it.
+/// Returns the largest deviation of a node's load from the mean, in thousandths of the mean.
 pub(crate) fn imbalance(loads: &BTreeMap<NodeId, usize>, members: &[Member<'_>]) -> usize {
     let total: usize = members.iter().map(|m| load(loads, m)).sum();
     let mean = total as f64 / members.len().max(1) as f64;
@@ -148,7 +147,7 @@ pub(crate) fn imbalance(loads: &BTreeMap<NodeId, usize>, members: &[Member<'_>])
     off.max().unwrap_or_default()
 }
 
-/// How far nodes are from their shares of the copies of this many partitions, in thousandths of them.
+/// Returns the largest deviation of a node's load from its share, in thousandths of the share.
 pub(crate) fn off_shares(
     loads: &BTreeMap<NodeId, usize>,
     members: &[Member<'_>],
@@ -164,7 +163,7 @@ fn load(loads: &BTreeMap<NodeId, usize>, member: &Member<'_>) -> usize {
     loads.get(&member.id).copied().unwrap_or_default()
 }
 
-/// What must lie on a node to be within its rounded share does not count.
+/// Returns the deviation in thousandths of `share`. Less than one replica counts as rounding.
 fn off(load: usize, share: f64) -> usize {
     let off = (load as f64 - share).abs();
     if off < 1.0 {
@@ -173,8 +172,7 @@ fn off(load: usize, share: f64) -> usize {
     (off * 1_000.0 / share.max(1.0)) as usize
 }
 
-/// What each node would have if copies could be divided, found by halving: the same for all, as far as
-/// racks allow it.
+/// Returns each node's fractional share, found by bisection. Shares are equal as far as racks allow.
 pub(crate) fn shares(
     members: &[Member<'_>],
     partitions: usize,
@@ -214,7 +212,7 @@ pub(crate) fn shares(
     nodes.collect()
 }
 
-/// The nodes of each rack; those in none are each in its own.
+/// Groups the nodes by rack. A node without a rack gets its own.
 pub(crate) fn racks<'a>(
     members: &[Member<'a>],
 ) -> BTreeMap<(Option<&'a str>, Option<NodeId>), Vec<NodeId>> {
@@ -229,7 +227,7 @@ pub(crate) fn racks<'a>(
     racks
 }
 
-/// Every partition has its copies on different nodes, in as many racks as can be.
+/// Asserts that every partition's replicas are on distinct nodes and span as many racks as possible.
 pub(crate) fn assert_spread(placed: &Placed, members: &[Member<'_>], copies: usize, what: &str) {
     let racks = racks(members);
     let rack_of: BTreeMap<_, _> = racks

@@ -30,7 +30,7 @@ fn distances() {
 fn cubes_with_and_without_holes() {
     type Row<'a> = (&'a [u16], u32, u16, &'a [u16], &'a [u16]);
     let cases: &[Row<'_>] = &[
-        // nodes, dimension, of whom: neighbours, all others from the nearest
+        // Nodes, dimension, a node, its neighbours, and all other nodes from nearest to farthest.
         (&[], 1, 0, &[], &[]),
         (&[0], 1, 0, &[], &[]),
         (&[0, 1], 1, 1, &[0], &[0]),

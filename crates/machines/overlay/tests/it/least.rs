@@ -1,4 +1,4 @@
-//! How few copies must move, by another way: a flow of least cost.
+//! Compares plans with the minimum number of moves, computed independently as a min-cost flow.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,13 +6,13 @@ use model::NodeId;
 use overlay::placement::Member;
 use proptest::prelude::*;
 
-use crate::clusters::{ALL_RACKS, Numbers, Placed, members, racks, shares};
+use crate::clusters::{ALL_RACKS, Placed, Random, members, racks, shares};
 use crate::movement::change;
 
-/// Copies flow from the partitions through their racks to nodes.
+/// A flow network in which replicas flow from partitions through racks to nodes.
 #[derive(Default)]
 struct Flow {
-    /// To, room and cost; beside each edge, at its number with the last bit turned, the way back.
+    /// Each edge's target, capacity and cost. The reverse of edge `i` is edge `i ^ 1`.
     edges: Vec<(usize, usize, i64)>,
     from: BTreeMap<usize, Vec<usize>>,
 }
@@ -25,7 +25,7 @@ impl Flow {
         self.edges.push((from, 0, -cost));
     }
 
-    /// Sends one unit from 0 to 1 at the least cost (Bellman and Ford).
+    /// Sends one unit from vertex 0 to vertex 1 on the cheapest path (Bellman-Ford), and returns its cost.
     fn send_one(&mut self) -> Option<i64> {
         let mut by: BTreeMap<usize, (i64, usize)> = BTreeMap::from([(0, (0, usize::MAX))]);
         let mut next = VecDeque::from([0]);
@@ -51,8 +51,8 @@ impl Flow {
     }
 }
 
-/// The fewest copies that are new somewhere in any layout that is spread over racks and in which old nodes
-/// are off their shares by no more than is tolerated, and new ones have theirs.
+/// Returns the fewest new replicas in any layout with maximum rack spread, in which existing nodes are within their
+/// slack and new nodes have their share.
 fn fewest(before: &Placed, copies: usize, now: &[Member<'_>]) -> usize {
     const MUST: i64 = 1_000;
     let partitions = before.partitions.len();
@@ -91,20 +91,18 @@ fn fewest(before: &Placed, copies: usize, now: &[Member<'_>]) -> usize {
     cost as usize
 }
 
-/// A node of ten goes after another one: the copies that its partitions need can go where others would have
-/// gone, and those others need not move.
+/// Two of ten nodes leave in turn. Placing the replacement replicas well avoids moving existing ones.
 #[test]
-fn copies_stay_where_others_can_make_up_for_them() {
+fn planned_replicas_move_instead_of_existing_ones() {
     check(21_380, 2, 10, 7, 2, false).unwrap();
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Where racks force more to move than the share of the node that comes or goes, a plan moves hardly
-    /// more than any would have to.
+    /// Even if racks force extra moves, a plan stays within about 10 % of the minimum.
     #[test]
-    fn plans_move_hardly_more_than_must_move(
+    fn plans_are_close_to_the_minimum(
         seed in 0..100_000u64,
         copies in 1..4usize,
         nodes in 4..11usize,
@@ -116,7 +114,7 @@ proptest! {
     }
 }
 
-/// Lets nodes go, after one has come or not, and holds each plan against the best one.
+/// Removes nodes, optionally after adding one, and compares each plan with the optimum.
 fn check(
     seed: u64,
     copies: usize,
@@ -125,7 +123,7 @@ fn check(
     leave: usize,
     comes: bool,
 ) -> Result<(), TestCaseError> {
-    let mut numbers = Numbers::new(seed);
+    let mut numbers = Random::new(seed);
     let all = members(&numbers.ids(nodes + 1), ALL_RACKS[racks].1);
     let mut now = all[..nodes].to_vec();
     let mut placed = Placed::default();

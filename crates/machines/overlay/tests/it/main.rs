@@ -1,4 +1,4 @@
-//! The cube, and placement on it, for every size of a cluster.
+//! Tests of the hypercube, placement and dissemination, for many cluster sizes.
 
 #![expect(
     clippy::unwrap_used,

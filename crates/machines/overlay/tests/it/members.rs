@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use overlay::{Members, Peer};
 
-/// Some sets of ids, with holes of every kind.
+/// Returns dense and sparse sets of ids.
 fn sets() -> impl Iterator<Item = Members> {
     let small = (1_u32..1 << 9).map(|bits| {
         (0..9)
@@ -23,7 +23,7 @@ fn each_member_gets_one_copy_over_few_hops() {
                 let place = members.place(root, to).unwrap();
                 assert!(members.contains(place.parent));
                 assert!(place.depth <= levels, "{place:?} of {members:?}");
-                // Its parent hands it on with a scope that holds it, and got it with a larger one.
+                // The parent is one hop nearer to the root and has a larger scope.
                 if place.parent != root {
                     let above = members.place(root, place.parent).unwrap();
                     assert_eq!(above.depth + 1, place.depth);
@@ -36,23 +36,23 @@ fn each_member_gets_one_copy_over_few_hops() {
 }
 
 #[test]
-fn those_across_come_from_the_nearest_to_the_opposite_id() {
+fn subcube_members_are_ordered_by_xor_distance() {
     for members in sets() {
         for from in members.iter() {
             let mut seen = BTreeSet::new();
             for level in 1..=members.levels(from) {
-                let across: Vec<Peer> = members.across(from, level).collect();
+                let subcube: Vec<Peer> = members.subcube(from, level).collect();
                 let opposite = from.0 ^ (1 << (level - 1));
-                let distances: Vec<u32> = across.iter().map(|peer| peer.0 ^ opposite).collect();
-                assert!(distances.is_sorted(), "{across:?}");
+                let distances: Vec<u32> = subcube.iter().map(|peer| peer.0 ^ opposite).collect();
+                assert!(distances.is_sorted(), "{subcube:?}");
                 assert!(
                     distances
                         .iter()
                         .all(|distance| *distance < 1 << (level - 1))
                 );
-                seen.extend(across);
+                seen.extend(subcube);
             }
-            // All levels together hold everybody else once.
+            // The subcubes together contain every other member.
             assert_eq!(seen.len() + 1, members.len());
         }
     }

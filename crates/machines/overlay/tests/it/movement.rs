@@ -1,4 +1,4 @@
-//! Nodes that come and go: how much moves, and that it stays balanced.
+//! Data movement and balance when nodes join or leave.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,22 +9,21 @@ use overlay::placement::{Member, plan};
 use proptest::prelude::*;
 
 use crate::clusters::{
-    ALL_RACKS, FOUR, NO_RACKS, Numbers, PARTITIONS, Placed, Racks, assert_spread, imbalance,
+    ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, assert_spread, imbalance,
     members, off_shares, shares,
 };
 
-/// What a change of the members cost.
+/// The cost of a membership change.
 pub(crate) struct Cost {
-    /// Copies that a node has now and had not before.
+    /// The number of replicas created on a new node.
     pub(crate) copied: usize,
-    /// The share of the node that came, or what the node had that went. Nobody else's share grows when a
-    /// node comes, or falls when one goes, so this much must be copied; where racks are not equally large,
-    /// they can force more.
+    /// The lower bound for `copied`: the joining node's share, or the leaving node's replicas. Racks of unequal size
+    /// can force more.
     fair: usize,
     pub(crate) after: Placed,
 }
 
-/// Lets a node come or go.
+/// Applies the plan for a membership change from `then` to `now`.
 pub(crate) fn change(
     before: &Placed,
     copies: usize,
@@ -63,14 +62,14 @@ pub(crate) fn change(
     }
 }
 
-/// How bad it ever was, in thousandths.
+/// The worst values observed, in thousandths.
 #[derive(Debug, Default)]
 struct Worst {
-    /// Copies moved, of the fair share.
+    /// Replicas moved, relative to the lower bound.
     moved: usize,
-    /// Off the mean, of all nodes.
+    /// The largest deviation of a node's leaderships from the mean.
     homes: usize,
-    /// Off their shares, of all nodes.
+    /// The largest deviation of a node's replicas from its share.
     copies: usize,
 }
 
@@ -89,9 +88,9 @@ impl Worst {
     }
 }
 
-/// From one number of nodes to another and back, one at a time. The node that leaves is drawn.
+/// Grows the cluster from `from` to `to` nodes one at a time, then shrinks it back in random order.
 fn up_and_down(from: usize, to: usize, partitions: u32, copies: usize, racks: Racks) -> Worst {
-    let mut numbers = Numbers::new(copies as u64);
+    let mut numbers = Random::new(copies as u64);
     let all = members(&numbers.ids(to), racks);
     let mut now = all[..from].to_vec();
     let mut placed = Placed::default();
@@ -113,7 +112,7 @@ fn up_and_down(from: usize, to: usize, partitions: u32, copies: usize, racks: Ra
 }
 
 #[test]
-fn single_copies_move_as_little_as_can_be() {
+fn unreplicated_partitions_move_minimally() {
     let worst = up_and_down(1, 64, PARTITIONS, 1, NO_RACKS);
     worst.assert_little();
     expect!["Worst { moved: 1000, homes: 0, copies: 0 }"].assert_eq(&format!("{worst:?}"));
@@ -174,12 +173,12 @@ fn five_copies_move_little() {
     .assert_eq(&table(600, 5, 24));
 }
 
-/// One node comes to, and one goes from, clusters on which ten thousand partitions were just placed.
+/// Adds or removes one node right after placing 10,000 partitions.
 #[test]
 fn copies_of_ten_thousand_partitions_move_little() {
     let mut worst = Worst::default();
     for (nodes, racks) in [(5, NO_RACKS), (16, FOUR), (40, FOUR), (63, NO_RACKS)] {
-        let mut numbers = Numbers::new(nodes as u64);
+        let mut numbers = Random::new(nodes as u64);
         let all = members(&numbers.ids(nodes + 1), racks);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), PARTITIONS, 3, &all[..nodes]);
@@ -192,7 +191,7 @@ fn copies_of_ten_thousand_partitions_move_little() {
     expect!["Worst { moved: 1000, homes: 0, copies: 24 }"].assert_eq(&format!("{worst:?}"));
 }
 
-/// Every node of every cube of eight ids comes and goes.
+/// Adds and removes every node of every subset of eight ids.
 #[test]
 fn little_moves_on_all_small_cubes() {
     for taken in 1..256_u32 {
@@ -206,7 +205,7 @@ fn little_moves_on_all_small_cubes() {
             }
             for (then, now) in [(&all, &fewer), (&fewer, &all)] {
                 let mut placed = Placed::default();
-                placed.add(Numbers::new(taken.into()).topic(), 24, copies, then);
+                placed.add(Random::new(taken.into()).topic(), 24, copies, then);
                 let cost = change(&placed, copies, then, now);
                 assert_spread(&cost.after, now, copies, "small");
                 let (copied, fair) = (cost.copied, cost.fair);
@@ -220,7 +219,7 @@ fn little_moves_on_all_small_cubes() {
 }
 
 proptest! {
-    /// For any earlier placement and any set of nodes.
+    /// Holds for any previous placement and any set of nodes.
     #[test]
     fn a_plan_leaves_nothing_out(
         seed in 0..10_000u64,
@@ -229,7 +228,7 @@ proptest! {
         copies in 1..4usize,
         racks in 0..ALL_RACKS.len(),
     ) {
-        let mut numbers = Numbers::new(seed);
+        let mut numbers = Random::new(seed);
         let all = members(&numbers.ids(24), ALL_RACKS[racks].1);
         let then = &all[..before.max(copies)];
         let now = &all[24 - after..];

@@ -1,4 +1,4 @@
-//! New partitions: balance, distinct copies, racks.
+//! Placement of new partitions: balance, distinct replicas and rack spread.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use overlay::distance;
 use overlay::placement::{Candidate, Member, place};
 
 use crate::clusters::{
-    ALL_RACKS, FOUR, NO_RACKS, Numbers, PARTITIONS, Placed, Racks, TWO, assert_spread, imbalance,
+    ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, TWO, assert_spread, imbalance,
     members, off_shares,
 };
 
@@ -16,7 +16,7 @@ use crate::clusters::{
 fn one_large_topic_is_balanced_on_every_cube() {
     let mut worst = (0, 0);
     for nodes in 1..=64 {
-        let mut numbers = Numbers::new(nodes as u64);
+        let mut numbers = Random::new(nodes as u64);
         let members = members(&numbers.ids(nodes), NO_RACKS);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), PARTITIONS, 1, &members);
@@ -30,7 +30,7 @@ fn one_large_topic_is_balanced_on_every_cube() {
 fn many_small_topics_are_balanced_on_every_cube() {
     let mut worst = (0, 0);
     for nodes in 1..=64 {
-        let mut numbers = Numbers::new(nodes as u64 + 100);
+        let mut numbers = Random::new(nodes as u64 + 100);
         let members = members(&numbers.ids(nodes), NO_RACKS);
         let mut placed = Placed::default();
         while placed.partitions.len() < PARTITIONS as usize {
@@ -43,11 +43,11 @@ fn many_small_topics_are_balanced_on_every_cube() {
     expect!["(0, 64)"].assert_eq(&format!("{worst:?}"));
 }
 
-/// The worst of every third size of a cluster.
+/// Returns the worst imbalance of leaders and of replicas, over every third cluster size.
 fn worst_of_copies(partitions: u32, racks: Racks, what: &str) -> (usize, usize) {
     let (mut leads, mut holds) = (0, 0);
     for nodes in (3..=64).step_by(3) {
-        let mut numbers = Numbers::new(nodes as u64 + 200);
+        let mut numbers = Random::new(nodes as u64 + 200);
         let members = members(&numbers.ids(nodes), racks);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), partitions, 3, &members);
@@ -82,7 +82,7 @@ fn three_copies_are_spread_and_balanced_on_every_cube() {
 #[test]
 fn ten_thousand_partitions_are_spread_and_balanced() {
     for nodes in [3, 5, 12, 33, 64] {
-        let mut numbers = Numbers::new(nodes as u64 + 300);
+        let mut numbers = Random::new(nodes as u64 + 300);
         let members = members(&numbers.ids(nodes), FOUR);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), PARTITIONS, 3, &members);
@@ -94,14 +94,14 @@ fn ten_thousand_partitions_are_spread_and_balanced() {
     }
 }
 
-/// Many topics, each too small for a share on every node.
+/// Each topic is too small to have a replica on every node.
 #[test]
 fn copies_of_many_small_topics_are_balanced() {
     let mut worst = String::new();
     for (name, racks) in ALL_RACKS {
         let mut off = 0;
         for nodes in [4, 11, 24, 64] {
-            let mut numbers = Numbers::new(nodes as u64 + 400);
+            let mut numbers = Random::new(nodes as u64 + 400);
             let members = members(&numbers.ids(nodes), racks);
             let mut placed = Placed::default();
             while placed.partitions.len() < 2_000 {
@@ -132,7 +132,7 @@ fn copies_of_many_small_topics_are_balanced() {
     .assert_eq(&worst);
 }
 
-/// All cubes of eight ids with any holes, with racks drawn: shares are exact.
+/// Covers every subset of eight ids, with random rack layouts.
 #[test]
 fn shares_are_exact_on_all_small_cubes() {
     for taken in 1..256_u32 {
@@ -140,7 +140,7 @@ fn shares_are_exact_on_all_small_cubes() {
             .filter(|bit| taken & 1 << bit != 0)
             .map(NodeId)
             .collect();
-        let mut numbers = Numbers::new(u64::from(taken));
+        let mut numbers = Random::new(u64::from(taken));
         for copies in 1..=ids.len().min(4) {
             let (_, racks) = ALL_RACKS[numbers.below(ALL_RACKS.len() as u64) as usize];
             let members = members(&ids, racks);
@@ -164,13 +164,13 @@ fn followers_are_the_nearest_where_the_cube_is_whole() {
         followers.all(|id| distance(replicas[0], *id) == 1)
     };
     let as_near = placed.partitions.iter().filter(|(_, r)| near(r));
-    // The others went a little farther, for the sake of balance.
+    // In the remaining partitions, balance put a follower farther away.
     expect!["1506"].assert_eq(&as_near.count().to_string());
 }
 
-/// What a log was replayed to once, it must be replayed to forever.
+/// Replaying a Raft log must give the same placement in every release.
 #[test]
-fn places_never_change() {
+fn placement_never_changes() {
     let ids: Vec<_> = [0, 1, 2, 4, 7, 12].map(NodeId).into();
     let mut placed = Placed::default();
     placed.add(TopicId::from_bytes([1; 16]), 7, 1, &members(&ids, NO_RACKS));
@@ -231,7 +231,7 @@ fn nodes_that_are_full_or_too_few() {
     ];
     assert_eq!(homes(9, 1, &even), Some(vec![3, 3, 3]));
     assert_eq!(homes(9, 3, &even), Some(vec![9, 9, 9]));
-    // A topic is spread evenly even if a node has much already; single partitions go to those with less.
+    // A topic is spread evenly even over loaded nodes, but a single partition goes to the least loaded node.
     let uneven = [
         candidate(0, 50, 100),
         candidate(1, 50, 100),
@@ -239,7 +239,7 @@ fn nodes_that_are_full_or_too_few() {
     ];
     assert_eq!(homes(9, 1, &uneven), Some(vec![3, 3, 3]));
     assert_eq!(homes(1, 1, &uneven), Some(vec![0, 0, 1]));
-    // Room is never exceeded.
+    // A node never gets more replicas than it has room for.
     let narrow = [candidate(0, 0, 1), candidate(1, 0, 100), candidate(2, 0, 0)];
     assert_eq!(homes(9, 1, &narrow), Some(vec![1, 8, 0]));
     assert_eq!(homes(2, 2, &narrow), None);

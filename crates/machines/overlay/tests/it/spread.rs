@@ -1,14 +1,14 @@
-//! How well records spread: what users of the best systems have, measured.
+//! Measures the coverage, latency and redundancy of dissemination.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
-use overlay::spread::{Came, Input, Output, Spread, Timings};
+use overlay::spread::{Arrival, Input, Output, Spread, Timings};
 use overlay::swarm::{Options, Swarm};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn options(nodes: u32, seed: u64) -> Options {
     Options {
@@ -17,10 +17,10 @@ fn options(nodes: u32, seed: u64) -> Options {
         loss: 0.0,
         latency: (Duration::from_millis(10), Duration::from_millis(50)),
         timings: Timings {
-            patience: Duration::from_millis(150),
+            ack_timeout: Duration::from_millis(150),
             suspicion: Duration::from_secs(5),
-            tell_interval: Duration::from_millis(100),
-            tell_interval_max: Duration::from_secs(10),
+            announce_interval: Duration::from_millis(100),
+            announce_interval_max: Duration::from_secs(10),
             pull_after: Duration::from_millis(600),
         },
     }
@@ -32,7 +32,7 @@ fn without_faults_nothing_is_sent_twice() {
         let mut swarm = Swarm::new(options(nodes, nodes.into()));
         let levels = u32::BITS - (nodes - 1).leading_zeros();
         for origin in (0..nodes).map(Peer) {
-            let outcome = swarm.publish(origin, PATIENCE);
+            let outcome = swarm.publish(origin, TIMEOUT);
             assert_eq!(
                 outcome.deliveries(),
                 u64::from(nodes) - 1,
@@ -55,7 +55,7 @@ fn one_dead_node_holds_up_nobody() {
             let mut swarm = Swarm::new(options(nodes, nodes.into()));
             swarm.set_up(dead, false);
             let origin = Peer((dead.0 + 1) % nodes);
-            let outcome = swarm.publish(origin, PATIENCE);
+            let outcome = swarm.publish(origin, TIMEOUT);
             assert_eq!(
                 outcome.deliveries(),
                 u64::from(nodes) - 2,
@@ -71,7 +71,7 @@ fn one_dead_node_holds_up_nobody() {
 }
 
 #[test]
-fn losses_and_deaths_are_made_up_for() {
+fn delivery_survives_message_loss_and_crashes() {
     for seed in 0..20 {
         let mut swarm = Swarm::new(Options {
             loss: 0.05,
@@ -79,7 +79,7 @@ fn losses_and_deaths_are_made_up_for() {
         });
         swarm.kill(0.3, Peer(0));
         for _ in 0..5 {
-            let outcome = swarm.publish(Peer(0), PATIENCE);
+            let outcome = swarm.publish(Peer(0), TIMEOUT);
             let alive = (1..200).filter(|id| swarm.is_up(Peer(*id))).count();
             assert_eq!(outcome.deliveries(), alive as u64, "seed {seed}");
         }
@@ -87,20 +87,20 @@ fn losses_and_deaths_are_made_up_for() {
 }
 
 #[test]
-fn those_who_take_over_from_the_dead_do_not_try_them_again() {
+fn fallback_forwarders_do_not_retry_dead_nodes() {
     for seed in 0..5 {
         let mut options = options(1_000, seed);
-        options.timings.pull_after = 3 * options.timings.patience;
+        options.timings.pull_after = 3 * options.timings.ack_timeout;
         let mut swarm = Swarm::new(options);
         swarm.kill(0.3, Peer(0));
-        let outcome = swarm.publish(Peer(0), PATIENCE);
+        let outcome = swarm.publish(Peer(0), TIMEOUT);
         let redundancy = outcome.redundancy();
         assert!(redundancy <= 0.7, "seed {seed}: {redundancy}");
     }
 }
 
 #[test]
-fn who_was_away_gets_what_it_missed_and_all_are_equal() {
+fn returning_nodes_catch_up() {
     for seed in 0..20 {
         let mut swarm = Swarm::new(options(16, seed));
         for id in 0..8 {
@@ -125,14 +125,14 @@ fn the_same_seed_gives_the_same_result() {
             ..options(100, 7)
         });
         swarm.kill(0.2, Peer(3));
-        let outcome = swarm.publish(Peer(3), PATIENCE);
+        let outcome = swarm.publish(Peer(3), TIMEOUT);
         (outcome.reached, outcome.sends, outcome.others)
     };
     assert_eq!(run(), run());
 }
 
 #[test]
-fn a_node_that_does_not_keep_a_topic_asks_for_nothing_of_it() {
+fn a_non_member_pushes_but_never_pulls() {
     let (now, me, member) = (Instant::ZERO, Peer(1), Peer(2));
     let topic = TopicId::from_bytes([1; 16]);
     let log = |index| PartitionId {
@@ -143,20 +143,20 @@ fn a_node_that_does_not_keep_a_topic_asks_for_nothing_of_it() {
         let mut spread = Spread::new(me, options(2, 1).timings);
         let members = Arc::new(members.into_iter().collect());
         spread.handle(now, Input::Members { topic, members });
-        // It writes a log itself, and hears of another one when it tells of that.
-        let (own, end, came) = (log(1), Offset::new(3).unwrap(), Came::Written);
+        // The node writes its own log, and learns of another log from the response to its announcement.
+        let (own, end, arrival) = (log(1), Offset::new(3).unwrap(), Arrival::Written);
         spread.handle(
             now,
             Input::Stored {
                 log: own,
                 end,
-                came,
+                arrival,
             },
         );
         let heads = vec![(PartitionIndex(2), end)];
         let by = member;
-        spread.handle(now, Input::Told { by, topic, heads });
-        spread.handle(now.after(PATIENCE), Input::Tick);
+        spread.handle(now, Input::AnnounceResponse { by, topic, heads });
+        spread.handle(now.after(TIMEOUT), Input::Tick);
         let outputs: Vec<Output> = std::iter::from_fn(|| spread.poll()).collect();
         let is_push = |output: &Output| matches!(output, Output::Push { to, .. } if *to == member);
         let is_pull = |output: &Output| matches!(output, Output::Pull { .. });

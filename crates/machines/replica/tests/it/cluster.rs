@@ -1,11 +1,11 @@
-//! Nodes with a copy each, and the one who decides. Every node acts on what it believes, which may be old.
+//! A simulated cluster with one replica per node. Each node acts on its own, possibly stale, view of the catalog.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use catalog::PartitionState;
 use model::{Instant, LeaderEpoch, NodeId, Rng};
-use replica::{Joint, Replica, compare, cut_at};
+use replica::{LogMatch, Replica, compare, truncation_offset};
 
 use crate::log::{Log, offset};
 
@@ -15,10 +15,10 @@ pub(crate) struct Cluster {
     now: Instant,
     agreed: PartitionState,
     nodes: BTreeMap<NodeId, Node>,
-    /// What was acknowledged, by offset.
+    /// The acknowledged values, by offset.
     acknowledged: BTreeMap<u64, u64>,
     next_value: u64,
-    cuts: usize,
+    truncations: usize,
     deletions: usize,
 }
 
@@ -26,10 +26,10 @@ pub(crate) struct Cluster {
 struct Node {
     log: Log,
     replica: Replica,
-    /// What it knows of the agreement.
-    believes: PartitionState,
+    /// This node's view of the partition state.
+    view: PartitionState,
     is_up: bool,
-    /// Records that it took as leader, by offset, and nobody was told of yet.
+    /// The values that this node appended as leader and has not acknowledged yet, by offset.
     waiting: BTreeMap<u64, u64>,
 }
 
@@ -46,11 +46,11 @@ impl Cluster {
         };
         let node = |id: &NodeId| {
             let mut replica = Replica::new(*id, offset(0));
-            replica.agree(&agreed, offset(0), Instant::ZERO);
+            replica.apply_state(&agreed, offset(0), Instant::ZERO);
             let node = Node {
                 log: Log::default(),
                 replica,
-                believes: agreed.clone(),
+                view: agreed.clone(),
                 is_up: true,
                 waiting: BTreeMap::new(),
             };
@@ -63,7 +63,7 @@ impl Cluster {
             agreed,
             acknowledged: BTreeMap::new(),
             next_value: 0,
-            cuts: 0,
+            truncations: 0,
             deletions: 0,
         }
     }
@@ -80,8 +80,8 @@ impl Cluster {
             0..16 => self.publish(node),
             16..30 => self.sync(node),
             30..70 => self.follow(node),
-            70..80 => self.hear(node),
-            80..91 => self.ask_for_isr(node),
+            70..80 => self.refresh_view(node),
+            80..91 => self.request_isr(node),
             91..93 => self.crash(node),
             93..99 => self.restart(node),
             99 if self.below(3) == 0 => self.delete(node),
@@ -89,19 +89,19 @@ impl Cluster {
         }
     }
 
-    /// Everybody is up, and everything gets through.
+    /// Restarts all nodes, and runs without faults until the replicas converge.
     pub(crate) fn converge(&mut self) {
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         for round in 0..100 {
             for id in &ids {
                 self.restart(*id);
-                self.hear(*id);
+                self.refresh_view(*id);
                 if round % 4 == 0 {
                     self.publish(*id);
                 }
                 self.sync(*id);
                 self.follow(*id);
-                self.ask_for_isr(*id);
+                self.request_isr(*id);
             }
             self.now = self.now.after(Duration::from_millis(500));
         }
@@ -111,14 +111,14 @@ impl Cluster {
         }
     }
 
-    // -- what happens -----------------------------------------------------------
+    // Events
 
     fn publish(&mut self, id: NodeId) {
         let value = self.next_value;
         let node = self.nodes.get_mut(&id).unwrap();
-        if node.is_up && node.replica.serves() && node.replica.lacks_copies().is_none() {
+        if node.is_up && node.replica.serves() && node.replica.isr_shortfall().is_none() {
             node.waiting.insert(node.log.end(), value);
-            node.log.records.push((node.believes.leader_epoch, value));
+            node.log.records.push((node.view.leader_epoch, value));
             self.next_value += 1;
         }
     }
@@ -132,76 +132,75 @@ impl Cluster {
         self.acknowledge(id);
     }
 
-    /// Records are acknowledged once they are committed.
     fn acknowledge(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         let committed = node.replica.committed().get();
-        if node.is_up && node.believes.leader == Some(id) {
+        if node.is_up && node.view.leader == Some(id) {
             let later = node.waiting.split_off(&committed);
             let done = std::mem::replace(&mut node.waiting, later);
             self.acknowledged.extend(done);
         }
     }
 
-    /// A follower asks its leader for more, once it has everything on disk that it got before.
+    /// Syncs a follower's log, then fetches from its leader.
     fn follow(&mut self, id: NodeId) {
         let follower = self.nodes.get_mut(&id).unwrap();
-        let leader = follower.believes.leader.filter(|leader| *leader != id);
+        let leader = follower.view.leader.filter(|leader| *leader != id);
         let (Some(leader), true) = (leader, follower.is_up) else {
             return;
         };
         follower.log.synced = follower.log.records.len();
         follower.replica.synced(follower.log.synced_end());
-        let (tip, epoch) = (follower.log.tip(), follower.believes.leader_epoch);
+        let (tip, epoch) = (follower.log.tip(), follower.view.leader_epoch);
         let now = self.now;
         let leading = self.nodes.get_mut(&leader).unwrap();
-        let leads = leading.believes.leader == Some(leader);
-        if !leading.is_up || !leads || leading.believes.leader_epoch != epoch {
+        let leads = leading.view.leader == Some(leader);
+        if !leading.is_up || !leads || leading.view.leader_epoch != epoch {
             return;
         }
         let start = offset(leading.log.start);
-        let joint = if leading.replica.knows(id, tip, start) {
-            Joint::Fits
+        let log_match = if leading.replica.can_skip_compare(id, tip, start) {
+            LogMatch::Matches
         } else {
             compare(&leading.log.on_disk(), tip).unwrap()
         };
-        if joint == Joint::Fits {
+        if log_match == LogMatch::Matches {
             leading.replica.follower_synced(id, tip.end, now);
         }
         let committed = leading.replica.committed();
-        // Only what the leader has on disk.
+        // The leader sends only records that are on its disk.
         let more: Vec<_> = (tip.end.get()..leading.log.synced_end().get())
             .take(3)
             .filter_map(|at| leading.log.at(at))
             .collect();
         let follower = self.nodes.get_mut(&id).unwrap();
-        match joint {
-            Joint::Fits => {
+        match log_match {
+            LogMatch::Matches => {
                 follower.log.records.extend(more);
                 if start <= follower.log.synced_end() {
                     follower.log.delete_before(start);
                 }
-                follower.replica.heard_committed(committed);
+                follower.replica.advance_committed(committed);
             }
-            Joint::Parts { end, epoch } => {
-                let end = cut_at(&follower.log, end, epoch).unwrap();
+            LogMatch::Diverges { end, epoch } => {
+                let end = truncation_offset(&follower.log, end, epoch).unwrap();
                 assert!(
                     end >= follower.replica.committed(),
-                    "committed records are cut"
+                    "committed records are truncated"
                 );
-                follower.log.cut(end);
-                follower.replica.cut(end);
-                self.cuts += 1;
+                follower.log.truncate(end);
+                follower.replica.truncate(end);
+                self.truncations += 1;
             }
-            Joint::Begins(start) => {
+            LogMatch::Restart(start) => {
                 follower.log.begin_at(start);
-                follower.replica.cut(start);
+                follower.replica.truncate(start);
             }
         }
         self.acknowledge(leader);
     }
 
-    /// A leader keeps only the younger half of what is committed.
+    /// Deletes the older half of a leader's committed records.
     fn delete(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         let committed = node.replica.committed().get();
@@ -212,33 +211,33 @@ impl Cluster {
         }
     }
 
-    /// A node learns what was agreed on.
-    fn hear(&mut self, id: NodeId) {
+    /// Delivers the current partition state to a node.
+    fn refresh_view(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         if !node.is_up {
             return;
         }
-        if node.believes.leader_epoch != self.agreed.leader_epoch {
+        if node.view.leader_epoch != self.agreed.leader_epoch {
             node.waiting.clear();
         }
-        node.believes = self.agreed.clone();
-        let reach = offset(node.log.end());
-        node.replica.agree(&self.agreed, reach, self.now);
+        node.view = self.agreed.clone();
+        let log_end = offset(node.log.end());
+        node.replica.apply_state(&self.agreed, log_end, self.now);
         self.acknowledge(id);
     }
 
-    fn ask_for_isr(&mut self, id: NodeId) {
+    fn request_isr(&mut self, id: NodeId) {
         let now = self.now;
         let node = self.nodes.get_mut(&id).unwrap();
         let isr = node.replica.next_isr(now, |_| false).filter(|_| node.is_up);
-        let is_current = node.believes.epoch == self.agreed.epoch;
+        let is_current = node.view.epoch == self.agreed.epoch;
         if let Some(isr) = isr.filter(|_| is_current) {
             self.agreed.isr = isr;
             self.agreed.epoch += 1;
         }
     }
 
-    /// A node ends, is found to be down, and if it led, another one of the ISR takes over.
+    /// Crashes a node and removes it from the ISR. If it was the leader, another ISR member takes over.
     fn crash(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.is_up = false;
@@ -262,28 +261,27 @@ impl Cluster {
         self.agreed.epoch += 1;
     }
 
-    /// A start is registered first, so the node knows all that was agreed on before.
+    /// Restarts a node. It registers first, so it starts with the current partition state.
     fn restart(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         if !node.is_up {
             node.is_up = true;
-            node.believes = self.agreed.clone();
+            node.view = self.agreed.clone();
             node.replica = Replica::new(id, node.log.synced_end());
             node.replica
-                .agree(&node.believes, node.log.synced_end(), self.now);
+                .apply_state(&node.view, node.log.synced_end(), self.now);
         }
     }
 
-    // -- what must hold ------------------------------------------------------------
+    // Invariants
 
-    /// The leader of the newest epoch, if it serves, has everything that was acknowledged.
+    /// Checks that the current leader, if it serves clients, has every acknowledged record.
     pub(crate) fn check(&self) -> Result<(), String> {
         let leader = self
             .agreed
             .leader
             .and_then(|leader| self.nodes.get(&leader));
-        let leader =
-            leader.filter(|it| it.is_up && it.believes == self.agreed && it.replica.serves());
+        let leader = leader.filter(|it| it.is_up && it.view == self.agreed && it.replica.serves());
         let Some(leader) = leader else { return Ok(()) };
         for (at, value) in self.acknowledged.range(leader.log.start..) {
             let found = leader.log.at(*at).map(|(_, value)| value);
@@ -300,14 +298,14 @@ impl Cluster {
             return Err(format!("not all are in sync: {:?}", self.agreed.isr));
         }
         let leader = &self.nodes[&self.agreed.leader.unwrap()];
-        // A leader that came later may keep what an earlier one has deleted.
+        // A later leader may still have records that an earlier leader deleted.
         let differs = |node: &&Node| {
             let start = node.log.start.max(leader.log.start);
             let mut both = start..node.log.end().max(leader.log.end());
             both.any(|at| node.log.at(at) != leader.log.at(at))
         };
         match self.nodes.values().find(differs) {
-            Some(node) => Err(format!("{node:?} is another log than the leader's")),
+            Some(node) => Err(format!("{node:?} differs from the leader's log")),
             None => Ok(()),
         }
     }
@@ -320,8 +318,8 @@ impl Cluster {
         self.agreed.leader_epoch.0 as usize
     }
 
-    pub(crate) const fn cuts(&self) -> usize {
-        self.cuts
+    pub(crate) const fn truncations(&self) -> usize {
+        self.truncations
     }
 
     pub(crate) const fn deletions(&self) -> usize {

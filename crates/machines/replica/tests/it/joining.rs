@@ -26,13 +26,13 @@ fn leader() -> Replica {
         epoch: 1,
     };
     let mut leader = Replica::new(LEADER, offset(10));
-    leader.agree(&agreed, offset(10), at(0));
+    leader.apply_state(&agreed, offset(10), at(0));
     leader.follower_synced(IN_SYNC, offset(10), at(0));
     leader.follower_synced(JOINER, offset(10), at(0));
     leader
 }
 
-/// Writes up to `end` on the replicas in the ISR, and returns the committed end.
+/// Writes up to `end` on the replicas in the ISR, and returns the high watermark.
 fn write(leader: &mut Replica, end: u64) -> u64 {
     leader.synced(offset(end));
     leader.follower_synced(IN_SYNC, offset(end), at(0));

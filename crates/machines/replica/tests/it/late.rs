@@ -1,4 +1,4 @@
-//! Requests of followers that come late.
+//! Delayed fetch requests.
 
 use catalog::PartitionState;
 use model::{Instant, LeaderEpoch, NodeId};
@@ -10,7 +10,7 @@ const LEADER: NodeId = NodeId(0);
 const FOLLOWER: NodeId = NodeId(1);
 
 #[test]
-fn a_late_request_does_not_speak_for_the_log_as_it_is_now() {
+fn a_delayed_fetch_cannot_skip_the_log_comparison() {
     let agreed = PartitionState {
         replicas: vec![LEADER, FOLLOWER],
         isr: vec![LEADER, FOLLOWER],
@@ -19,28 +19,31 @@ fn a_late_request_does_not_speak_for_the_log_as_it_is_now() {
         epoch: 9,
     };
     let mut leader = Replica::new(LEADER, offset(100));
-    leader.agree(&agreed, offset(100), Instant::ZERO);
-    let knows = |leader: &Replica, end, epoch| {
+    leader.apply_state(&agreed, offset(100), Instant::ZERO);
+    let can_skip_compare = |leader: &Replica, end, epoch| {
         let epoch = Some(LeaderEpoch(epoch));
         let tip = Tip {
             end: offset(end),
             epoch,
         };
-        leader.knows(FOLLOWER, tip, offset(0))
+        leader.can_skip_compare(FOLLOWER, tip, offset(0))
     };
-    assert!(!knows(&leader, 90, 6), "nobody has compared the logs");
+    assert!(
+        !can_skip_compare(&leader, 90, 6),
+        "the logs were never compared"
+    );
     leader.follower_synced(FOLLOWER, offset(90), Instant::ZERO);
     let rows = [
-        (90, 6, true, "it was compared there"),
+        (90, 6, true, "the logs matched at this offset"),
         (
             95,
             6,
             false,
-            "what an earlier leader wrote there is given up",
+            "the follower has since truncated the earlier leader's records",
         ),
         (95, 7, true, "only this leader writes under its epoch"),
     ];
     for (end, epoch, expected, why) in rows {
-        assert_eq!(knows(&leader, end, epoch), expected, "{why}");
+        assert_eq!(can_skip_compare(&leader, end, epoch), expected, "{why}");
     }
 }

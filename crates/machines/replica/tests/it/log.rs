@@ -1,4 +1,4 @@
-//! A log in memory, a part of which is on disk.
+//! An in-memory log that models which records are on disk.
 
 use std::convert::Infallible;
 
@@ -7,11 +7,10 @@ use replica::{History, Tip};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Log {
-    /// The offset of the first record.
     pub(crate) start: u64,
-    /// The epoch of each, and what it says.
+    /// The leader epoch and value of each record.
     pub(crate) records: Vec<(LeaderEpoch, u64)>,
-    /// How many of them are on disk.
+    /// The number of records on disk.
     pub(crate) synced: usize,
 }
 
@@ -33,7 +32,7 @@ impl Log {
         self.records.get(index).copied()
     }
 
-    /// Only of what is on disk.
+    /// Deletes the records before `start`, which must all be on disk.
     pub(crate) fn delete_before(&mut self, start: Offset) {
         let gone = start.get().saturating_sub(self.start);
         self.records.drain(..usize::try_from(gone).unwrap());
@@ -41,8 +40,8 @@ impl Log {
         self.start += gone;
     }
 
-    /// Everything is on disk, and ends here.
-    pub(crate) fn cut(&mut self, end: Offset) {
+    /// Truncates the log to `end`, and syncs it.
+    pub(crate) fn truncate(&mut self, end: Offset) {
         let length = end.get().checked_sub(self.start);
         match length {
             Some(length) if end.get() <= self.end() => {
@@ -56,7 +55,7 @@ impl Log {
         self.synced = self.records.len();
     }
 
-    /// Nothing is left, and the next record goes there.
+    /// Discards all records, and restarts the log at `start`.
     pub(crate) fn begin_at(&mut self, start: Offset) {
         *self = Self {
             start: start.get(),
@@ -64,14 +63,13 @@ impl Log {
         };
     }
 
-    /// What a crash would leave.
     pub(crate) fn on_disk(&self) -> Self {
         let mut log = self.clone();
         log.crash();
         log
     }
 
-    /// A crash leaves what was on disk.
+    /// Drops the unsynced records.
     pub(crate) fn crash(&mut self) {
         self.records.truncate(self.synced);
     }

@@ -1,4 +1,4 @@
-//! Copies of one partition on a few nodes that fail, lag and hear late, from seeds.
+//! Seeded simulations of one partition's replicas, with crashes, lag and stale metadata.
 
 #![expect(
     clippy::unwrap_used,
@@ -14,13 +14,12 @@ mod required;
 
 use cluster::Cluster;
 
-/// Seeds that are run each time.
 const SEEDS: u64 = 3_000;
 const STEPS: usize = 400;
 
 #[test]
-fn what_was_acknowledged_is_in_every_later_leader() {
-    let (mut acknowledged, mut terms, mut cuts, mut deletions) = (0, 0, 0, 0);
+fn every_later_leader_has_all_acknowledged_records() {
+    let (mut acknowledged, mut terms, mut truncations, mut deletions) = (0, 0, 0, 0);
     for seed in 0..SEEDS {
         let mut cluster = Cluster::new(seed);
         for step in 0..STEPS {
@@ -35,12 +34,12 @@ fn what_was_acknowledged_is_in_every_later_leader() {
             .unwrap_or_else(|why| panic!("seed {seed}, at the end: {why}\n{cluster:#?}"));
         acknowledged += cluster.acknowledged();
         terms += cluster.terms();
-        cuts += cluster.cuts();
+        truncations += cluster.truncations();
         deletions += cluster.deletions();
     }
-    // The seeds meet what they are for.
+    // Check that the seeds exercise commits, failovers, truncations and deletions.
     assert!(
-        acknowledged > 50_000 && terms > 4_000 && cuts > 500 && deletions > 500,
-        "{acknowledged} {terms} {cuts} {deletions}"
+        acknowledged > 50_000 && terms > 4_000 && truncations > 500 && deletions > 500,
+        "{acknowledged} {terms} {truncations} {deletions}"
     );
 }

@@ -1,35 +1,36 @@
-//! The world of a history: clients, a disk, a clock.
+//! The simulated clients, disk and clock of a random history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::time::Duration;
 
 use groups::{
-    Assigns, Commit, CommitRequest, Coordinator, Departure, Fence, FetchCommits, GroupName, Input,
-    InstanceId, Join, Leave, MemberId, Options, Output, Request, Restoring, StateRecord, Sync,
-    Ticket, Token,
+    Commit, CommitRequest, Coordinator, CoordinatorLoader, Departure, Fence, FetchCommits,
+    GroupName, Input, InstanceId, Join, Leave, MemberId, MemberSubscription, Options, Output,
+    Request, StateRecord, Sync, Ticket, Token,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 
 use super::{CLIENTS, Op, TOPICS};
 
-/// What a client knows. Even ones let the coordinator assign, odd ones a leader.
+/// A client's state. Even-numbered clients are `ByServer`, odd-numbered clients `ByClient`.
 #[derive(Default)]
 pub(super) struct Client {
     pub(super) member: Option<MemberId>,
-    pub(super) memories: Vec<(MemberId, u32)>,
-    /// What it was last told to read.
+    pub(super) past_joins: Vec<(MemberId, u32)>,
+    /// The client's latest assignment.
     pub(super) partitions: Vec<PartitionId>,
-    /// When it leads: whom it has to give something.
+    /// The members that this client must assign to, if it is the leader.
     pub(super) followers: Vec<MemberId>,
 }
 
-pub(super) struct Asked {
+pub(super) struct PendingRequest {
     pub(super) client: Option<usize>,
     pub(super) group: GroupName,
-    /// The generation the request spoke of, and the highest that anybody had been told of.
+    /// The generation in the request.
     pub(super) generation: u32,
-    pub(super) told: u32,
+    /// The highest generation that any client had received when the request was sent.
+    pub(super) highest_generation: u32,
     pub(super) offsets: Vec<(PartitionId, Commit)>,
 }
 
@@ -39,13 +40,13 @@ pub(super) struct World {
     pub(super) processes: u64,
     pub(super) topics: BTreeMap<u8, u32>,
     pub(super) clients: Vec<Client>,
-    pub(super) asked: BTreeMap<Token, Asked>,
+    pub(super) pending: BTreeMap<Token, PendingRequest>,
     pub(super) tokens: u64,
-    /// Writes on their way.
+    /// The in-flight writes.
     pub(super) writes: BTreeMap<Ticket, Vec<StateRecord>>,
-    /// What is on disk: by process and ticket.
+    /// The persisted records, by process and ticket.
     pub(super) log: BTreeMap<(u64, Ticket), Vec<StateRecord>>,
-    pub(super) told: BTreeMap<GroupName, u32>,
+    pub(super) highest_generation: BTreeMap<GroupName, u32>,
     pub(super) owners: BTreeMap<(GroupName, u32, PartitionId), String>,
     pub(super) seen: BTreeMap<String, usize>,
     pub(super) trace: String,
@@ -54,16 +55,16 @@ pub(super) struct World {
 impl World {
     pub(super) fn new() -> Self {
         let mut world = Self {
-            coordinator: Restoring::new().start(Instant::ZERO, Options::default(), 1, []),
+            coordinator: CoordinatorLoader::new().start(Instant::ZERO, Options::default(), 1, []),
             now: Instant::ZERO,
             processes: 1,
             topics: BTreeMap::new(),
             clients: (0..CLIENTS).map(|_| Client::default()).collect(),
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             tokens: 0,
             writes: BTreeMap::new(),
             log: BTreeMap::new(),
-            told: BTreeMap::new(),
+            highest_generation: BTreeMap::new(),
             owners: BTreeMap::new(),
             seen: BTreeMap::new(),
             trace: String::new(),
@@ -84,7 +85,7 @@ impl World {
                     self.clients[client].member = None;
                 }
                 let join = self.join(client, topics, id_first);
-                self.ask(
+                self.send(
                     Some(client),
                     join.group.clone(),
                     0,
@@ -114,7 +115,7 @@ impl World {
             }
             Op::Delete { group } => {
                 let group = group_name(group);
-                self.ask(None, group.clone(), 0, vec![], Request::DeleteGroup(group));
+                self.send(None, group.clone(), 0, vec![], Request::DeleteGroup(group));
             }
             Op::Fetch { group } => {
                 let group = group_name(group);
@@ -122,7 +123,7 @@ impl World {
                     group: group.clone(),
                     partitions: None,
                 };
-                self.ask(None, group, 0, vec![], Request::FetchCommits(request));
+                self.send(None, group, 0, vec![], Request::FetchCommits(request));
             }
             Op::Topic { topic, count } => {
                 self.topics.insert(topic, count);
@@ -144,7 +145,7 @@ impl World {
         }
     }
 
-    /// A leader gives each of its followers something.
+    /// Sends a sync. A leader includes an assignment for every member.
     pub(super) fn sync(&mut self, client: usize) {
         let Some(fence) = self.fence(client, 0) else {
             return;
@@ -158,7 +159,7 @@ impl World {
             protocol: None,
             assignments,
         };
-        self.ask(Some(client), group, generation, vec![], Request::Sync(sync));
+        self.send(Some(client), group, generation, vec![], Request::Sync(sync));
     }
 
     pub(super) fn beat(&mut self, client: usize) {
@@ -170,7 +171,7 @@ impl World {
             group: group.clone(),
             fence,
         };
-        self.ask(Some(client), group, 0, vec![], request);
+        self.send(Some(client), group, 0, vec![], request);
     }
 
     pub(super) fn leave(&mut self, client: usize) {
@@ -186,7 +187,7 @@ impl World {
             group: group.clone(),
             members,
         });
-        self.ask(None, group, 0, vec![], request);
+        self.send(None, group, 0, vec![], request);
     }
 
     pub(super) fn commit_own(&mut self, client: usize, memory: usize, pick: usize) {
@@ -202,7 +203,7 @@ impl World {
         self.commit(Some(client), group_of(client), Some(fence), partition);
     }
 
-    /// At the end all is quiet, and nobody waits.
+    /// Completes all writes and timers, then checks that no request is unanswered.
     pub(super) fn finish(&mut self) {
         for _ in 0..100 {
             while let Some(ticket) = self.writes.keys().next().copied() {
@@ -210,8 +211,8 @@ impl World {
             }
             self.advance(Duration::from_secs(60));
         }
-        assert!(self.writes.is_empty(), "writes go on forever");
-        assert!(self.asked.is_empty(), "some requests are never answered");
+        assert!(self.writes.is_empty(), "writes never stop");
+        assert!(self.pending.is_empty(), "some requests are never answered");
         let live: BTreeMap<_, _> = self
             .coordinator
             .live_records()
@@ -230,11 +231,11 @@ impl World {
         let topics = topics
             .map(|topic| format!("t{topic}").parse().unwrap())
             .collect();
-        let assigns = if client.is_multiple_of(2) {
-            Assigns::ByServer { topics }
+        let subscription = if client.is_multiple_of(2) {
+            MemberSubscription::ByServer { topics }
         } else {
             let protocols = vec![("range".into(), "wish".into())];
-            Assigns::ByClient {
+            MemberSubscription::ByClient {
                 protocol_type: "consumer".into(),
                 protocols,
                 topics,
@@ -248,15 +249,15 @@ impl World {
             host: "".into(),
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_secs(20),
-            assigns,
+            subscription,
             member_id_required,
         }
     }
 
-    /// What the client was told, `memory` answers ago.
+    /// Returns the client's fence as of `memory` joins ago.
     pub(super) fn fence(&self, client: usize, memory: usize) -> Option<Fence> {
         let (member, generation) = self.clients[client]
-            .memories
+            .past_joins
             .iter()
             .rev()
             .nth(memory)?
@@ -268,7 +269,7 @@ impl World {
         })
     }
 
-    /// Every commit has an offset of its own: the number of its request.
+    /// Sends a commit whose offset is the request's token, so that every offset is unique.
     pub(super) fn commit(
         &mut self,
         client: Option<usize>,
@@ -291,10 +292,10 @@ impl World {
             fence,
             offsets: offsets.clone(),
         };
-        self.ask(client, group, generation, offsets, Request::Commit(request));
+        self.send(client, group, generation, offsets, Request::Commit(request));
     }
 
-    pub(super) fn ask(
+    pub(super) fn send(
         &mut self,
         client: Option<usize>,
         group: GroupName,
@@ -304,14 +305,14 @@ impl World {
     ) {
         let token = Token(self.tokens);
         self.tokens += 1;
-        let told = self.told.get(&group).copied().unwrap_or(0);
-        self.asked.insert(
+        let highest_generation = self.highest_generation.get(&group).copied().unwrap_or(0);
+        self.pending.insert(
             token,
-            Asked {
+            PendingRequest {
                 client,
                 group,
                 generation,
-                told,
+                highest_generation,
                 offsets,
             },
         );
@@ -343,20 +344,20 @@ impl World {
         let survivors = std::mem::take(&mut self.writes).into_iter().take(survive);
         self.log
             .extend(survivors.map(|(ticket, records)| ((self.processes, ticket), records)));
-        self.asked.clear();
+        self.pending.clear();
         self.processes += 1;
-        let mut restoring = Restoring::new();
+        let mut loader = CoordinatorLoader::new();
         let mut deleted = BTreeSet::from([group_name(0), group_name(1)]);
         for record in self.log.values().flatten() {
             let (key, value) = (record.key(), record.value());
-            restoring.apply(StateRecord::decode(&key, value.as_deref()).unwrap());
+            loader.apply(StateRecord::decode(&key, value.as_deref()).unwrap());
             match record {
                 StateRecord::Membership { group, value: None } => deleted.insert(group.clone()),
                 StateRecord::Membership { group, .. } => deleted.remove(group),
                 StateRecord::Commit { .. } => false,
             };
         }
-        // A deletion may be on disk that nobody was told of.
+        // A deletion may be on disk without having been acknowledged.
         deleted.iter().for_each(|group| self.forget(group));
         let topics = self.topics.iter().filter(|(_, count)| **count > 0);
         let topics = topics.map(|(topic, count)| {
@@ -366,16 +367,16 @@ impl World {
                 *count,
             )
         });
-        self.coordinator = restoring.start(self.now, Options::default(), self.processes, topics);
+        self.coordinator = loader.start(self.now, Options::default(), self.processes, topics);
         self.drain();
     }
 
-    /// A group that was deleted and is made again is another one: it starts again.
+    /// Resets the expectations for a deleted group, whose generations restart if it is created again.
     pub(super) fn forget(&mut self, deleted: &GroupName) {
-        self.told.remove(deleted);
+        self.highest_generation.remove(deleted);
         self.owners.retain(|(group, ..), _| group != deleted);
         for index in (0..CLIENTS).filter(|client| group_of(*client) == *deleted) {
-            self.clients[index].memories.clear();
+            self.clients[index].past_joins.clear();
         }
     }
 
@@ -392,11 +393,11 @@ impl World {
                     assert!(self.writes.insert(ticket, records).is_none());
                 }
                 Output::Reply { token, result } => {
-                    let asked = self
-                        .asked
+                    let pending = self
+                        .pending
                         .remove(&token)
                         .expect("one answer to each request");
-                    self.on_reply(&asked, result);
+                    self.on_reply(&pending, result);
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Answers and records as a person reads them.
+//! Formats responses and records for the trace.
 
 use std::fmt::Write;
 

@@ -6,9 +6,9 @@ use core::cmp::Ordering;
 
 use model::{Instant, Offset, PartitionId, TopicId};
 
-use super::links::{Duty, Sending};
+use super::links::{ForwardTask, InFlightPush};
 use super::scope::Scope;
-use super::{Answer, Came, Output, Part, Spread};
+use super::{Answer, Arrival, Output, Part, Spread};
 use crate::Peer;
 use crate::members::level_between;
 
@@ -19,7 +19,7 @@ const PARTS_MAX: usize = 1024;
 
 /// The progress of forwarding one log into one subcube.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Level {
+pub(super) struct SubcubeProgress {
     /// Records before this offset are acknowledged, or are another node's responsibility.
     covered: Offset,
     /// This node must forward the records before this offset.
@@ -27,11 +27,11 @@ pub(super) struct Level {
     /// Records from `owed` up to this offset are another node's responsibility.
     passed: Offset,
     /// The peer that currently has the forwarding task.
-    with: Option<Peer>,
+    target: Option<Peer>,
     /// The level, as seen by the target, that contains a peer which this node bypassed. 0 if none was bypassed.
-    doubtful: u32,
+    suspect_level: u32,
     /// True after a timeout in this subcube. The next target must then be known to be alive.
-    is_careful: bool,
+    must_probe: bool,
     /// True unless a timeout has made it uncertain that the subcube has exactly `covered`.
     is_sure: bool,
 }
@@ -40,23 +40,23 @@ pub(super) struct Level {
 enum Choice {
     To {
         peer: Peer,
-        doubtful: u32,
+        suspect_level: u32,
     },
     /// No member is usable now, but one may still respond.
     Later,
     Nobody,
 }
 
-impl Level {
+impl SubcubeProgress {
     /// Creates the state for a subcube that is owed nothing up to `end`.
     const fn at(end: Offset) -> Self {
         Self {
             covered: end,
             owed: end,
             passed: end,
-            with: None,
-            doubtful: 0,
-            is_careful: false,
+            target: None,
+            suspect_level: 0,
+            must_probe: false,
             is_sure: true,
         }
     }
@@ -65,8 +65,8 @@ impl Level {
         self.covered.get() < self.owed.get()
     }
 
-    const fn waits_for_nobody(&self) -> bool {
-        self.is_due() && self.with.is_none()
+    const fn needs_target(&self) -> bool {
+        self.is_due() && self.target.is_none()
     }
 
     fn extend(&mut self, end: Offset, is_owed: bool) {
@@ -86,7 +86,7 @@ impl Level {
     }
 
     fn has(&mut self, end: Offset) {
-        (self.covered, self.is_sure, self.is_careful) = (end, true, false);
+        (self.covered, self.is_sure, self.must_probe) = (end, true, false);
         self.skip_unowed();
     }
 
@@ -97,7 +97,7 @@ impl Level {
 }
 
 impl Spread {
-    pub(super) fn stored(&mut self, now: Instant, id: PartitionId, end: Offset, came: Came) {
+    pub(super) fn stored(&mut self, now: Instant, id: PartitionId, end: Offset, arrival: Arrival) {
         let Some(topic) = self.topics.get_mut(&id.topic) else {
             return;
         };
@@ -106,11 +106,11 @@ impl Spread {
         if end <= log.end {
             return;
         }
-        let scope = match came {
-            Came::Pushed(number) => Scope::from_number(number),
-            Came::Found => Scope::up_to(0),
-            Came::Written => Scope::up_to(levels),
-            Came::Pulled => {
+        let scope = match arrival {
+            Arrival::Pushed(number) => Scope::from_number(number),
+            Arrival::Found => Scope::up_to(0),
+            Arrival::Written => Scope::up_to(levels),
+            Arrival::Pulled => {
                 let source = log.wanted.as_ref().map(|wanted| wanted.source);
                 let place = source.and_then(|source| topic.members.place(source, self.me));
                 Scope::up_to(place.map_or(0, |place| place.scope))
@@ -120,19 +120,19 @@ impl Spread {
         // Levels above the scope need no state until they are owed records.
         let count = (scope.level as usize).max(log.levels.len());
         log.levels
-            .resize(count.min(levels as usize), Level::at(before));
+            .resize(count.min(levels as usize), SubcubeProgress::at(before));
         for (level, state) in (1..).zip(&mut log.levels) {
             state.extend(end, level <= scope.level);
-            state.is_careful |= level == scope.doubtful;
+            state.must_probe |= level == scope.suspect_level;
         }
-        log.change = topic.telling.changed(now, self.timings.tell_interval);
+        log.change = topic.announcer.changed(now, self.timings.announce_interval);
         match &mut log.wanted {
             Some(wanted) if wanted.end <= end => log.wanted = None,
             // Pushes are arriving, so postpone the pull, which would fetch duplicates.
             Some(wanted) => wanted.wait_until(now.after(self.timings.pull_after)),
             None => {}
         }
-        self.hand_on(now, id);
+        self.forward(now, id);
     }
 
     pub(super) fn acknowledged(&mut self, now: Instant, by: Peer, answers: &[Answer]) {
@@ -147,11 +147,11 @@ impl Spread {
             .iter()
             .copied()
             .chain(core::iter::repeat(Answer::Refuses));
-        for ((duty, from), answer) in sending.duties.iter().zip(answers) {
-            let Some(level) = self.level(*duty) else {
+        for ((task, from), answer) in sending.tasks.iter().zip(answers) {
+            let Some(level) = self.level(*task) else {
                 continue;
             };
-            level.with = None;
+            level.target = None;
             match answer {
                 Answer::Unsent => {}
                 Answer::Refuses => level.give_up(),
@@ -165,8 +165,8 @@ impl Spread {
             // The peer responds but stores nothing, for example because its disk is full.
             link.suspect(now, &self.timings);
         }
-        for (duty, _) in sending.duties {
-            self.assign(now, duty);
+        for (task, _) in sending.tasks {
+            self.assign(now, task);
         }
         self.send_next(now, by);
     }
@@ -178,30 +178,30 @@ impl Spread {
             .sending
             .take()
             .into_iter()
-            .flat_map(|sending| sending.duties);
-        let sent = sending.map(|(duty, _)| duty).collect::<Vec<_>>();
+            .flat_map(|sending| sending.tasks);
+        let sent = sending.map(|(task, _)| task).collect::<Vec<_>>();
         let queued = core::mem::take(&mut link.queue);
         for topic in self.topics.values_mut() {
-            topic.telling.forget(peer);
+            topic.announcer.forget(peer);
         }
-        let duties: Vec<Duty> = sent.into_iter().chain(queued).collect();
-        for duty in &duties {
-            if let Some(level) = self.level(*duty) {
-                level.with = None;
-                level.is_careful = true;
+        let tasks: Vec<ForwardTask> = sent.into_iter().chain(queued).collect();
+        for task in &tasks {
+            if let Some(level) = self.level(*task) {
+                level.target = None;
+                level.must_probe = true;
                 level.is_sure = false;
             }
         }
-        duties.into_iter().for_each(|duty| self.assign(now, duty));
-        self.look_again(now);
+        tasks.into_iter().for_each(|task| self.assign(now, task));
+        self.retry_unassigned(now);
     }
 
     pub(super) fn heard(&mut self, now: Instant, peer: Peer) {
         let link = self.links.entry(peer).or_default();
-        let is_news = link.is_probed() || link.is_suspect(now);
+        let was_uncertain = link.is_probed() || link.is_suspect(now);
         link.hear(now);
-        if is_news {
-            self.look_again(now);
+        if was_uncertain {
+            self.retry_unassigned(now);
         }
     }
 
@@ -210,70 +210,79 @@ impl Spread {
         let Some(link) = self.links.get_mut(&peer) else {
             return;
         };
-        let of_topic = |duty: &mut Duty| duty.log.topic == topic;
-        let duties: Vec<Duty> = link.queue.extract_if(.., of_topic).collect();
-        for duty in duties {
-            if let Some(level) = self.level(duty) {
-                level.with = None;
+        let of_topic = |task: &mut ForwardTask| task.log.topic == topic;
+        let tasks: Vec<ForwardTask> = link.queue.extract_if(.., of_topic).collect();
+        for task in tasks {
+            if let Some(level) = self.level(task) {
+                level.target = None;
             }
-            self.assign(now, duty);
+            self.assign(now, task);
         }
     }
 
     /// Expires old suspicions, and retries the tasks that have no target.
-    pub(super) fn look_again(&mut self, now: Instant) {
+    pub(super) fn retry_unassigned(&mut self, now: Instant) {
         self.links.values_mut().for_each(|link| link.expire(now));
-        for duty in core::mem::take(&mut self.unassigned) {
-            self.assign(now, duty);
+        for task in core::mem::take(&mut self.unassigned) {
+            self.assign(now, task);
         }
     }
 
-    fn hand_on(&mut self, now: Instant, log: PartitionId) {
+    fn forward(&mut self, now: Instant, log: PartitionId) {
         let topic = self.topics.get(&log.topic);
         let levels = topic.and_then(|topic| topic.logs.get(&log.index));
         let levels = levels.map_or(0, |log| log.levels.len());
         for level in (1..).take(levels) {
-            self.assign(now, Duty { log, level });
+            self.assign(now, ForwardTask { log, level });
         }
     }
 
     /// Chooses a target for a task, if its subcube is owed records and has no target yet.
-    fn assign(&mut self, now: Instant, duty: Duty) {
-        let Some(level) = self.level(duty).filter(|level| level.waits_for_nobody()) else {
+    fn assign(&mut self, now: Instant, task: ForwardTask) {
+        let Some(level) = self.level(task).filter(|level| level.needs_target()) else {
             return;
         };
-        let is_careful = level.is_careful;
-        let choice = self.choose(now, duty, is_careful);
-        match (choice, self.level(duty)) {
-            (Choice::To { peer, doubtful }, Some(level)) => {
-                (level.with, level.doubtful) = (Some(peer), doubtful);
-                self.links.entry(peer).or_default().queue.push(duty);
+        let must_probe = level.must_probe;
+        let choice = self.choose(now, task, must_probe);
+        match (choice, self.level(task)) {
+            (
+                Choice::To {
+                    peer,
+                    suspect_level,
+                },
+                Some(level),
+            ) => {
+                (level.target, level.suspect_level) = (Some(peer), suspect_level);
+                self.links.entry(peer).or_default().queue.push(task);
                 self.send_next(now, peer);
             }
             (Choice::Nobody, Some(level)) => level.give_up(),
             _ => {
-                self.unassigned.insert(duty);
+                self.unassigned.insert(task);
             }
         }
     }
 
-    fn choose(&mut self, now: Instant, duty: Duty, is_careful: bool) -> Choice {
-        let Some(topic) = self.topics.get(&duty.log.topic) else {
+    fn choose(&mut self, now: Instant, task: ForwardTask, must_probe: bool) -> Choice {
+        let Some(topic) = self.topics.get(&task.log.topic) else {
             return Choice::Nobody;
         };
         let members = Arc::clone(&topic.members);
-        let Some(first) = members.across(self.me, duty.level).next() else {
+        let Some(first) = members.subcube(self.me, task.level).next() else {
             return Choice::Nobody;
         };
         let mut probed = 0;
-        for peer in members.across(self.me, duty.level) {
+        for peer in members.subcube(self.me, task.level) {
             let link = self.links.entry(peer).or_default();
             if link.is_suspect(now) {
                 continue;
             }
-            if !is_careful || link.is_alive(now, self.timings.patience) {
-                let doubtful = level_between(first, peer);
-                return Choice::To { peer, doubtful };
+            if !must_probe || link.is_alive(now, self.timings.ack_timeout) {
+                let suspect_level = level_between(first, peer);
+                return Choice::To {
+                    peer,
+                    suspect_level,
+                };
             }
             if !link.is_probed() {
                 link.probe(now);
@@ -286,10 +295,10 @@ impl Spread {
         }
         if probed == 0 {
             // All members of the subcube are suspects. Probe them, in case only a response was lost.
-            let suspects = members.across(self.me, duty.level).take(PROBED_AT_ONCE);
+            let suspects = members.subcube(self.me, task.level).take(PROBED_AT_ONCE);
             for peer in suspects {
                 let link = self.links.entry(peer).or_default();
-                if link.is_to_be_asked(now) {
+                if link.is_probe_due(now) {
                     link.probe(now);
                     self.outputs.push_back(Output::Probe(peer));
                 }
@@ -306,24 +315,24 @@ impl Spread {
             return;
         }
         let count = link.queue.len().min(PARTS_MAX);
-        let duties: Vec<Duty> = link.queue.drain(..count).collect();
-        let mut parts = Vec::with_capacity(duties.len());
-        let mut sent = Vec::with_capacity(duties.len());
-        for duty in duties {
-            let Some(level) = self.level(duty).filter(|level| level.with == Some(to)) else {
+        let tasks: Vec<ForwardTask> = link.queue.drain(..count).collect();
+        let mut parts = Vec::with_capacity(tasks.len());
+        let mut sent = Vec::with_capacity(tasks.len());
+        for task in tasks {
+            let Some(level) = self.level(task).filter(|level| level.target == Some(to)) else {
                 continue;
             };
             if !level.is_due() {
-                level.with = None;
+                level.target = None;
                 continue;
             }
-            sent.push((duty, level.covered));
+            sent.push((task, level.covered));
             let scope = Scope {
-                level: duty.level - 1,
-                doubtful: level.doubtful,
+                level: task.level - 1,
+                suspect_level: level.suspect_level,
             };
             parts.push(Part {
-                log: duty.log,
+                log: task.log,
                 from: level.covered,
                 scope: scope.number(),
                 is_sure: level.is_sure,
@@ -334,16 +343,16 @@ impl Spread {
         }
         self.outputs.push_back(Output::Push { to, parts });
         if let Some(link) = self.links.get_mut(&to) {
-            link.sending = Some(Sending {
+            link.sending = Some(InFlightPush {
                 since: now,
-                duties: sent,
+                tasks: sent,
             });
         }
     }
 
-    fn level(&mut self, duty: Duty) -> Option<&mut Level> {
-        let topic = self.topics.get_mut(&duty.log.topic)?;
-        let log = topic.logs.get_mut(&duty.log.index)?;
-        log.levels.get_mut(duty.level.checked_sub(1)? as usize)
+    fn level(&mut self, task: ForwardTask) -> Option<&mut SubcubeProgress> {
+        let topic = self.topics.get_mut(&task.log.topic)?;
+        let log = topic.logs.get_mut(&task.log.index)?;
+        log.levels.get_mut(task.level.checked_sub(1)? as usize)
     }
 }

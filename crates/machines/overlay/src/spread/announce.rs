@@ -10,11 +10,11 @@ use super::{Heads, Output, Spread, Topic};
 use crate::{Members, Peer};
 
 /// The number of neighbours that get an announcement in each round.
-const TOLD_AT_ONCE: usize = 2;
+const ANNOUNCE_FANOUT: usize = 2;
 
 /// The announcement schedule of one topic.
 #[derive(Debug)]
-pub(super) struct Telling {
+pub(super) struct Announcer {
     pub(super) next: Instant,
     interval: Duration,
     /// A counter that increases whenever any of the topic's logs grows.
@@ -22,42 +22,42 @@ pub(super) struct Telling {
     /// The value of `changes` in the previous round.
     last: u64,
     /// The value of `changes` at the last announcement to each peer.
-    told: BTreeMap<Peer, u64>,
+    announced: BTreeMap<Peer, u64>,
     /// The round-robin position among the levels.
     turn: u32,
 }
 
 /// A scheduled or running pull of a log in which a peer is ahead.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct PendingPull {
     pub(super) source: Peer,
     /// The highest end offset that a peer has announced.
     pub(super) end: Offset,
     /// The earliest time to pull. Until then, a push may still deliver the records.
-    ask_at: Instant,
+    pull_at: Instant,
     /// The local end offset when the pull was sent, while it is in flight.
-    asked_at: Option<Offset>,
+    pulled_from: Option<Offset>,
 }
 
-impl Wanted {
+impl PendingPull {
     /// Postpones the pull until at least `at`.
     pub(super) fn wait_until(&mut self, at: Instant) {
-        self.ask_at = self.ask_at.max(at);
+        self.pull_at = self.pull_at.max(at);
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        self.asked_at.is_none().then_some(self.ask_at)
+        self.pulled_from.is_none().then_some(self.pull_at)
     }
 }
 
-impl Telling {
+impl Announcer {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             next: now,
             interval: Duration::ZERO,
             changes: 0,
             last: 0,
-            told: BTreeMap::new(),
+            announced: BTreeMap::new(),
             turn: 0,
         }
     }
@@ -71,7 +71,7 @@ impl Telling {
     }
 
     /// Schedules an immediate announcement if the topic has gained members.
-    pub(super) fn start_over(&mut self, now: Instant, is_larger: bool) {
+    pub(super) fn members_changed(&mut self, now: Instant, is_larger: bool) {
         if is_larger {
             self.interval = Duration::ZERO;
             self.next = now;
@@ -80,7 +80,7 @@ impl Telling {
 
     /// Forgets what was announced to a peer, so that its next announcement lists all logs.
     pub(super) fn forget(&mut self, peer: Peer) {
-        self.told.remove(&peer);
+        self.announced.remove(&peer);
     }
 
     /// Schedules the next round. Returns true if this round is a periodic refresh, which lists unchanged logs too.
@@ -103,10 +103,10 @@ impl Topic {
         let levels = self.members.levels(me);
         let mut chosen = Vec::new();
         for _ in 0..levels {
-            self.telling.turn = self.telling.turn % levels + 1;
-            let mut across = self.members.across(me, self.telling.turn);
-            chosen.extend(across.find(|peer| is_up(*peer)));
-            if chosen.len() == TOLD_AT_ONCE {
+            self.announcer.turn = self.announcer.turn % levels + 1;
+            let mut subcube = self.members.subcube(me, self.announcer.turn);
+            chosen.extend(subcube.find(|peer| is_up(*peer)));
+            if chosen.len() == ANNOUNCE_FANOUT {
                 break;
             }
         }
@@ -120,24 +120,30 @@ impl Topic {
 }
 
 impl Spread {
-    pub(super) fn tell_neighbours(&mut self, now: Instant) {
+    pub(super) fn announce_to_neighbours(&mut self, now: Instant) {
         let (links, me) = (&self.links, self.me);
         let is_up = |peer: Peer| links.get(&peer).is_none_or(|link| !link.is_suspect(now));
-        let intervals = (self.timings.tell_interval, self.timings.tell_interval_max);
+        let intervals = (
+            self.timings.announce_interval,
+            self.timings.announce_interval_max,
+        );
         for (id, topic) in &mut self.topics {
-            if now < topic.telling.next {
+            if now < topic.announcer.next {
                 continue;
             }
-            let is_refresh = topic.telling.step(now, intervals);
+            let is_refresh = topic.announcer.step(now, intervals);
             for to in topic.next_neighbours(me, is_up) {
-                let told = topic.telling.told.get(&to).copied();
-                let is_all = is_refresh || told.is_none();
-                let heads = topic.heads_since(told.filter(|_| !is_all).unwrap_or(0));
+                let announced = topic.announcer.announced.get(&to).copied();
+                let is_all = is_refresh || announced.is_none();
+                let heads = topic.heads_since(announced.filter(|_| !is_all).unwrap_or(0));
                 if heads.is_empty() && !is_all {
                     continue;
                 }
-                topic.telling.told.insert(to, topic.telling.changes);
-                self.outputs.push_back(Output::Tell {
+                topic
+                    .announcer
+                    .announced
+                    .insert(to, topic.announcer.changes);
+                self.outputs.push_back(Output::Announce {
                     to,
                     topic: *id,
                     heads,
@@ -148,7 +154,7 @@ impl Spread {
     }
 
     /// Handles a peer's announcement. Returns the logs in which this node is ahead.
-    pub fn hear(
+    pub fn handle_announcement(
         &mut self,
         now: Instant,
         from: Peer,
@@ -161,11 +167,11 @@ impl Spread {
         let Some(topic) = self.topics.get(&topic) else {
             return Heads::new();
         };
-        let told: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
+        let announced: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
         let ahead = topic
             .logs
             .iter()
-            .filter(|(index, log)| match told.get(index) {
+            .filter(|(index, log)| match announced.get(index) {
                 Some(end) => log.end > *end,
                 None => is_all && log.end > Offset::ZERO,
             });
@@ -190,30 +196,30 @@ impl Spread {
         if heads.is_empty() {
             return;
         }
-        let patience = self.timings.pull_after * depth(&topic.members, source, self.me);
+        let delay = self.timings.pull_after * depth(&topic.members, source, self.me);
         for (index, end) in heads {
             let log = topic.logs.entry(*index).or_default();
             if *end <= log.end {
                 continue;
             }
-            let ask_at = now.after(patience);
+            let pull_at = now.after(delay);
             match &mut log.wanted {
-                Some(wanted) if wanted.asked_at.is_some() || wanted.ask_at <= ask_at => {
+                Some(wanted) if wanted.pulled_from.is_some() || wanted.pull_at <= pull_at => {
                     wanted.end = wanted.end.max(*end);
                 }
                 wanted => {
-                    *wanted = Some(Wanted {
+                    *wanted = Some(PendingPull {
                         source,
                         end: *end,
-                        ask_at,
-                        asked_at: None,
+                        pull_at,
+                        pulled_from: None,
                     });
                 }
             }
         }
     }
 
-    pub(super) fn ask_for_wanted(&mut self, now: Instant) {
+    pub(super) fn send_due_pulls(&mut self, now: Instant) {
         for (id, topic) in &mut self.topics {
             for (index, log) in &mut topic.logs {
                 let due = log
@@ -221,7 +227,7 @@ impl Spread {
                     .as_mut()
                     .filter(|it| it.due().is_some_and(|due| due <= now));
                 let Some(wanted) = due else { continue };
-                wanted.asked_at = Some(log.end);
+                wanted.pulled_from = Some(log.end);
                 self.outputs.push_back(Output::Pull {
                     from: wanted.source,
                     log: PartitionId {
@@ -240,12 +246,12 @@ impl Spread {
         let Some(log) = topic.and_then(|topic| topic.logs.get_mut(&id.index)) else {
             return;
         };
-        let is_further = |asked_at: Offset| log.end > asked_at;
+        let is_further = |pulled_from: Offset| log.end > pulled_from;
         match &mut log.wanted {
-            Some(wanted) if wanted.asked_at.is_some_and(is_further) => {
-                wanted.asked_at = None;
-                wanted.ask_at = now;
-                self.ask_for_wanted(now);
+            Some(wanted) if wanted.pulled_from.is_some_and(is_further) => {
+                wanted.pulled_from = None;
+                wanted.pull_at = now;
+                self.send_due_pulls(now);
             }
             // A later announcement will schedule another pull if needed.
             wanted => *wanted = None,

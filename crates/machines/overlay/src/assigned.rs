@@ -10,7 +10,11 @@ use crate::hash;
 /// Picks `count` assigned replicas by rendezvous hashing, best first. Every node computes the same result, and adding
 /// or removing one node changes at most one replica.
 #[must_use]
-pub fn homes(topic: TopicId, nodes: impl IntoIterator<Item = NodeId>, count: usize) -> Vec<NodeId> {
+pub fn assigned_replicas(
+    topic: TopicId,
+    nodes: impl IntoIterator<Item = NodeId>,
+    count: usize,
+) -> Vec<NodeId> {
     let index = PartitionIndex(0);
     let key = hash::of_partition(PartitionId { topic, index });
     let mut nodes: Vec<NodeId> = nodes.into_iter().collect();
@@ -24,12 +28,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_node_more_moves_at_most_one_home() {
+    fn adding_a_node_changes_at_most_one_replica() {
         let mut led = [0_usize; 10];
         for number in 0..200_u8 {
             let topic = TopicId::from_bytes([number; 16]);
-            let before = homes(topic, (0..9).map(NodeId), 3);
-            let after = homes(topic, (0..10).map(NodeId), 3);
+            let before = assigned_replicas(topic, (0..9).map(NodeId), 3);
+            let after = assigned_replicas(topic, (0..10).map(NodeId), 3);
             let kept = after.iter().filter(|node| before.contains(node)).count();
             assert!(kept >= 2, "{before:?} {after:?}");
             assert_eq!(kept == 3, !after.contains(&NodeId(9)));
@@ -38,7 +42,7 @@ mod tests {
         // A perfectly even distribution would give each node 60.
         assert!(led.iter().all(|count| (30..=90).contains(count)), "{led:?}");
         assert_eq!(
-            homes(TopicId::from_bytes([1; 16]), [NodeId(4)], 3),
+            assigned_replicas(TopicId::from_bytes([1; 16]), [NodeId(4)], 3),
             [NodeId(4)]
         );
     }

@@ -12,9 +12,9 @@ use crate::{Fence, MemberId};
 
 /// The expired members of the current assignment, each with its last generation.
 #[derive(Debug, Default)]
-pub(super) struct Lapsed(BTreeMap<MemberId, (u32, Member)>);
+pub(super) struct ExpiredMembers(BTreeMap<MemberId, (u32, Member)>);
 
-impl Lapsed {
+impl ExpiredMembers {
     /// Records a member whose session has expired.
     pub(super) fn add(&mut self, generation: u32, member: Member) {
         self.0.insert(member.id.clone(), (generation, member));

@@ -1,10 +1,12 @@
-//! Several copies of a partition: where they lie, and who leads.
+//! Replica sets, the ISR and leader election.
 
-use catalog::{Catalog, Command, CopyChanges, Outcome, PartitionChange, Refusal, TopicSettings};
+use catalog::{
+    Catalog, Command, Outcome, PartitionChange, Refusal, ReplicationChanges, TopicSettings,
+};
 use expect_test::{Expect, expect};
 use model::{Mode, NodeId, Timestamp};
 
-use crate::clusters::{cluster, fence, node, partition, refused, taken, topic_id};
+use crate::clusters::{applied, cluster, fence, node, partition, refused, topic_id};
 
 fn ids(ids: &[u16]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
@@ -22,7 +24,7 @@ fn place(topic: u8, places: &[&[u16]]) -> Command {
     }
 }
 
-/// The partition on these nodes, of which these are in sync, and the first of those leads.
+/// Returns a command that sets the replicas and the ISR, with the first ISR member as leader.
 fn change(expected_epoch: u64, replicas: &[u16], isr: &[u16]) -> Command {
     let change = PartitionChange {
         partition: partition(1, 0),
@@ -56,34 +58,34 @@ fn check(catalog: &Catalog, expected: &Expect) {
 }
 
 #[test]
-fn who_has_everything_leads_when_a_node_is_down() {
+fn an_isr_member_takes_over_from_a_fenced_leader() {
     let mut catalog = cluster(4);
-    taken(&mut catalog, &place(1, &[&[1, 0, 2]]));
+    applied(&mut catalog, &place(1, &[&[1, 0, 2]]));
     check(
         &catalog,
         &expect!["on 1 0 2, in sync 1 0 2, led by 1 in epoch 0"],
     );
     let down = fence(&catalog, 1, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     check(
         &catalog,
         &expect!["on 1 0 2, in sync 0 2, led by 2 in epoch 1"],
     );
     let down = fence(&catalog, 0, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     check(
         &catalog,
         &expect!["on 1 0 2, in sync 2, led by 2 in epoch 1"],
     );
-    // The last one that has everything keeps its place: nobody else may lead.
+    // The last ISR member stays leader even when fenced, because no other replica has all records.
     let down = fence(&catalog, 2, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     check(
         &catalog,
         &expect!["on 1 0 2, in sync 2, led by 2 in epoch 1"],
     );
     let up = fence(&catalog, 1, false);
-    taken(&mut catalog, &up);
+    applied(&mut catalog, &up);
     check(
         &catalog,
         &expect!["on 1 0 2, in sync 2, led by 2 in epoch 1"],
@@ -94,9 +96,9 @@ fn who_has_everything_leads_when_a_node_is_down() {
 #[test]
 fn a_node_that_is_down_does_not_become_in_sync() {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &place(1, &[&[0, 1]]));
+    applied(&mut catalog, &place(1, &[&[0, 1]]));
     let down = fence(&catalog, 1, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     let epoch = catalog.partition(partition(1, 0)).unwrap().epoch;
     let late = Command::AlterPartition {
         partition: partition(1, 0),
@@ -108,32 +110,32 @@ fn a_node_that_is_down_does_not_become_in_sync() {
 }
 
 #[test]
-fn copies_and_leaders_move() {
+fn replicas_and_leaders_move() {
     let mut catalog = cluster(4);
-    taken(&mut catalog, &place(1, &[&[0, 1]]));
-    taken(&mut catalog, &change(0, &[3, 0, 1], &[0, 1]));
+    applied(&mut catalog, &place(1, &[&[0, 1]]));
+    applied(&mut catalog, &change(0, &[3, 0, 1], &[0, 1]));
     check(
         &catalog,
         &expect!["on 3 0 1, in sync 0 1, led by 0 in epoch 0"],
     );
-    taken(&mut catalog, &change(1, &[3, 0, 1], &[3, 1, 0]));
+    applied(&mut catalog, &change(1, &[3, 0, 1], &[3, 1, 0]));
     check(
         &catalog,
         &expect!["on 3 0 1, in sync 3 1 0, led by 3 in epoch 1"],
     );
-    taken(&mut catalog, &change(2, &[3, 1], &[3, 1]));
+    applied(&mut catalog, &change(2, &[3, 1], &[3, 1]));
     check(
         &catalog,
         &expect!["on 3 1, in sync 3 1, led by 3 in epoch 1"],
     );
     let down = fence(&catalog, 2, true);
-    taken(&mut catalog, &down);
+    applied(&mut catalog, &down);
     let impossible = [
-        ("seen too early", change(2, &[1], &[1])),
-        ("no copy", change(3, &[], &[])),
+        ("a stale epoch", change(2, &[1], &[1])),
+        ("no replica", change(3, &[], &[])),
         ("the same node twice", change(3, &[1, 1], &[1])),
-        ("nobody in sync has anything", change(3, &[2, 0], &[0])),
-        ("in sync without a copy", change(3, &[3, 1], &[0])),
+        ("no member of the current ISR", change(3, &[2, 0], &[0])),
+        ("an ISR member that is no replica", change(3, &[3, 1], &[0])),
         ("an unknown node", change(3, &[1, 9], &[1])),
         ("in sync and down", change(3, &[3, 1, 2], &[3, 2])),
     ];
@@ -149,21 +151,21 @@ fn copies_and_leaders_move() {
 }
 
 fn configure(copies: Option<Option<u16>>, in_sync_min: Option<Option<u16>>) -> Command {
-    let changes = CopyChanges {
+    let changes = ReplicationChanges {
         copies,
         in_sync_min,
     };
     let id = topic_id(1);
-    Command::ConfigureCopies { id, changes }
+    Command::ConfigureReplication { id, changes }
 }
 
 #[test]
-fn how_many_copies_there_are_can_be_changed() {
+fn replication_settings_can_be_changed() {
     let mut catalog = cluster(3);
-    taken(&mut catalog, &place(1, &[&[0]]));
+    applied(&mut catalog, &place(1, &[&[0]]));
     let mut set = |copies, in_sync_min| {
         let refused = catalog.apply(&configure(copies, in_sync_min)).err();
-        let now = catalog.copies_of(topic_id(1));
+        let now = catalog.replication_of(topic_id(1));
         (refused, now.copies, now.in_sync_min)
     };
     assert_eq!(set(Some(Some(3)), None), (None, Some(3), None));
@@ -176,25 +178,25 @@ fn how_many_copies_there_are_can_be_changed() {
 }
 
 #[test]
-fn what_is_new_in_the_format_is_written_once_it_is_used() {
+fn a_newer_format_is_written_only_when_needed() {
     let mut catalog = cluster(2);
     assert_eq!(catalog.encode()[0], 1);
-    assert_eq!(catalog.copies_of(topic_id(1)).copies, None);
-    taken(&mut catalog, &Command::RaiseVersion { version: 1 });
+    assert_eq!(catalog.replication_of(topic_id(1)).copies, None);
+    applied(&mut catalog, &Command::RaiseVersion { version: 1 });
     let mut fixed = place(1, &[&[0]]);
     if let Command::PlaceTopic { copies, .. } = &mut fixed {
         *copies = Some(1);
     }
-    taken(&mut catalog, &fixed);
-    assert_eq!(catalog.copies_of(topic_id(1)).copies, Some(1));
+    applied(&mut catalog, &fixed);
+    assert_eq!(catalog.replication_of(topic_id(1)).copies, Some(1));
     let check = |catalog: &Catalog, format| {
         let bytes = catalog.encode();
         assert_eq!(bytes[0], format);
         assert_eq!(Catalog::decode(&bytes).unwrap(), *catalog);
     };
     check(&catalog, 2);
-    taken(&mut catalog, &configure(None, Some(Some(1))));
+    applied(&mut catalog, &configure(None, Some(Some(1))));
     check(&catalog, 3);
-    taken(&mut catalog, &Command::DeleteTopic { id: topic_id(1) });
-    assert_eq!(catalog.copies_of(topic_id(1)).copies, None);
+    applied(&mut catalog, &Command::DeleteTopic { id: topic_id(1) });
+    assert_eq!(catalog.replication_of(topic_id(1)).copies, None);
 }

@@ -22,7 +22,7 @@ impl Catalog {
     }
 
     /// Checks that `replicas` is a valid replica set of known nodes with room for another partition.
-    pub(super) fn check_place(&self, replicas: &[NodeId]) -> Result<(), Refusal> {
+    pub(super) fn check_replica_set(&self, replicas: &[NodeId]) -> Result<(), Refusal> {
         if replicas.is_empty() || replicas.len() > REPLICAS_MAX || !are_distinct(replicas) {
             return Err(Refusal::InvalidPartition);
         }
@@ -45,7 +45,7 @@ impl Catalog {
             let topic = by_topic.entry(change.partition.topic).or_default();
             topic.push(change);
         }
-        let mut is_news = false;
+        let mut any_changed = false;
         for (id, changes) in by_topic {
             let Some(topic) = self.topic_by_id(id).cloned() else {
                 continue;
@@ -56,7 +56,7 @@ impl Catalog {
                 let index = usize::try_from(change.partition.index.0).ok();
                 let state = index.and_then(|index| topic.partitions.get_mut(index));
                 if let Some(state) = state
-                    && let Some(next) = self.changed_to(state, change)
+                    && let Some(next) = self.state_after(state, change)
                 {
                     *state = Arc::new(next);
                     has_changed = true;
@@ -65,17 +65,17 @@ impl Catalog {
             if has_changed {
                 topic.changed = self.revision.saturating_add(1);
                 self.put_topic(topic);
-                is_news = true;
+                any_changed = true;
             }
         }
-        if is_news {
+        if any_changed {
             self.changed();
         }
         Outcome::Done
     }
 
     /// Returns the partition's state after `change`, or `None` if the change is stale, invalid or a no-op.
-    fn changed_to(
+    fn state_after(
         &self,
         state: &PartitionState,
         change: &PartitionChange,
@@ -92,8 +92,8 @@ impl Catalog {
         };
         if state.epoch != change.expected_epoch
             || next == *state
-            || !(is_placed || self.check_place(&change.replicas).is_ok())
-            || !next.can_be(change.leader, &change.isr)
+            || !(is_placed || self.check_replica_set(&change.replicas).is_ok())
+            || !next.is_valid_isr(change.leader, &change.isr)
             || !change.isr.iter().any(|id| state.isr.contains(id))
             // A node that was fenced after it caught up must not join the ISR.
             || change.isr.iter().any(|id| is_down(id) && !state.isr.contains(id))
@@ -109,7 +109,7 @@ impl Catalog {
 
     /// Removes a fenced node from every ISR that has another member, and elects new leaders where it led. Returns true
     /// if anything changed.
-    pub(super) fn step_back(&mut self, id: NodeId) -> bool {
+    pub(super) fn leave_isrs(&mut self, id: NodeId) -> bool {
         let is_shared = |state: &PartitionState| state.isr.contains(&id) && state.isr.len() > 1;
         let shared = self.held_by(id).filter(|(_, _, state)| is_shared(state));
         let mut seen = BTreeSet::new();
@@ -132,8 +132,10 @@ impl Catalog {
 
 /// Elects the preferred leader if it is in the ISR, and otherwise the ISR member with the highest id.
 fn elect(state: &mut PartitionState) {
-    let home = state.home().filter(|home| state.isr.contains(home));
-    state.leader = home.or_else(|| state.isr.iter().copied().max());
+    let preferred_leader = state
+        .preferred_leader()
+        .filter(|preferred_leader| state.isr.contains(preferred_leader));
+    state.leader = preferred_leader.or_else(|| state.isr.iter().copied().max());
     state.leader_epoch = loss::next(state.leader_epoch);
 }
 

@@ -1,10 +1,10 @@
-//! Any command, from pools so small that commands meet each other.
+//! Proptest strategies for commands. Ids come from small pools, so that commands interact.
 
 use std::time::Duration;
 
 use catalog::{
-    AclEntry, Addresses, Command, CopyChanges, Effect, NodeState, Operation, PartitionChange,
-    Registration, Resource, TopicChanges, TopicSettings, User,
+    AclEntry, Addresses, Command, Effect, NodeState, Operation, PartitionChange, Registration,
+    ReplicationChanges, Resource, TopicChanges, TopicSettings, User,
 };
 use model::{
     BootId, ClusterId, Incarnation, LeaderEpoch, Mode, NodeId, Offset, PartitionId, PartitionIndex,
@@ -14,7 +14,7 @@ use proptest::collection::vec;
 use proptest::option::{of, weighted};
 use proptest::prelude::*;
 
-/// One of the commands of a cluster that was founded.
+/// Generates any command for a founded cluster.
 pub(crate) fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         6 => registration().prop_map(Command::Register),
@@ -106,15 +106,17 @@ fn create() -> impl Strategy<Value = Command> {
         weighted(0.2, node()),
     )
         .prop_map(
-            |(id, name, partitions, (copies, mode), changes, created, home)| Command::CreateTopic {
-                id,
-                name: name.parse().unwrap(),
-                partitions,
-                replication_factor: copies.unwrap_or(1),
-                mode: mode.unwrap_or_default(),
-                settings: TopicSettings::default().with(&changes),
-                created,
-                home,
+            |(id, name, partitions, (copies, mode), changes, created, preferred_leader)| {
+                Command::CreateTopic {
+                    id,
+                    name: name.parse().unwrap(),
+                    partitions,
+                    replication_factor: copies.unwrap_or(1),
+                    mode: mode.unwrap_or_default(),
+                    settings: TopicSettings::default().with(&changes),
+                    created,
+                    preferred_leader,
+                }
             },
         )
 }
@@ -164,11 +166,11 @@ fn of_topics() -> impl Strategy<Value = Command> {
     prop_oneof![
         any::<u8>().prop_map(|version| Command::RaiseVersion { version }),
         (topic(), of(of(0..6u16)), of(of(0..6u16))).prop_map(|(id, copies, in_sync_min)| {
-            let changes = CopyChanges {
+            let changes = ReplicationChanges {
                 copies,
                 in_sync_min,
             };
-            Command::ConfigureCopies { id, changes }
+            Command::ConfigureReplication { id, changes }
         }),
         vec(change(), 0..4).prop_map(|changes| Command::ChangePartitions { changes }),
         (topic(), any::<bool>()).prop_map(|(id, is_on)| Command::Compact { id, is_on }),

@@ -1,24 +1,24 @@
-//! What must be true of every answer.
+//! The invariants that every response must satisfy.
 
 use std::collections::BTreeMap;
 
 use groups::{Answer, Commit, Error, StateRecord};
 use model::PartitionId;
 
-use super::world::{Asked, World, instance_of};
+use super::world::{PendingRequest, World, instance_of};
 
 impl World {
-    pub(super) fn on_reply(&mut self, asked: &Asked, result: Result<Answer, Error>) {
+    pub(super) fn on_reply(&mut self, pending: &PendingRequest, result: Result<Answer, Error>) {
         match result {
-            Ok(answer) => self.on_answer(asked, answer),
+            Ok(answer) => self.on_answer(pending, answer),
             Err(error) => {
-                let kind = if asked.offsets.is_empty() {
+                let kind = if pending.offsets.is_empty() {
                     ""
                 } else {
                     "commit "
                 };
                 self.note(&format!("{kind}refused {}", error.code()));
-                let Some(client) = asked.client.map(|client| &mut self.clients[client]) else {
+                let Some(client) = pending.client.map(|client| &mut self.clients[client]) else {
                     return;
                 };
                 match error {
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    pub(super) fn on_answer(&mut self, asked: &Asked, answer: Answer) {
+    pub(super) fn on_answer(&mut self, pending: &PendingRequest, answer: Answer) {
         match answer {
             Answer::Joined(joined) => {
                 if joined.skip_assignment {
@@ -38,13 +38,19 @@ impl World {
                 } else if !joined.members.is_empty() {
                     self.note("joined as leader");
                 }
-                let index = asked.client.unwrap();
-                let told = self.told.entry(asked.group.clone()).or_insert(0);
-                assert!(joined.generation >= *told, "a generation came back");
-                *told = joined.generation;
+                let index = pending.client.unwrap();
+                let highest_generation = self
+                    .highest_generation
+                    .entry(pending.group.clone())
+                    .or_insert(0);
+                assert!(
+                    joined.generation >= *highest_generation,
+                    "the generation decreased"
+                );
+                *highest_generation = joined.generation;
                 let client = &mut self.clients[index];
                 client.member = Some(joined.member.clone());
-                client.memories.push((joined.member, joined.generation));
+                client.past_joins.push((joined.member, joined.generation));
                 client.followers = joined.members.into_iter().map(|m| m.member).collect();
                 client.partitions = joined
                     .partitions
@@ -54,38 +60,37 @@ impl World {
                     .collect();
                 if let Some(partitions) = joined.partitions {
                     self.note("joined with partitions");
-                    self.check_owner(asked, joined.generation, &partitions);
+                    self.check_owner(pending, joined.generation, &partitions);
                 }
             }
             Answer::Alive(alive) => {
                 let partitions = alive.partitions.unwrap_or_default();
-                self.check_owner(asked, alive.generation, &partitions);
+                self.check_owner(pending, alive.generation, &partitions);
             }
             Answer::Synced(synced) => {
                 let partitions = synced.assignment.partitions().cloned().unwrap_or_default();
-                self.check_owner(asked, asked.generation, &partitions);
+                self.check_owner(pending, pending.generation, &partitions);
             }
-            Answer::Committed(rows) => self.check_commit(asked, &rows),
-            Answer::Commits(rows) => self.check_commits(asked, &rows),
+            Answer::Committed(rows) => self.check_commit(pending, &rows),
+            Answer::Commits(rows) => self.check_commits(pending, &rows),
             Answer::Deleted => {
                 self.note("deleted");
-                self.forget(&asked.group);
+                self.forget(&pending.group);
             }
             Answer::Left(_) | Answer::Description(_) | Answer::List(_) => {}
         }
     }
 
-    /// C1: one owner per group, generation and partition. A static member is one owner, whichever
-    /// of its processes lives.
+    /// C1: each partition has one owner per group and generation. All processes of a static member count as one owner.
     pub(super) fn check_owner(
         &mut self,
-        asked: &Asked,
+        pending: &PendingRequest,
         generation: u32,
         partitions: &[PartitionId],
     ) {
-        let client = asked.client.unwrap();
+        let client = pending.client.unwrap();
         let member = self.clients[client]
-            .memories
+            .past_joins
             .last()
             .map(|(id, _)| id.to_string());
         let owner = instance_of(client)
@@ -93,7 +98,7 @@ impl World {
             .or(member)
             .unwrap();
         for partition in partitions {
-            let key = (asked.group.clone(), generation, *partition);
+            let key = (pending.group.clone(), generation, *partition);
             let first = self.owners.entry(key).or_insert_with(|| owner.clone());
             assert_eq!(
                 *first, owner,
@@ -102,10 +107,10 @@ impl World {
         }
     }
 
-    /// C2: no commit of an old generation. And it is on disk.
+    /// C2: an acknowledged commit is on disk, and is not from an old generation.
     pub(super) fn check_commit(
         &mut self,
-        asked: &Asked,
+        pending: &PendingRequest,
         rows: &[(PartitionId, Result<(), Error>)],
     ) {
         let [(partition, result)] = rows else {
@@ -113,9 +118,9 @@ impl World {
         };
         let Err(error) = result else {
             self.note("commit ok");
-            let (_, commit) = &asked.offsets[0];
+            let (_, commit) = &pending.offsets[0];
             let stored = StateRecord::Commit {
-                group: asked.group.clone(),
+                group: pending.group.clone(),
                 partition: *partition,
                 value: Some(commit.clone()),
             };
@@ -123,17 +128,24 @@ impl World {
                 self.log.values().flatten().any(|record| *record == stored),
                 "not on disk"
             );
-            if asked.client.is_some() {
-                assert!(asked.generation >= asked.told, "a zombie's commit");
+            if pending.client.is_some() {
+                assert!(
+                    pending.generation >= pending.highest_generation,
+                    "a zombie's commit"
+                );
             }
             return;
         };
         self.note(&format!("commit {}", error.code()));
     }
 
-    /// C3: what is fetched is what a replay of the reported writes gives.
-    pub(super) fn check_commits(&self, asked: &Asked, rows: &[(PartitionId, Option<Commit>)]) {
-        // A report that overtook an earlier ticket's is not in effect yet.
+    /// C3: fetched offsets equal a replay of the completed writes.
+    pub(super) fn check_commits(
+        &self,
+        pending: &PendingRequest,
+        rows: &[(PartitionId, Option<Commit>)],
+    ) {
+        // A write that completed before an earlier ticket has not taken effect yet.
         let open = self
             .writes
             .keys()
@@ -150,7 +162,7 @@ impl World {
                 partition,
                 value,
             } = record
-                && *group == asked.group
+                && *group == pending.group
             {
                 expected.insert(*partition, value.clone());
             }

@@ -11,8 +11,8 @@ use crate::hash;
 
 /// Picks the preferred leader of one partition at a time, and tracks the resulting load.
 #[derive(Debug)]
-pub(super) struct Homes {
-    nodes: Vec<Host>,
+pub(super) struct LeaderPicker {
+    nodes: Vec<LeaderLoad>,
     /// The shares of all leaderships in the cluster.
     leads: Shares,
     /// The shares of the leaderships assigned by this picker.
@@ -20,20 +20,20 @@ pub(super) struct Homes {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Host {
+struct LeaderLoad {
     id: NodeId,
     leads: usize,
     given: usize,
     room: usize,
 }
 
-impl Homes {
+impl LeaderPicker {
     /// Creates a picker for `count` partitions.
-    pub(super) fn new(candidates: &[Candidate<'_>], homes: usize) -> Self {
-        let nodes: Vec<_> = candidates.iter().map(Host::from).collect();
+    pub(super) fn new(candidates: &[Candidate<'_>], count: usize) -> Self {
+        let nodes: Vec<_> = candidates.iter().map(LeaderLoad::from).collect();
         Self {
-            leads: Shares::new(nodes.iter().map(|node| node.leads), homes),
-            given: Shares::new(nodes.iter().map(|_| 0), homes),
+            leads: Shares::new(nodes.iter().map(|node| node.leads), count),
+            given: Shares::new(nodes.iter().map(|_| 0), count),
             nodes,
         }
     }
@@ -43,23 +43,23 @@ impl Homes {
         let (leads, given) = (self.leads, self.given);
         let nodes = self.nodes.iter_mut().enumerate();
         let with_room = nodes.filter(|(_, node)| node.room > 0);
-        let (at, home) = with_room.min_by_key(|(_, node)| {
+        let (at, leader) = with_room.min_by_key(|(_, node)| {
             (
                 given.excess(node.given),
                 leads.excess(node.leads),
                 Reverse(hash::affinity(key, node.id)),
             )
         })?;
-        self.leads.give(home.leads);
-        self.given.give(home.given);
-        home.leads += 1;
-        home.given += 1;
-        home.room -= 1;
+        self.leads.give(leader.leads);
+        self.given.give(leader.given);
+        leader.leads += 1;
+        leader.given += 1;
+        leader.room -= 1;
         Some(at)
     }
 }
 
-impl From<&Candidate<'_>> for Host {
+impl From<&Candidate<'_>> for LeaderLoad {
     fn from(candidate: &Candidate<'_>) -> Self {
         Self {
             id: candidate.member.id,
