@@ -99,8 +99,8 @@ impl Group {
 
     /// Returns true if the group has no state worth keeping.
     pub(crate) fn is_vacant(&self) -> bool {
-        let nobody = self.members.is_empty() && self.reserved.is_empty();
-        nobody && self.commits.is_vacant() && self.stored.is_vacant()
+        let has_no_members = self.members.is_empty() && self.reserved.is_empty();
+        has_no_members && self.commits.is_vacant() && self.stored.is_vacant()
     }
 
     pub(crate) const fn wake(&self) -> Option<Instant> {

@@ -14,7 +14,7 @@
 //!        ┌───────┐ ──────────────────────►┌────────────────────┐◄──────────────┐
 //!        │ Empty │                        │ PreparingRebalance │               │ a member joins,
 //!        └───────┘◄────────────────────── └────────────────────┘               │ leaves, changes,
-//!                    nobody is left        │ all have joined, or               │ or falls silent;
+//!                    no members left       │ all have joined, or               │ or times out;
 //!                                          │ the rebalance timeout             │ topics change
 //!                                          │ has passed: generation + 1        │
 //!                   a member assigns       ▼            the coordinator        │

@@ -1,9 +1,9 @@
 //! The members of a gossip topic, and the broadcast tree over them.
 //!
-//! A node's *subcube at level n* holds the ids whose highest bit that differs from the node's id is bit n, counted from
-//! 1. A node that is responsible for levels up to n forwards a record to one member of each of those subcubes, which
-//! does the same for its lower levels. So each member receives the record once, in at most one hop per id bit. Ids that
-//! are unused, down or not subscribed do no harm, because any member of a subcube can serve it.
+//! A node's *subcube at level n* holds the ids whose highest bit that differs from its own id is bit n (the lowest is
+//! bit 1). A node responsible for levels up to n forwards a record to one member of each of those subcubes, and
+//! that member does the same for its lower levels. So each member receives the record once, in at most one hop per id
+//! bit. Ids that are unused, down or not subscribed do no harm, because any member of a subcube can serve it.
 
 use alloc::vec::Vec;
 

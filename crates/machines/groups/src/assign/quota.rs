@@ -49,14 +49,14 @@ struct Demand {
 
 fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) -> Vec<Demand> {
     let count = class.members.len() as u32;
-    let nobody = BTreeMap::new();
+    let no_holders = BTreeMap::new();
     let demand = |topic: &TopicId| {
         let share = shares
             .get(topic)?
             .iter()
             .find(|share| share.class == index)?;
         let base = share.partitions / count;
-        let holders = holdings.get(topic).unwrap_or(&nobody);
+        let holders = holdings.get(topic).unwrap_or(&no_holders);
         let is_preferred = |held: &BTreeSet<u32>| held.len() > base as usize;
         let of_class = class.members.iter();
         let preferred = of_class

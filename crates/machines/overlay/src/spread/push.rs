@@ -44,7 +44,7 @@ enum Choice {
     },
     /// No member is usable now, but one may still respond.
     Later,
-    Nobody,
+    NoMembers,
 }
 
 impl SubcubeProgress {
@@ -256,7 +256,7 @@ impl Spread {
                 self.links.entry(peer).or_default().queue.push(task);
                 self.send_next(now, peer);
             }
-            (Choice::Nobody, Some(level)) => level.give_up(),
+            (Choice::NoMembers, Some(level)) => level.give_up(),
             _ => {
                 self.unassigned.insert(task);
             }
@@ -265,11 +265,11 @@ impl Spread {
 
     fn choose(&mut self, now: Instant, task: ForwardTask, must_probe: bool) -> Choice {
         let Some(topic) = self.topics.get(&task.log.topic) else {
-            return Choice::Nobody;
+            return Choice::NoMembers;
         };
         let members = Arc::clone(&topic.members);
         let Some(first) = members.subcube(self.me, task.level).next() else {
-            return Choice::Nobody;
+            return Choice::NoMembers;
         };
         let mut probed = 0;
         for peer in members.subcube(self.me, task.level) {
