@@ -1,10 +1,10 @@
-//! What follows from each command.
+//! Applies commands to the catalog.
 
 mod access;
-mod copies;
 mod loss;
 mod nodes;
 mod register;
+mod replicas;
 mod signing;
 mod switching;
 mod topics;
@@ -14,19 +14,16 @@ use alloc::{format, string::ToString};
 
 use model::{ClusterId, TopicId};
 
-use crate::{Catalog, Command, Outcome, Refusal, Set};
-use switching::Next;
+use crate::{Catalog, Command, Limit, Outcome, Refusal, Set};
+use switching::Successor;
 use topics::{NewTopic, Placement};
 
 impl Catalog {
-    /// Applies one command, all or nothing. The revision grows by one if anything changed.
+    /// Applies one command atomically. The revision grows by one if anything changed.
     ///
-    /// A command that comes a second time, because its first answer was lost, is answered as the first
-    /// was and changes nothing. [`Command::TakeProducerIds`] is an exception: ids that nobody uses cost
-    /// nothing. So is a [`Command::Guarded`] that changes its own basis, which is refused the second time.
-    ///
-    /// # Errors
-    /// The [`Refusal`] says why nothing changed, and what to do.
+    /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions.
+    /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
+    /// changes its own basis is refused the second time.
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn apply(&mut self, command: &Command) -> Result<Outcome, Refusal> {
         if self.cluster.is_none() && !matches!(command, Command::Found { .. }) {
@@ -34,7 +31,7 @@ impl Catalog {
         }
         match command {
             Command::Found { cluster } => self.found(*cluster),
-            Command::Register(start) => self.register(start),
+            Command::Register(registration) => self.register(registration),
             Command::Fence {
                 id,
                 incarnation,
@@ -58,7 +55,7 @@ impl Catalog {
                 mode,
                 settings,
                 created,
-                home,
+                preferred_leader,
             } => self.create(&NewTopic {
                 id: *id,
                 name,
@@ -67,9 +64,9 @@ impl Catalog {
                 mode: *mode,
                 settings,
                 created: *created,
-                places: match home {
-                    Some(home) => Placement::AllOn(*home),
-                    None => Placement::Drawn,
+                places: match preferred_leader {
+                    Some(preferred_leader) => Placement::AllOn(*preferred_leader),
+                    None => Placement::Balanced,
                 },
                 fixed: None,
             }),
@@ -89,7 +86,7 @@ impl Catalog {
                 mode: *mode,
                 settings,
                 created: *created,
-                places: Placement::Chosen(places),
+                places: Placement::Explicit(places),
                 fixed: *copies,
             }),
             Command::ChangePartitions { changes } => Ok(self.change_partitions(changes)),
@@ -101,7 +98,7 @@ impl Catalog {
                 at,
             } => self.switch_mode(
                 *id,
-                Next {
+                Successor {
                     id: *next,
                     mode: *mode,
                     places,
@@ -117,7 +114,9 @@ impl Catalog {
             Command::DeleteTopic { id } => self.delete(*id),
             Command::DiscardTopic { id } => Ok(self.discard(*id)),
             Command::ConfigureTopic { id, changes } => self.configure(*id, changes),
-            Command::ConfigureCopies { id, changes } => self.configure_copies(*id, changes),
+            Command::ConfigureReplication { id, changes } => {
+                self.configure_replication(*id, changes)
+            }
             Command::Compact { id, is_on } => self.compact(*id, *is_on),
             Command::Sign { id, is_on } => self.sign(*id, *is_on),
             Command::AddKey { id, key } => self.add_key(*id, *key),
@@ -153,9 +152,9 @@ impl Catalog {
     fn take_producer_ids(&mut self, count: u32) -> Result<Outcome, Refusal> {
         let first = self.next_producer_id;
         let next = first.checked_add(count.into());
-        // The wire carries producer ids as signed numbers.
+        // The wire protocol encodes producer ids as signed integers.
         let next = next.filter(|next| i64::try_from(*next).is_ok());
-        let next = next.ok_or_else(|| Refusal::Limit("all producer ids are taken".to_string()))?;
+        let next = next.ok_or_else(|| limit("all producer ids are taken".to_string()))?;
         if count == 0 {
             return Err(Refusal::Invalid(
                 "at least one producer id must be asked for".to_string(),
@@ -166,14 +165,14 @@ impl Catalog {
         Ok(Outcome::ProducerIds { first, count })
     }
 
-    /// Counts a change. The revision as it is from now on.
+    /// Increments the revision and returns the new value.
     const fn changed(&mut self) -> u64 {
         self.revision = self.revision.saturating_add(1);
         self.revision
     }
 }
 
-/// A text that people will see: not too long, and nothing in it that moves a terminal's cursor.
+/// Checks the length of text shown to users, and rejects control characters, which terminals would interpret.
 fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     if text.len() > bytes_max {
         return Err(Refusal::Invalid(format!(
@@ -188,8 +187,8 @@ fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Puts a topic into a set, or takes it out.
-fn choose(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
+/// Inserts `id` into `set` if `is_in`, and removes it otherwise.
+fn set_membership(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
     if is_in {
         set.insert_mut(id);
     } else {
@@ -197,7 +196,6 @@ fn choose(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
     }
 }
 
-/// Like [`check_text`], and not empty.
 fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::Invalid(format!("{what} must not be empty")));
@@ -205,18 +203,20 @@ fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Refusal> {
     check_text(what, name, bytes_max)
 }
 
-/// Refuses one more when `count` of `what` are there already.
+/// Refuses to add another item if `count` has reached `max`.
 fn check_count(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
     if count < max {
         return Ok(());
     }
-    Err(limit(format!(
-        "a cluster has at most {max} {what}; delete some that are no longer needed"
-    )))
+    Err(limit(too_many(what, max)))
+}
+
+fn too_many(what: &str, max: usize) -> String {
+    format!("a cluster has at most {max} {what}; delete some that are no longer needed")
 }
 
 const fn limit(message: String) -> Refusal {
-    Refusal::Limit(message)
+    Refusal::Limit(Limit::Other(message))
 }
 
 #[cfg(test)]
@@ -225,12 +225,15 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_limit_that_was_reached() {
-        for (what, is_of_topics) in [("topics", true), ("nodes", false)] {
-            let refusal = check_count(what, 7, 7).unwrap_err();
-            assert_eq!(refusal.is_of_too_many_topics(), is_of_topics);
+        let topics = Refusal::Limit(Limit::Topics(too_many("topics", 7)));
+        let nodes = check_count("nodes", 7, 7).unwrap_err();
+        for (what, refusal) in [("topics", topics), ("nodes", nodes)] {
+            let received = crate::decode_result(&crate::encode_result(&Err(refusal)));
+            let refusal = received.unwrap().unwrap_err();
+            assert_eq!(refusal.is_topic_limit(), what == "topics");
             let text = refusal.to_string();
             assert!(text.contains(&format!("at most 7 {what}; ")), "{text}");
         }
-        assert!(check_count("topics", 6, 7).is_ok());
+        assert!(check_count("nodes", 6, 7).is_ok());
     }
 }

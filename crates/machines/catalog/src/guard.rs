@@ -16,7 +16,7 @@ use crate::{Operation, Outcome, Refusal, Resource};
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Basis {
-    /// Whether the cluster has users. Without any, it lets every client in.
+    /// The absence of users, which lets every client in.
     Open,
     /// The rules for [`ANONYMOUS`].
     Anonymous,
@@ -69,7 +69,7 @@ impl Catalog {
     fn digest(&self, basis: &Basis) -> [u8; 32] {
         let mut bytes = Writer::default();
         let (user, principals): (_, &[&str]) = match basis {
-            Basis::Open => return Sha256::digest([u8::from(!self.users.is_empty())]).into(),
+            Basis::Open => return Sha256::digest([u8::from(self.has_users())]).into(),
             Basis::Anonymous => (None, &[ANONYMOUS]),
             Basis::Account(user) => (self.user(user), &[]),
             Basis::AccountAndRules(user) => (self.user(user), &[user, EVERYBODY]),

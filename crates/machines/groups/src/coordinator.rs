@@ -1,4 +1,4 @@
-//! All groups of a node: finds the group that an input is for, and keeps the time.
+//! Routes each input to its group, and manages the groups' timers.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -15,11 +15,10 @@ use crate::{
     StateRecord, Ticket, Token,
 };
 
-/// The coordinator of all groups of a node. Made by [`Restoring`](crate::Restoring).
+/// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
 ///
-/// The host hands in everything with [`handle`](Self::handle), carries out what
-/// [`poll`](Self::poll) says until it says nothing, and comes back with [`Input::Tick`] at
-/// [`deadline`](Self::deadline) at the latest.
+/// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no
+/// later than [`deadline`](Self::deadline).
 #[derive(Debug)]
 pub struct Coordinator {
     options: Options,
@@ -63,10 +62,11 @@ impl Coordinator {
         this
     }
 
-    /// Takes in what has happened at `now`. A time before the last one is taken for the last one.
+    /// Fires the timers that are due, then handles `input`. Time never goes back: an earlier `now` counts as the
+    /// previous one.
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.now = self.now.max(now);
-        self.do_what_is_due();
+        self.fire_due_timers();
         match input {
             Input::Request { token, request } => self.on_request(token, request),
             Input::PartitionsChanged { topic, name, count } => {
@@ -78,28 +78,28 @@ impl Coordinator {
         }
     }
 
-    /// The next thing to do, in order.
+    /// Returns the next output, in order.
     pub fn poll(&mut self) -> Option<Output> {
         self.out.pop()
     }
 
-    /// When something will be due. It may turn out that nothing is.
+    /// Returns the time of the next timer, which may turn out to have nothing to do.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Everything that is known to be on disk, for writing the internal topic again. Writes on
-    /// their way are not in it: append them behind.
+    /// Returns all persisted state, for compacting the internal topic. In-flight writes are not included, and must be
+    /// appended after it.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         self.groups.values().flat_map(Group::live_records)
     }
 
-    fn do_what_is_due(&mut self) {
+    fn fire_due_timers(&mut self) {
         let due = self.timers.iter().take_while(|(at, _)| *at <= self.now);
         let due: Vec<GroupName> = due.map(|(_, name)| name.clone()).collect();
         for name in due {
-            self.with_group(&name, Group::on_time);
+            self.with_group(&name, Group::on_timer);
         }
     }
 
@@ -108,25 +108,25 @@ impl Coordinator {
             Request::Join(join) => self.on_join(token, join),
             Request::Sync(sync) => {
                 let name = sync.group.clone();
-                self.ask(token, &name, Error::UnknownMember, |g, cx| {
+                self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
                     g.sync(cx, token, sync);
                 });
             }
             Request::Heartbeat { group, fence } => {
                 let beat = |g: &mut Group, cx: &mut Context<'_>| g.heartbeat(cx, token, &fence);
-                self.ask(token, &group, Error::UnknownMember, beat);
+                self.dispatch(token, &group, Error::UnknownMember, beat);
             }
             Request::Leave(leave) => self.on_leave(token, leave),
             Request::Commit(commit) => self.on_commit(token, commit),
             Request::Begin(begin) => {
                 let name = begin.group.clone();
-                self.ask(token, &name, Error::UnknownMember, |g, cx| {
+                self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
                     g.begin(cx, token, begin);
                 });
             }
             Request::LateCommit(commit) => {
                 let name = commit.group.clone();
-                self.ask(token, &name, Error::GroupNotFound, |g, cx| {
+                self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
                     g.store_commits(cx, token, None, commit.offsets);
                 });
             }
@@ -149,7 +149,7 @@ impl Coordinator {
                 self.out.reply(token, Ok(Answer::List(list)));
             }
             Request::DeleteGroup(name) => {
-                self.ask(token, &name, Error::GroupNotFound, |g, cx| {
+                self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
                     g.delete(cx, token);
                 });
             }
@@ -159,11 +159,11 @@ impl Coordinator {
     fn on_join(&mut self, token: Token, join: Join) {
         let name = join.group.clone();
         if join.member.is_none()
-            && let Err(error) = self.make_group(&name)
+            && let Err(error) = self.ensure_group(&name)
         {
             return self.out.refuse(token, error);
         }
-        self.ask(token, &name, Error::UnknownMember, |g, cx| {
+        self.dispatch(token, &name, Error::UnknownMember, |g, cx| {
             g.join(cx, token, join);
         });
     }
@@ -184,11 +184,11 @@ impl Coordinator {
     fn on_commit(&mut self, token: Token, commit: CommitRequest) {
         let name = commit.group.clone();
         if commit.fence.is_none()
-            && let Err(error) = self.make_group(&name)
+            && let Err(error) = self.ensure_group(&name)
         {
             return self.out.refuse(token, error);
         }
-        self.ask(token, &name, Error::GroupNotFound, |g, cx| {
+        self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
             g.commit(cx, token, commit);
         });
     }
@@ -229,8 +229,8 @@ impl Coordinator {
         }
     }
 
-    /// Makes the group unless it exists. One that stays vacant is gone after the request.
-    fn make_group(&mut self, name: &GroupName) -> Result<(), Error> {
+    /// Creates the group unless it exists. If it is still vacant after the request, it is dropped again.
+    fn ensure_group(&mut self, name: &GroupName) -> Result<(), Error> {
         if self.groups.contains_key(name) {
             return Ok(());
         }
@@ -242,8 +242,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Passes a request on to its group, or refuses it with `missing`.
-    fn ask(
+    /// Runs `request` on the named group, or replies with `missing` if there is no such group.
+    fn dispatch(
         &mut self,
         token: Token,
         name: &GroupName,
@@ -257,7 +257,7 @@ impl Coordinator {
         }
     }
 
-    /// Lets something happen to a group, and keeps the timers in step.
+    /// Runs `event` on a group, then updates the group's timer and drops the group if it is vacant.
     fn with_group(&mut self, name: &GroupName, event: impl FnOnce(&mut Group, &mut Context<'_>)) {
         let (groups, mut cx) = self.context();
         let Some(group) = groups.get_mut(name) else {
@@ -285,7 +285,7 @@ impl Coordinator {
         }
     }
 
-    /// The groups, and what each of them needs from the rest of the coordinator.
+    /// Borrows the groups and their [`Context`] at the same time.
     fn context(&mut self) -> (&mut BTreeMap<GroupName, Group>, Context<'_>) {
         let cx = Context {
             now: self.now,

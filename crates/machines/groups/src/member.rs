@@ -1,4 +1,4 @@
-//! The members of one group, and the sums over them that must not be recounted each time.
+//! A group's members, with running totals over them.
 
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
@@ -10,8 +10,8 @@ use model::Instant;
 use model::limits::REBALANCE_TIMEOUT_MAX;
 
 use crate::{
-    Assignment, Assigns, Error, InstanceId, Join, MemberDescription, MemberId, StoredMember,
-    Ticket, Token,
+    Assignment, Error, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
+    StoredMember, Ticket, Token,
 };
 
 #[derive(Debug)]
@@ -22,28 +22,29 @@ pub(crate) struct Member {
     host: Arc<str>,
     pub(crate) session_timeout: Duration,
     pub(crate) rebalance_timeout: Duration,
-    pub(crate) assigns: Assigns,
+    pub(crate) subscription: MemberSubscription,
     pub(crate) assignment: Assignment,
     pub(crate) waiting: Waiting,
-    /// When the member is taken for dead, unless it waits for us.
+    /// The session deadline. It does not apply while the member waits for a reply.
     pub(crate) expires: Instant,
 }
 
-/// What a member waits for. One that waits cannot speak, so its silence is no sign of death.
+/// The event that a member's parked request waits for. A waiting member cannot send heartbeats, so its session does not
+/// expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Waiting {
-    /// Nothing: it must be heard from.
+    /// No parked request, so the session timer runs.
     No,
     /// The end of the join phase.
     Join(Token),
     /// The leader's assignment.
     Sync(Token),
-    /// An answer that is ready and goes out with this write.
+    /// The completion of this write. The reply is already queued.
     Write(Ticket),
 }
 
 impl Waiting {
-    /// The request that is unanswered and would be forgotten.
+    /// Returns the token of a parked request that has no reply queued yet.
     pub(crate) const fn token(self) -> Option<Token> {
         match self {
             Self::Join(token) | Self::Sync(token) => Some(token),
@@ -61,7 +62,7 @@ impl Member {
             host: join.host,
             session_timeout: join.session_timeout,
             rebalance_timeout: join.rebalance_timeout.min(REBALANCE_TIMEOUT_MAX),
-            assigns: join.assigns,
+            subscription: join.subscription,
             assignment: Assignment::None,
             waiting: Waiting::No,
             expires: Instant::ZERO,
@@ -76,7 +77,7 @@ impl Member {
             host: stored.host.clone(),
             session_timeout: stored.session_timeout,
             rebalance_timeout: stored.rebalance_timeout,
-            assigns: stored.assigns.clone(),
+            subscription: stored.subscription.clone(),
             assignment: stored.assignment.clone(),
             waiting: Waiting::No,
             expires: now.after(stored.session_timeout),
@@ -91,7 +92,7 @@ impl Member {
             host: self.host.clone(),
             session_timeout: self.session_timeout,
             rebalance_timeout: self.rebalance_timeout,
-            assigns: self.assigns.clone(),
+            subscription: self.subscription.clone(),
             assignment: self.assignment.clone(),
         }
     }
@@ -102,36 +103,35 @@ impl Member {
             instance: self.instance.clone(),
             client: self.client.clone(),
             host: self.host.clone(),
-            topics: self.assigns.topics().clone(),
+            topics: self.subscription.topics().clone(),
             metadata: protocol
-                .map(|name| self.assigns.metadata(name))
+                .map(|name| self.subscription.metadata(name))
                 .unwrap_or_default(),
             assignment: self.assignment.clone(),
         }
     }
 
-    /// Whether the member waits in the join phase.
     pub(crate) const fn is_joining(&self) -> bool {
         matches!(self.waiting, Waiting::Join(_))
     }
 
-    /// Whether silence since `expires` means death.
+    /// Returns true if the session deadline has passed and no request is parked.
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
         self.waiting == Waiting::No && self.expires <= now
     }
 
-    /// Like [`Join::size`].
+    /// Returns the approximate stored size, like [`Join::size`].
     pub(crate) fn size(&self) -> usize {
-        self.client.len() + self.host.len() + self.assigns.size()
+        self.client.len() + self.host.len() + self.subscription.size()
     }
 }
 
-/// All members. Every change goes through here, so the sums stay true.
+/// All members of a group. Every change goes through this type, which keeps the totals correct.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     by_id: BTreeMap<MemberId, Member>,
     statics: BTreeMap<InstanceId, MemberId>,
-    /// How many by-client members offer each protocol.
+    /// The number of `ByClient` members that support each protocol.
     offers: BTreeMap<Arc<str>, usize>,
     by_client: usize,
     joining: usize,
@@ -170,17 +170,16 @@ impl Members {
         self.bytes
     }
 
-    /// How many wait in the join phase.
     pub(crate) const fn joining(&self) -> usize {
         self.joining
     }
 
-    /// Whether the coordinator must assign: somebody wants to be told.
-    pub(crate) fn want_server(&self) -> bool {
+    /// Returns true if any member is `ByServer`, so that the coordinator must assign.
+    pub(crate) fn needs_server_assignment(&self) -> bool {
         self.by_client < self.len()
     }
 
-    /// The protocols that every by-client member offers.
+    /// Returns the protocols that every `ByClient` member supports.
     pub(crate) fn common_protocols(&self) -> impl Iterator<Item = &Arc<str>> {
         self.offers
             .iter()
@@ -188,30 +187,34 @@ impl Members {
             .map(|(name, _)| name)
     }
 
-    /// Whether somebody with `assigns` can be in one group with all members but `except`.
-    pub(crate) fn is_compatible(&self, assigns: &Assigns, except: Option<&MemberId>) -> bool {
+    /// Returns true if `subscription` shares a protocol with all members other than `except`.
+    pub(crate) fn is_compatible(
+        &self,
+        subscription: &MemberSubscription,
+        except: Option<&MemberId>,
+    ) -> bool {
         let except = except.and_then(|id| self.get(id));
         let mut others = self.iter().filter(|m| except.is_none_or(|e| e.id != m.id));
         let Some(other) = others.next() else {
             return true;
         };
-        // All members have one protocol type, so any of them speaks for the rest.
-        if other.assigns.protocol_type() != assigns.protocol_type() {
+        // All members have the same protocol type, so checking one is enough.
+        if other.subscription.protocol_type() != subscription.protocol_type() {
             return false;
         }
-        let mine = except.map_or(&[][..], |member| member.assigns.protocols());
+        let mine = except.map_or(&[][..], |member| member.subscription.protocols());
         let of_except = |name: &str| usize::from(mine.iter().any(|(own, _)| **own == *name));
         let needed = self.by_client - usize::from(!mine.is_empty());
         let offered = |name: &str| self.offers.get(name).copied().unwrap_or(0) - of_except(name);
-        assigns.is_by_server()
+        subscription.is_by_server()
             || needed == 0
-            || assigns
+            || subscription
                 .protocols()
                 .iter()
                 .any(|(name, _)| offered(name) == needed)
     }
 
-    /// Who `member` and `instance` name together.
+    /// Checks that the member exists, and that `instance`, if given, belongs to it.
     pub(crate) fn check(
         &self,
         member: &MemberId,
@@ -232,10 +235,7 @@ impl Members {
     }
 
     pub(crate) fn insert(&mut self, member: Member) {
-        assert!(
-            !self.by_id.contains_key(&member.id),
-            "a member id is given out once"
-        );
+        assert!(!self.by_id.contains_key(&member.id), "duplicate member id");
         if let Some(instance) = &member.instance {
             self.statics.insert(instance.clone(), member.id.clone());
         }
@@ -252,7 +252,7 @@ impl Members {
         Some(member)
     }
 
-    /// What a member that joins again says of itself. Its id, instance and share stay.
+    /// Updates a member from its rejoin request. Keeps its id, instance id and assignment.
     pub(crate) fn update(&mut self, id: &MemberId, join: Join) {
         let Some(old) = self.remove(id) else { return };
         let mut member = Member::new(
@@ -274,7 +274,7 @@ impl Members {
         }
     }
 
-    /// Changes what a member waits for. Returns the request that is thereby given up.
+    /// Sets what a member waits for. Returns the token of the parked request that this replaces.
     pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Option<Token> {
         let member = self.by_id.get_mut(id)?;
         self.joining -= usize::from(member.is_joining());
@@ -283,7 +283,7 @@ impl Members {
         before.token()
     }
 
-    /// The member was heard from. Returns when it will be taken for dead.
+    /// Restarts the member's session timer, and returns the new deadline.
     pub(crate) fn touch(&mut self, id: &MemberId, now: Instant) -> Option<Instant> {
         let member = self.by_id.get_mut(id)?;
         member.expires = now.after(member.session_timeout);
@@ -293,8 +293,8 @@ impl Members {
     fn count(&mut self, member: &Member) {
         self.bytes += member.size();
         self.joining += usize::from(member.is_joining());
-        self.by_client += usize::from(!member.assigns.is_by_server());
-        for (name, _) in member.assigns.protocols() {
+        self.by_client += usize::from(!member.subscription.is_by_server());
+        for (name, _) in member.subscription.protocols() {
             *self.offers.entry(name.clone()).or_insert(0) += 1;
         }
     }
@@ -302,8 +302,8 @@ impl Members {
     fn discount(&mut self, member: &Member) {
         self.bytes -= member.size();
         self.joining -= usize::from(member.is_joining());
-        self.by_client -= usize::from(!member.assigns.is_by_server());
-        for (name, _) in member.assigns.protocols() {
+        self.by_client -= usize::from(!member.subscription.is_by_server());
+        for (name, _) in member.subscription.protocols() {
             if let Entry::Occupied(mut count) = self.offers.entry(name.clone()) {
                 *count.get_mut() -= 1;
                 if *count.get() == 0 {

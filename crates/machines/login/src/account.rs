@@ -1,4 +1,4 @@
-//! What the catalog stores of a user. Values are encoded as in [`wire::codec`].
+//! The credential that the catalog stores for a user. Values are encoded as in [`wire::codec`].
 //!
 //! ```text
 //! account    01 · is admin: bool · password: option keys · tokens: list of token
@@ -15,7 +15,7 @@ use crate::{Hash, PasswordKeys, ScramKeys};
 
 const VERSION: u8 = 1;
 
-/// How a user logs in, and whether rules apply to it.
+/// A user's password keys, tokens and administrator flag.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Account {
     /// An administrator may do everything, whatever the rules say.
@@ -26,23 +26,21 @@ pub struct Account {
     pub tokens: Vec<TokenEntry>,
 }
 
-/// One token of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenEntry {
     /// Unique among the user's tokens.
     pub name: String,
     /// See [`Token::hash`](crate::Token::hash).
     pub hash: Hash,
-    /// When it was created.
     pub created: Timestamp,
-    /// From when on it is refused.
+    /// The time from which the token is rejected.
     pub expires: Option<Timestamp>,
 }
 
 #[derive(Debug)]
-struct Stored;
+struct CredentialFormat;
 
-impl Format for Stored {
+impl Format for CredentialFormat {
     const NAME: &str = "the format of credentials";
     const LIST_MAX: usize = TOKENS_PER_USER_MAX;
 }
@@ -50,7 +48,7 @@ impl Format for Stored {
 type Keys256 = ScramKeys<32>;
 type Keys512 = ScramKeys<64>;
 
-coded! { Stored:
+coded! { CredentialFormat:
     struct Account { is_admin, password, tokens }
     struct PasswordKeys { salt, iterations, sha256, sha512 => |it| it.iterations > 0 }
     struct Keys256 { stored, server }
@@ -59,18 +57,22 @@ coded! { Stored:
 }
 
 impl Account {
-    /// The credential for the catalog.
+    /// Encodes the account as a catalog credential.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        Writer::<Stored>::default().u8(VERSION).put(self).finish()
+        Writer::<CredentialFormat>::default()
+            .u8(VERSION)
+            .put(self)
+            .finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
     pub fn decode(credential: &[u8]) -> Result<Self, DecodeError> {
-        Reader::<Stored>::new(credential).version(VERSION)?.last()
+        Reader::<CredentialFormat>::new(credential)
+            .version(VERSION)?
+            .last()
     }
 
-    /// The token with this hash, expired or not.
+    /// Returns the token with this hash, even if it has expired.
     #[must_use]
     pub fn token(&self, hash: &Hash) -> Option<&TokenEntry> {
         self.tokens.iter().find(|token| token.hash == *hash)
@@ -78,7 +80,6 @@ impl Account {
 }
 
 impl TokenEntry {
-    /// Whether its time is over.
     #[must_use]
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|end| end <= now)
@@ -91,7 +92,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     fn fullest() -> Account {
         let token = TokenEntry {
@@ -102,7 +103,7 @@ mod tests {
         };
         Account {
             is_admin: true,
-            password: Some(PasswordKeys::new("secret", &Counting::default())),
+            password: Some(PasswordKeys::new("secret", &CountingEntropy::default())),
             tokens: vec![token; TOKENS_PER_USER_MAX],
         }
     }
@@ -132,7 +133,7 @@ mod tests {
         })]
 
         #[test]
-        fn only_its_own_encoding_is_read(at in 0..330_usize, byte: u8) {
+        fn the_encoding_is_canonical(at in 0..330_usize, byte: u8) {
             let mut account = fullest();
             account.tokens.truncate(1);
             let mut bytes = account.encode();

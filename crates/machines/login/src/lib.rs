@@ -1,8 +1,8 @@
-//! Who a client is, and what it may do. Pure: time and randomness are parameters.
+//! Authentication and authorization of clients. Time and randomness are parameters, and there is no I/O.
 //!
-//! A door turns what a client sent into a [`Proof`]. It is checked against the user's [`Account`], which the catalog
-//! stores as the credential. [`Verified`] and [`Rejected`] spare a second check of a password, and a [`Throttle`] slows
-//! down guessing. [`Rules`] say what the user may do.
+//! A door parses a client's credentials into a [`Proof`], which is checked against the user's [`Account`] in the
+//! catalog. [`VerifiedLogins`] and [`RejectedLogins`] cache the results of password checks, and a [`Throttle`] slows
+//! down guessing. [`Rules`] evaluates the ACL rules.
 
 mod account;
 mod advice;
@@ -23,14 +23,14 @@ pub use names::{
     check_user_name, operation_name, parse_operation, parse_pattern, pattern_parts,
 };
 pub use proof::{Proof, Secret};
-pub use rejected::{Attempt, Rejected, Rejection};
+pub use rejected::{Attempt, RejectedLogins, Rejection};
 pub use rules::{Resource, Rules};
 pub use scram::{PasswordKeys, ScramKeys};
 pub use throttle::Throttle;
 pub use token::Token;
-pub use verified::Verified;
+pub use verified::VerifiedLogins;
 
-/// The result of SHA-256.
+/// A SHA-256 digest.
 pub type Hash = [u8; 32];
 
 fn array<const N: usize>(digest: impl AsRef<[u8]>) -> [u8; N] {
@@ -43,13 +43,13 @@ fn sha256(bytes: &[u8]) -> Hash {
     array(ring::digest::digest(&ring::digest::SHA256, bytes))
 }
 
-/// Randomness from a seed.
+/// A deterministic entropy source for tests.
 #[cfg(test)]
 #[derive(Debug, Default)]
-struct Counting(std::sync::atomic::AtomicU8);
+struct CountingEntropy(std::sync::atomic::AtomicU8);
 
 #[cfg(test)]
-impl model::Entropy for Counting {
+impl model::Entropy for CountingEntropy {
     fn fill(&self, bytes: &mut [u8]) {
         bytes.fill_with(|| self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed));
     }

@@ -1,7 +1,7 @@
-//! Logins that were refused, so that repeating one is not treated as a new guess.
+//! A cache of rejected logins, so that a repeated login does not count as a new guess.
 //!
-//! Programs that still have an old password send it again and again. Counting each attempt would keep the
-//! [`Throttle`](crate::Throttle) closed for all clients that share their address, also for those with the right password.
+//! Programs with an outdated password retry it constantly. Counting each retry would make the
+//! [`Throttle`](crate::Throttle) delay every client at the same address, including clients with the right password.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -14,30 +14,28 @@ use ring::hmac;
 use crate::throttle::network_of;
 use crate::{Hash, PasswordKeys, Proof, array};
 
-/// How often a repeated failure is logged.
+/// The interval between log lines for a repeated failure.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A bounded cache of refused logins, as keyed hashes, each with the time when it was last logged.
 #[derive(Debug)]
-pub struct Rejected {
+pub struct RejectedLogins {
     key: hmac::Key,
     recent: HashMap<Hash, Instant>,
-    /// Dropped when `recent` is full again.
+    /// The previous generation, dropped when `recent` fills up again.
     older: HashMap<Hash, Instant>,
 }
 
 /// One login attempt. Two are the same if they have the same network, proof and password keys.
 #[derive(Debug, Clone, Copy)]
 pub struct Attempt<'a> {
-    /// The client's address.
     pub client: IpAddr,
-    /// The client's claim.
     pub proof: &'a Proof,
     /// The current keys of the claimed user, so that a wrong password is checked again after a password change.
     pub keys: Option<&'a PasswordKeys>,
 }
 
-/// How a failure relates to earlier ones.
+/// The classification of a failed login as new or repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
     /// A new guess, which counts against the throttle.
@@ -48,7 +46,7 @@ pub enum Rejection {
     Repeat,
 }
 
-impl Rejected {
+impl RejectedLogins {
     /// Creates an empty cache with a random key.
     pub fn new(entropy: &dyn Entropy) -> Self {
         let mut key = [0; 32];
@@ -106,7 +104,7 @@ impl Rejected {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Counting;
+    use crate::CountingEntropy;
 
     const START: Instant = Instant::from_nanos(0);
 
@@ -121,9 +119,12 @@ mod tests {
 
     #[test]
     fn a_failure_holds_for_its_network_name_password_and_keys() {
-        let entropy = Counting::default();
+        let entropy = CountingEntropy::default();
         let [keys, changed] = [(); 2].map(|()| PasswordKeys::new("new", &entropy));
-        let (mut rejected, old) = (Rejected::new(&entropy), Proof::of_password("ann", "old"));
+        let (mut rejected, old) = (
+            RejectedLogins::new(&entropy),
+            Proof::of_password("ann", "old"),
+        );
         rejected.record(START, attempt("2001:db8::1", &old, Some(&keys)));
         let rows = [
             ("2001:db8::1", "ann", "old", Some(&keys), true),
@@ -144,7 +145,7 @@ mod tests {
     #[test]
     fn a_repeat_is_logged_once_a_minute() {
         use Rejection::*;
-        let mut rejected = Rejected::new(&Counting::default());
+        let mut rejected = RejectedLogins::new(&CountingEntropy::default());
         let old = Proof::of_password("ann", "old");
         let seen = [0, 1, 59, 60, 61].map(|seconds| {
             let now = START.after(Duration::from_secs(seconds));
@@ -155,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_guesses_neither_grows_the_cache_nor_evicts_a_repeated_attempt() {
-        let mut rejected = Rejected::new(&Counting::default());
+        let mut rejected = RejectedLogins::new(&CountingEntropy::default());
         let old = Proof::of_password("ann", "old");
         let repeated = attempt("192.0.2.1", &old, None);
         rejected.record(START, repeated);

@@ -1,14 +1,14 @@
-//! Topics whose batches are signed, and the keys of the nodes that sign.
+//! Commands for signed topics and the nodes' signing keys.
 
 use alloc::string::ToString;
 use alloc::sync::Arc;
 
 use model::{NodeId, TopicId};
 
-use super::choose;
+use super::{limit, set_membership};
 use crate::{Catalog, Outcome, PublicKey, Refusal};
 
-/// A node gets a new key with a new disk, which is rare.
+/// A node gets a new key only with a new disk, so this limit is generous.
 const KEYS_PER_NODE_MAX: usize = 64;
 
 impl Catalog {
@@ -16,13 +16,13 @@ impl Catalog {
         if self.is_signed(id) == is_on {
             return Ok(Outcome::Done);
         }
-        // Batches that are there have no signature, and nobody would take them.
+        // The existing batches are unsigned, so every node would reject them.
         if self.topic_by_id(id).is_some() || self.is_deleted(id) {
             return Err(Refusal::Invalid(
                 "whether a topic is signed is chosen when it is made".to_string(),
             ));
         }
-        choose(&mut self.signed, id, is_on);
+        set_membership(&mut self.signed, id, is_on);
         self.changed();
         Ok(Outcome::Done)
     }
@@ -33,7 +33,7 @@ impl Catalog {
             return Ok(Outcome::Done);
         }
         if self.keys_of(slot).count() >= KEYS_PER_NODE_MAX {
-            return Err(Refusal::Limit("the node has had too many keys".to_string()));
+            return Err(limit("the node has had too many keys".to_string()));
         }
         Arc::make_mut(&mut self.keys).insert((slot, key));
         self.changed();

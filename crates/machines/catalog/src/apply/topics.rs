@@ -1,4 +1,4 @@
-//! Topics that are made, changed and deleted.
+//! Commands that create, configure and delete topics.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -15,16 +15,16 @@ use model::{
 };
 use overlay::placement::{Candidate, Member, place};
 
-use super::{check_count, choose, limit, loss::next};
+use super::{limit, loss::next, set_membership, too_many};
 use crate::{
-    Catalog, CopyChanges, CopySettings, NodeState, Outcome, PartitionState, Refusal, Topic,
-    TopicChanges, TopicSettings,
+    Catalog, Limit, NodeState, Outcome, PartitionState, Refusal, ReplicationChanges,
+    ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
 
-/// The first version of commands and messages with gossiped topics.
+/// The first protocol version with gossip topics.
 const VERSION_OF_GOSSIP: u8 = 3;
 
-/// A topic that is asked for, as [`crate::Command::CreateTopic`] has it.
+/// The parameters of a topic to create.
 #[derive(Debug)]
 pub(super) struct NewTopic<'a> {
     pub(super) id: TopicId,
@@ -35,27 +35,23 @@ pub(super) struct NewTopic<'a> {
     pub(super) settings: &'a TopicSettings,
     pub(super) created: Timestamp,
     pub(super) places: Placement<'a>,
-    /// How many copies it is to have, if that was said.
+    /// The replication factor, if the request set one explicitly.
     pub(super) fixed: Option<u16>,
 }
 
-/// Where the partitions of a new topic go.
+/// The way to assign a new topic's partitions to nodes.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Placement<'a> {
-    /// All to this node.
+    /// All partitions on this node.
     AllOn(NodeId),
-    /// Where there is least, by the rules of `overlay`.
-    Drawn,
-    /// Where the command says.
-    Chosen(&'a [Vec<NodeId>]),
+    /// On the least loaded nodes, as chosen by [`overlay::placement`].
+    Balanced,
+    /// The replica sets given in the command.
+    Explicit(&'a [Vec<NodeId>]),
 }
 
 impl Catalog {
-    /// On which nodes the partitions of a new topic would be placed now: for each those that keep a
-    /// copy, the home first.
-    ///
-    /// # Errors
-    /// [`Refusal::Partitions`], [`Refusal::NoPlace`] or [`Refusal::Limit`].
+    /// Returns the replica set that each partition of a new topic would get now, preferred leader first.
     pub fn preview(
         &self,
         topic: TopicId,
@@ -72,7 +68,7 @@ impl Catalog {
 
     pub(super) fn create(&mut self, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
         if let Some(present) = self.topic_by_id(new.id) {
-            return made_already(present, new);
+            return existing_topic(present, new);
         }
         if self.is_deleted(new.id) {
             return Err(Refusal::Stale);
@@ -83,26 +79,28 @@ impl Catalog {
         new.check(self.version)?;
         self.check_room(new.partitions)?;
         let places = match new.places {
-            Placement::AllOn(home) if self.node(home).is_none() => {
-                return Err(Refusal::UnknownNode(home));
+            Placement::AllOn(preferred_leader) if self.node(preferred_leader).is_none() => {
+                return Err(Refusal::UnknownNode(preferred_leader));
             }
-            Placement::AllOn(home) => (0..new.partitions).map(|_| vec![home]).collect(),
-            Placement::Drawn => self.preview(new.id, new.partitions, new.copies)?,
-            Placement::Chosen(places) => {
+            Placement::AllOn(preferred_leader) => (0..new.partitions)
+                .map(|_| vec![preferred_leader])
+                .collect(),
+            Placement::Balanced => self.preview(new.id, new.partitions, new.copies)?,
+            Placement::Explicit(places) => {
                 places
                     .iter()
-                    .try_for_each(|place| self.check_place(place))?;
+                    .try_for_each(|place| self.check_replica_set(place))?;
                 places.to_vec()
             }
         };
         if new.fixed.is_some() {
-            let settings = CopySettings {
+            let settings = ReplicationSettings {
                 copies: new.fixed,
                 in_sync_min: None,
             };
             self.copies.insert_mut(new.id, settings);
         }
-        let partitions = places.into_iter().map(first_state).map(Arc::new);
+        let partitions = places.into_iter().map(initial_state).map(Arc::new);
         let topic = Topic {
             id: new.id,
             name: new.name.clone(),
@@ -122,8 +120,8 @@ impl Catalog {
         if self.topic_by_id(id).is_none() {
             return Err(Refusal::UnknownTopic);
         }
-        for former in self.before(id) {
-            self.forget_topic(former);
+        for predecessor in self.before(id) {
+            self.forget_topic(predecessor);
         }
         self.forget_topic(id);
         self.changed();
@@ -132,7 +130,7 @@ impl Catalog {
 
     pub(super) fn discard(&mut self, id: TopicId) -> Outcome {
         if !self.is_id_used(id) {
-            choose(&mut self.signed, id, false);
+            set_membership(&mut self.signed, id, false);
             self.deleted.insert_mut(id);
             self.changed();
         }
@@ -151,14 +149,14 @@ impl Catalog {
             self.successions.remove_mut(&id);
             self.preceded.remove_mut(&after.next);
         }
-        choose(&mut self.compacted, id, false);
-        choose(&mut self.signed, id, false);
+        set_membership(&mut self.compacted, id, false);
+        set_membership(&mut self.signed, id, false);
         self.deleted.insert_mut(id);
-        // With the command that deletes it.
+        // The caller increments the revision.
         self.touched.note(self.revision.saturating_add(1), id);
     }
 
-    /// With the topics that had its name before.
+    /// Turns compaction on or off for a topic and its predecessors.
     pub(super) fn compact(&mut self, id: TopicId, is_on: bool) -> Result<Outcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         if self.is_compacted(id) == is_on {
@@ -171,7 +169,7 @@ impl Catalog {
             ));
         }
         for id in self.before(id).into_iter().chain([id]) {
-            choose(&mut self.compacted, id, is_on);
+            set_membership(&mut self.compacted, id, is_on);
         }
         let topic = Topic {
             changed: self.changed(),
@@ -192,14 +190,14 @@ impl Catalog {
             return Ok(Outcome::Topic(topic));
         }
         let changed = self.changed();
-        for former in self.before(id) {
-            if let Some(former) = self.topic_by_id(former).cloned() {
+        for predecessor in self.before(id) {
+            if let Some(predecessor) = self.topic_by_id(predecessor).cloned() {
                 let settings = settings.clone();
-                let former = Topic::clone(&former);
+                let predecessor = Topic::clone(&predecessor);
                 self.put_topic(Topic {
                     settings,
                     changed,
-                    ..former
+                    ..predecessor
                 });
             }
         }
@@ -211,19 +209,19 @@ impl Catalog {
         Ok(Outcome::Topic(self.put_topic(topic)))
     }
 
-    pub(super) fn configure_copies(
+    pub(super) fn configure_replication(
         &mut self,
         id: TopicId,
-        changes: &CopyChanges,
+        changes: &ReplicationChanges,
     ) -> Result<Outcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
-        let before = self.copies_of(id);
+        let before = self.replication_of(id);
         let settings = before.with(changes);
         settings.check()?;
         if settings == before {
             return Ok(Outcome::Topic(topic));
         }
-        if settings == CopySettings::default() {
+        if settings == ReplicationSettings::default() {
             self.copies.remove_mut(&id);
         } else {
             self.copies.insert_mut(id, settings);
@@ -243,10 +241,10 @@ impl Catalog {
         isr: &[NodeId],
     ) -> Result<Outcome, Refusal> {
         self.change_partition(partition, expected_epoch, |catalog, state| {
-            if !state.can_be(leader, isr) {
+            if !state.is_valid_isr(leader, isr) {
                 return Err(Refusal::InvalidPartition);
             }
-            // It was in sync a moment ago, and is down.
+            // A node that was fenced after it caught up must not join the ISR.
             let is_down = |id: &NodeId| catalog.node(*id).is_some_and(|node| node.fenced);
             if isr.iter().any(|id| is_down(id) && !state.isr.contains(id)) {
                 return Err(Refusal::Stale);
@@ -260,7 +258,7 @@ impl Catalog {
         })
     }
 
-    /// Changes one partition, if it is still as the caller has seen it.
+    /// Changes one partition if its epoch is still `expected_epoch`.
     pub(super) fn change_partition(
         &mut self,
         partition: PartitionId,
@@ -285,7 +283,7 @@ impl Catalog {
         Ok(Outcome::Topic(self.put_topic(topic)))
     }
 
-    /// Where these partitions would be placed, by the nodes' present loads.
+    /// Chooses replica sets for `partitions` based on the nodes' current load.
     pub(super) fn places(
         &self,
         partitions: &[PartitionId],
@@ -318,7 +316,7 @@ impl Catalog {
                     id: node.id,
                     rack: node.rack.as_deref(),
                 },
-                leads: load.homes,
+                leads: load.preferred_leads,
                 holds: load.holds,
                 room: PARTITIONS_PER_NODE_MAX.saturating_sub(load.holds),
             }
@@ -327,12 +325,15 @@ impl Catalog {
     }
 
     fn check_room(&self, partitions: u32) -> Result<(), Refusal> {
-        check_count("topics", self.topics.size(), TOPICS_MAX)?;
+        if self.topics.size() >= TOPICS_MAX {
+            let message = too_many("topics", TOPICS_MAX);
+            return Err(Refusal::Limit(Limit::Topics(message)));
+        }
         let ever = self.topics.size() + self.deleted.size();
         if ever >= TOPICS_EVER_MAX {
-            return Err(limit(format!(
+            return Err(Refusal::Limit(Limit::Topics(format!(
                 "this cluster has made {ever} topics in its life, and can remember at most {TOPICS_EVER_MAX} topics; make new ones in another cluster"
-            )));
+            ))));
         }
         let present = self.partition_count();
         let after = present.saturating_add(usize::try_from(partitions).unwrap_or(usize::MAX));
@@ -362,7 +363,7 @@ impl Catalog {
 
 impl NewTopic<'_> {
     fn check(&self, version: u8) -> Result<(), Refusal> {
-        // The logs of a gossiped topic are those of the nodes that publish, and nobody agrees on them.
+        // A gossip topic has no partitions in the catalog, only an origin log on each node that publishes.
         let is_possible = match self.mode {
             Mode::Leader => (1..=PARTITIONS_PER_TOPIC_MAX).contains(&self.partitions),
             Mode::Gossip if version < VERSION_OF_GOSSIP => return Err(Refusal::Mode),
@@ -382,8 +383,8 @@ impl NewTopic<'_> {
     }
 }
 
-/// The same command has come before, or another one that drew the same identity.
-fn made_already(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
+/// Handles a creation whose topic id exists: a retry if the name matches, otherwise an id collision.
+fn existing_topic(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
     if present.name == *new.name {
         Ok(Outcome::Topic(Arc::clone(present)))
     } else {
@@ -391,8 +392,8 @@ fn made_already(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Ref
     }
 }
 
-/// A partition as it begins: empty, so all of its nodes have everything.
-fn first_state(replicas: Vec<NodeId>) -> PartitionState {
+/// Returns the state of a new partition. It is empty, so all replicas are in sync.
+fn initial_state(replicas: Vec<NodeId>) -> PartitionState {
     PartitionState {
         isr: replicas.clone(),
         leader: replicas.first().copied(),

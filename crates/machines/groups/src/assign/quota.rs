@@ -1,9 +1,8 @@
-//! Second step: how many partitions of each topic every member of a class gets.
+//! Step 2: decides how many partitions of each topic each member of a class gets.
 //!
-//! A class of *n* members that gets *p* partitions of a topic gives `p / n` of them to everybody
-//! and one *extra* to `p % n` members. So every topic is even, and all topics together are when
-//! the extras are. What remains is to choose who gets the extras: members that hold more than
-//! `p / n` already, as far as evenness allows.
+//! If a class of *n* members gets *p* partitions of a topic, every member gets `p / n`, and `p % n` members get one
+//! *extra*. So each topic is balanced, and the totals are balanced if the extras are. As far as balance allows, extras
+//! go to members that already own more than `p / n`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,7 +13,7 @@ use super::share::Shares;
 use super::{Class, Holdings};
 use crate::insert::InsertAll;
 
-/// How many partitions of a topic each member gets; members that get none may be missing.
+/// The number of a topic's partitions for each member index. Members with none may be absent.
 pub(super) type Quotas = BTreeMap<usize, u32>;
 
 pub(super) fn quotas(
@@ -26,17 +25,12 @@ pub(super) fn quotas(
     for (index, class) in classes.iter().enumerate() {
         let demands = demands(index, class, holdings, shares);
         let extras = Extras::choose(&class.members, &demands);
-        for (demand, lucky) in demands.iter().zip(&extras.of_topic) {
+        for (demand, chosen) in demands.iter().zip(&extras.of_topic) {
             let of_topic = quotas.entry(demand.topic).or_default();
-            if demand.everybody > 0 {
-                of_topic.extend(
-                    class
-                        .members
-                        .iter()
-                        .map(|member| (*member, demand.everybody)),
-                );
+            if demand.base > 0 {
+                of_topic.extend(class.members.iter().map(|member| (*member, demand.base)));
             }
-            lucky
+            chosen
                 .iter()
                 .for_each(|member| *of_topic.entry(*member).or_insert(0) += 1);
         }
@@ -44,46 +38,46 @@ pub(super) fn quotas(
     quotas
 }
 
-/// One topic's extras that look for members.
+/// One topic's partition counts within a class.
 struct Demand {
     topic: TopicId,
-    everybody: u32,
+    base: u32,
     extras: usize,
-    /// The members that hold more than everybody gets: an extra saves them a partition.
-    keen: BTreeSet<usize>,
+    /// The members that own more than the base quota. An extra lets them keep a partition.
+    preferred: BTreeSet<usize>,
 }
 
 fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) -> Vec<Demand> {
     let count = class.members.len() as u32;
-    let nobody = BTreeMap::new();
+    let no_holders = BTreeMap::new();
     let demand = |topic: &TopicId| {
         let share = shares
             .get(topic)?
             .iter()
             .find(|share| share.class == index)?;
-        let everybody = share.partitions / count;
-        let holders = holdings.get(topic).unwrap_or(&nobody);
-        let is_keen = |held: &BTreeSet<u32>| held.len() > everybody as usize;
+        let base = share.partitions / count;
+        let holders = holdings.get(topic).unwrap_or(&no_holders);
+        let is_preferred = |held: &BTreeSet<u32>| held.len() > base as usize;
         let of_class = class.members.iter();
-        let keen = of_class
-            .filter(|member| holders.get(member).is_some_and(is_keen))
+        let preferred = of_class
+            .filter(|member| holders.get(member).is_some_and(is_preferred))
             .copied();
         let extras = (share.partitions % count) as usize;
         Some(Demand {
             topic: *topic,
-            everybody,
+            base,
             extras,
-            keen: keen.insert_all(),
+            preferred: preferred.insert_all(),
         })
     };
     class.topics.iter().filter_map(demand).collect()
 }
 
-/// Who gets an extra of which topic.
+/// The distribution of extra partitions among a class's members.
 struct Extras {
-    /// For each demand, the members that get one.
+    /// For each demand, the members that get an extra.
     of_topic: Vec<BTreeSet<usize>>,
-    /// How many extras each member has, the fewest first.
+    /// Pairs of (number of extras, member), fewest first.
     ranking: BTreeSet<(usize, usize)>,
     counts: BTreeMap<usize, usize>,
 }
@@ -95,7 +89,9 @@ impl Extras {
             ranking: members.iter().map(|member| (0, *member)).insert_all(),
             counts: members.iter().map(|member| (*member, 0)).insert_all(),
         };
-        demands.iter().for_each(|demand| extras.give_keen(demand));
+        demands
+            .iter()
+            .for_each(|demand| extras.give_preferred(demand));
         for (place, demand) in demands.iter().enumerate() {
             extras.give_rest(place, demand);
         }
@@ -103,39 +99,40 @@ impl Extras {
         extras
     }
 
-    /// First the keen, those with the fewest extras before others.
-    fn give_keen(&mut self, demand: &Demand) {
+    /// Gives extras to preferred members, starting with those that have the fewest.
+    fn give_preferred(&mut self, demand: &Demand) {
         let ranked = demand
-            .keen
+            .preferred
             .iter()
             .map(|member| (self.count(*member), *member));
         let ranked: BTreeSet<(usize, usize)> = ranked.insert_all();
-        let lucky: BTreeSet<usize> = ranked
+        let chosen: BTreeSet<usize> = ranked
             .into_iter()
             .take(demand.extras)
             .map(|(_, member)| member)
             .insert_all();
-        lucky.iter().for_each(|member| self.change(*member, 1));
-        self.of_topic.push(lucky);
+        chosen.iter().for_each(|member| self.change(*member, 1));
+        self.of_topic.push(chosen);
     }
 
-    /// Then the members with the fewest.
+    /// Gives the remaining extras to the members that have the fewest.
     fn give_rest(&mut self, place: usize, demand: &Demand) {
         let Some(receivers) = self.of_topic.get_mut(place) else {
             return;
         };
         let missing = demand.extras - receivers.len();
         let free = self.ranking.iter().map(|(_, member)| *member);
-        let lucky: Vec<usize> = free
+        let chosen: Vec<usize> = free
             .filter(|member| !receivers.contains(member))
             .take(missing)
             .collect();
-        receivers.extend(&lucky);
-        lucky.into_iter().for_each(|member| self.change(member, 1));
+        receivers.extend(&chosen);
+        chosen.into_iter().for_each(|member| self.change(member, 1));
     }
 
-    /// Moves one extra from the member with the most to the one with the fewest, while they are
-    /// two apart: the one that costs the fewest partitions. Each lowers the sum of the squares.
+    /// Moves one extra from the member with the most to the member with the fewest, if they differ by at least two.
+    /// Picks the topic that reassigns the fewest partitions. Each move lowers the sum of squares, so repeating it
+    /// terminates.
     fn even_out(&mut self, demands: &[Demand]) -> Option<()> {
         let (fewest, taker) = *self.ranking.first()?;
         let (most, giver) = *self.ranking.last()?;
@@ -144,14 +141,15 @@ impl Extras {
         }
         let movable = self.of_topic.iter().zip(demands).enumerate();
         let movable =
-            movable.filter(|(_, (lucky, _))| lucky.contains(&giver) && !lucky.contains(&taker));
+            movable.filter(|(_, (chosen, _))| chosen.contains(&giver) && !chosen.contains(&taker));
         let cost = |demand: &Demand| {
-            i8::from(demand.keen.contains(&giver)) - i8::from(demand.keen.contains(&taker))
+            i8::from(demand.preferred.contains(&giver))
+                - i8::from(demand.preferred.contains(&taker))
         };
         let (place, _) = movable.min_by_key(|(_, (_, demand))| cost(demand))?;
-        let lucky = self.of_topic.get_mut(place)?;
-        lucky.remove(&giver);
-        lucky.insert(taker);
+        let chosen = self.of_topic.get_mut(place)?;
+        chosen.remove(&giver);
+        chosen.insert(taker);
         self.change(giver, -1);
         self.change(taker, 1);
         Some(())

@@ -1,4 +1,4 @@
-//! Members come, and come again.
+//! Handles join requests.
 
 use model::Instant;
 use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX};
@@ -8,7 +8,7 @@ use crate::member::{Member, Waiting};
 use crate::{Answer, CandidateMember, Error, Join, Joined, MemberId, Token};
 
 impl Group {
-    /// Lets somebody join. A refusal changes nothing, but that an id may have been reserved.
+    /// Handles a join. A refused join changes nothing, except that it may reserve a member id.
     pub(crate) fn join(&mut self, cx: &mut Context<'_>, token: Token, join: Join) {
         if let Err(error) = self.try_join(cx, token, join) {
             cx.out.refuse(token, error);
@@ -22,7 +22,7 @@ impl Group {
         mut join: Join,
     ) -> Result<(), Error> {
         check_limits(cx, &join)?;
-        join.assigns = join.assigns.deduplicated();
+        join.subscription = join.subscription.deduplicated();
         let replaced = join
             .instance
             .as_ref()
@@ -77,18 +77,18 @@ impl Group {
         let unchanged = self
             .members
             .get(id)
-            .is_some_and(|m| m.assigns == join.assigns);
+            .is_some_and(|m| m.subscription == join.subscription);
         let answered_at_once = match self.state {
             State::Completing { .. } => unchanged,
-            // A leader that joins again in peace asks to assign again.
+            // When the leader rejoins a stable group, it is requesting a rebalance.
             State::Stable => unchanged && !self.is_leading_client(id),
             State::Empty { .. } | State::Preparing { .. } => false,
         };
         self.members.update(id, join);
         if answered_at_once {
             self.wait(cx, id, Waiting::No);
-            self.heard_from(id, cx.now);
-            self.tell_joined(cx, token, id, false);
+            self.renew_session(id, cx.now);
+            self.reply_joined(cx, token, id, false);
         } else {
             self.prepare(cx);
             self.wait(cx, id, Waiting::Join(token));
@@ -97,7 +97,7 @@ impl Group {
         Ok(())
     }
 
-    /// A new process takes a static member's place. The old one is fenced from now on.
+    /// Replaces a static member by a new process with the same instance id, and fences the old process.
     fn replace_static(
         &mut self,
         cx: &mut Context<'_>,
@@ -113,8 +113,8 @@ impl Group {
         if let Some(parked) = before.waiting.token() {
             cx.out.refuse(parked, Error::FencedInstance);
         }
-        let same_wish = before.assigns.topics() == join.assigns.topics()
-            && before.assigns.is_by_server() == join.assigns.is_by_server();
+        let same_subscription = before.subscription.topics() == join.subscription.topics()
+            && before.subscription.is_by_server() == join.subscription.is_by_server();
         let new = cx.ids.next(join.instance.as_ref(), &join.client);
         let mut member = Member::new(new.clone(), join);
         member.assignment = before.assignment;
@@ -122,7 +122,7 @@ impl Group {
         if self.leader.as_ref() == Some(old) {
             self.leader = Some(new.clone());
         }
-        if self.state == State::Stable && same_wish && self.vote() == self.protocol {
+        if self.state == State::Stable && same_subscription && self.vote() == self.protocol {
             let answer = self.joined(&new, led);
             let ticket = self.store(cx, [(token, answer)].into());
             self.wait(cx, &new, Waiting::Write(ticket));
@@ -134,9 +134,10 @@ impl Group {
         Ok(())
     }
 
-    /// Whether the group can take what `join` brings, instead of what `except` has.
+    /// Checks that the joining member's protocols are compatible and its metadata fits. `except` is the member it
+    /// replaces.
     fn check_room(&self, join: &Join, except: Option<&MemberId>) -> Result<(), Error> {
-        if !self.members.is_compatible(&join.assigns, except) {
+        if !self.members.is_compatible(&join.subscription, except) {
             return Err(Error::InconsistentProtocol);
         }
         let freed = except
@@ -150,7 +151,7 @@ impl Group {
         }
     }
 
-    /// What a member is told that takes part in the present generation.
+    /// Builds the join response for a member of the current generation.
     pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> Answer {
         let member = self.members.get(id);
         let leads = self.is_leading_client(id);
@@ -158,7 +159,7 @@ impl Group {
         let candidate = |member: &Member| CandidateMember {
             member: member.id.clone(),
             instance: member.instance.clone(),
-            metadata: member.assigns.metadata(protocol),
+            metadata: member.subscription.metadata(protocol),
         };
         Answer::Joined(Joined {
             member: id.clone(),
@@ -176,8 +177,8 @@ impl Group {
         })
     }
 
-    /// Tells it, as soon as it is stored.
-    fn tell_joined(&mut self, cx: &mut Context<'_>, token: Token, id: &MemberId, skip: bool) {
+    /// Sends the join response once the membership is persisted.
+    fn reply_joined(&mut self, cx: &mut Context<'_>, token: Token, id: &MemberId, skip: bool) {
         let answer = self.joined(id, skip);
         if let Some(ticket) = self.unwritten {
             self.wait(cx, id, Waiting::Write(ticket));
@@ -185,15 +186,15 @@ impl Group {
         cx.out.reply_after(self.unwritten, (token, answer));
     }
 
-    /// Lets a member wait. A request of its that waited before is told to come again: its client
-    /// has asked again and does not wait for it any more.
+    /// Parks a member's request. An earlier parked request, which the client has abandoned, fails with
+    /// `RebalanceInProgress`.
     pub(super) fn wait(&mut self, cx: &mut Context<'_>, id: &MemberId, waiting: Waiting) {
         if let Some(given_up) = self.members.set_waiting(id, waiting) {
             cx.out.refuse(given_up, Error::RebalanceInProgress);
         }
     }
 
-    pub(super) fn heard_from(&mut self, id: &MemberId, now: Instant) {
+    pub(super) fn renew_session(&mut self, id: &MemberId, now: Instant) {
         if let Some(expires) = self.members.touch(id, now) {
             self.wake_at(expires);
         }
@@ -205,10 +206,10 @@ fn check_limits(cx: &Context<'_>, join: &Join) -> Result<(), Error> {
     if !allowed.contains(&join.session_timeout) {
         return Err(Error::InvalidSessionTimeout);
     }
-    if !join.assigns.is_by_server() && join.assigns.protocols().is_empty() {
+    if !join.subscription.is_by_server() && join.subscription.protocols().is_empty() {
         return Err(Error::InconsistentProtocol);
     }
-    if join.assigns.is_within_limits() && join.size() <= GROUP_MEMBER_BYTES_MAX {
+    if join.subscription.is_within_limits() && join.size() <= GROUP_MEMBER_BYTES_MAX {
         Ok(())
     } else {
         Err(Error::TooLarge)

@@ -1,4 +1,4 @@
-//! The leader assigns, and everybody learns its share.
+//! Handles sync requests, which distribute the leader's assignment.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::record::Assigner;
 use crate::{Answer, Assignment, Error, MemberId, Sync, Synced, Token};
 
 impl Group {
-    /// A member asks for its share, or the leader brings everybody's.
+    /// Handles a sync. The leader's request carries all assignments, and each member's response carries its own.
     pub(crate) fn sync(&mut self, cx: &mut Context<'_>, token: Token, sync: Sync) {
         if let Err(error) = self.try_sync(cx, token, sync) {
             cx.out.refuse(token, error);
@@ -26,12 +26,12 @@ impl Group {
             return Err(Error::InconsistentProtocol);
         }
         let id = sync.fence.member;
-        self.heard_from(&id, cx.now);
+        self.renew_session(&id, cx.now);
         match self.state {
             State::Empty { .. } => return Err(Error::UnknownMember),
             State::Preparing { .. } => return Err(Error::RebalanceInProgress),
             State::Completing { .. } if self.is_leading_client(&id) => {
-                self.take_assignments(cx, token, &id, sync.assignments)?;
+                self.accept_assignments(cx, token, &id, sync.assignments)?;
             }
             State::Completing { .. } => self.wait(cx, &id, Waiting::Sync(token)),
             State::Stable => {
@@ -42,7 +42,7 @@ impl Group {
         Ok(())
     }
 
-    fn take_assignments(
+    fn accept_assignments(
         &mut self,
         cx: &mut Context<'_>,
         token: Token,
@@ -63,11 +63,11 @@ impl Group {
         self.wait(cx, leader, Waiting::Sync(token));
         self.state = State::Stable;
         self.assigner = Assigner::Leader;
-        self.tell_all_synced(cx);
+        self.reply_to_syncs(cx);
         Ok(())
     }
 
-    fn tell_all_synced(&mut self, cx: &mut Context<'_>) {
+    fn reply_to_syncs(&mut self, cx: &mut Context<'_>) {
         let syncing = self
             .members
             .ids_where(|member| matches!(member.waiting, Waiting::Sync(_)));
@@ -82,7 +82,8 @@ impl Group {
         }
     }
 
-    /// The leader has not assigned in time: on without those that have not asked for their share.
+    /// Restarts the rebalance after the leader missed the deadline, and removes the dynamic members that have not
+    /// synced.
     pub(super) fn give_up_waiting_for_leader(&mut self, cx: &mut Context<'_>) {
         let missing = self
             .members

@@ -1,25 +1,24 @@
-//! Copies that are handed on.
+//! Balances replicas with chains of moves.
 //!
-//! Where a copy cannot go from a node with too many to one with too few, because that one or its rack
-//! has another copy of the partition, it may go to a third node that hands on a copy of something else.
-//! Such chains are the augmenting paths of weighted matroid intersection: the sets of nodes on which a
-//! partition may lie are the bases of a matroid, and a cheapest chain, among those the shortest, leaves
-//! every one of them a base. So where a layout with exact shares exists, chains lead to it.
+//! A replica cannot always move directly from an overloaded node to an underloaded one, because the target or its rack
+//! may already hold that partition. It can then move to a third node, which passes on a replica of another partition.
+//! Such chains are the augmenting paths of weighted matroid intersection: a partition's valid replica sets are the
+//! bases of a matroid, and the shortest of the cheapest chains keeps every set a base. So if a layout with exact shares
+//! exists, chains reach it.
 //!
-//! A step costs 1 where a copy would leave the node that has it at present, and nothing where it is still
-//! to be made: then it is made elsewhere at once.
+//! Moving an existing replica costs 1. Moving a planned replica is free, because it is simply created elsewhere.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "places of nodes are those of the layout, and the lists are as long as it has nodes"
+    reason = "node indices come from the layout, and the lists have one entry per node"
 )]
 
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::layout::{Layout, Spot};
+use super::layout::{Layout, NodeLoad};
 
-/// A copy that goes from one node to another.
+/// The move of one replica between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Step {
     partition: usize,
@@ -28,25 +27,25 @@ pub(super) struct Step {
 }
 
 impl Layout {
-    /// Takes one copy from a node of which `from` holds to one of which `to` holds, as cheaply as can be.
-    /// Whether it could for at most this cost.
-    pub(super) fn hand_on(
+    /// Shifts one replica of load from a node that matches `from` to a node that matches `to`, by the cheapest chain.
+    /// Returns false if no chain fits the budget.
+    pub(super) fn shift_load(
         &mut self,
         budget: usize,
-        from: impl Fn(&Spot) -> bool,
-        to: impl Fn(&Spot) -> bool,
+        from: impl Fn(&NodeLoad) -> bool,
+        to: impl Fn(&NodeLoad) -> bool,
     ) -> bool {
         let chain = self.cheapest_chain(&self.nodes_where(from), budget, to);
         chain.is_some_and(|steps| self.follow(&steps))
     }
 
-    /// The cheapest steps by which one of `starts` has one copy less, and a node for which `ends` holds one
-    /// more.
+    /// Returns the cheapest chain that removes one replica from a node in `starts` and adds one to a node that matches
+    /// `ends`.
     pub(super) fn cheapest_chain(
         &self,
         starts: &[usize],
         budget: usize,
-        ends: impl Fn(&Spot) -> bool,
+        ends: impl Fn(&NodeLoad) -> bool,
     ) -> Option<Vec<Step>> {
         if !self.nodes.iter().any(&ends) {
             return None;
@@ -61,8 +60,8 @@ impl Layout {
         None
     }
 
-    /// Whether all steps could be made; none is if not. Two of one partition could be in each other's way,
-    /// which a chain without a shortcut does not have.
+    /// Applies all steps, or none and returns false. Two steps of one partition could conflict, but not in a shortest
+    /// chain.
     pub(super) fn follow(&mut self, steps: &[Step]) -> bool {
         for (at, step) in steps.iter().enumerate() {
             if !self.may_replace(step.partition, step.from, step.to) {
@@ -81,25 +80,25 @@ impl Layout {
     }
 }
 
-/// Dijkstra's search over nodes.
+/// The state of Dijkstra's algorithm over nodes.
 struct Search {
-    reached: Vec<Reached>,
+    reached: Vec<BestPath>,
 }
 
-/// How a node was reached as yet.
+/// The best known path to a node.
 #[derive(Debug, Clone, Copy)]
-struct Reached {
-    /// Cost and number of steps.
+struct BestPath {
+    /// The path's cost and number of steps.
     at: (usize, usize),
-    /// The last step; none for a start.
+    /// The last step, or `None` for a start node.
     by: Option<Step>,
-    /// Whether all was tried from here.
+    /// True once the node has been expanded.
     done: bool,
 }
 
 impl Search {
     fn new(nodes: usize, starts: &[usize]) -> Self {
-        let far = Reached {
+        let far = BestPath {
             at: (usize::MAX, usize::MAX),
             by: None,
             done: false,
@@ -111,14 +110,14 @@ impl Search {
         Self { reached }
     }
 
-    /// The nearest from which nothing was tried.
+    /// Returns the unexpanded node with the cheapest path.
     fn nearest(&self) -> Option<usize> {
         let nodes = self.reached.iter().enumerate();
         let open = nodes.filter(|(_, node)| !node.done && node.at.0 < usize::MAX);
         open.min_by_key(|(_, node)| node.at).map(|(at, _)| at)
     }
 
-    /// Reaches those that can take a copy from this node: first by copies that are free, then by others.
+    /// Relaxes the edges to all nodes that can accept a replica from `from`, free moves first.
     fn expand(&mut self, layout: &Layout, from: usize, budget: usize) {
         self.reached[from].done = true;
         let (cost, steps) = self.reached[from].at;
@@ -139,7 +138,7 @@ impl Search {
                             from,
                             to,
                         });
-                        self.reached[to] = Reached {
+                        self.reached[to] = BestPath {
                             at,
                             by,
                             done: false,

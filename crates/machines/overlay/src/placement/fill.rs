@@ -1,18 +1,17 @@
-//! Choosing the nodes of copies that are missing.
+//! Chooses nodes for missing replicas.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use model::NodeId;
 
-use super::layout::{Layout, Spot};
+use super::layout::{Layout, NodeLoad};
 use crate::{distance, hash};
 
 impl Layout {
-    /// Gives every partition that has a home the copies that it lacks; `None` when there is not enough
-    /// room.
+    /// Adds the missing replicas of every partition that has a leader. Returns `None` if the nodes lack room.
     pub(super) fn fill(&mut self, keys: &[u64]) -> Option<()> {
-        let mut filling = Filling::new(self, keys);
+        let mut filling = Filler::new(self, keys);
         for partition in 0..filling.layout.partitions() {
             while filling.lacks(partition) {
                 filling.add(partition)?;
@@ -21,19 +20,21 @@ impl Layout {
         Some(())
     }
 
-    /// Lets every node have its share, as far as copies are still to be made, and about its share, as far as
-    /// copies would have to move.
+    /// Balances the load: exactly where only planned replicas must move, and within the slack where existing ones must.
     pub(super) fn even_out(&mut self) {
-        while self.hand_on(0, |node| node.load > node.most, Spot::takes) {}
-        while self.hand_on(0, |node| node.load > node.least, Spot::lacks) {}
-        let too_full = |node: &Spot| node.load > node.most + node.slack;
-        while self.hand_on(usize::MAX, too_full, Spot::takes) {}
-        while self.hand_on(usize::MAX, |node| node.load > node.least, Spot::lacks_much) {}
+        while self.shift_load(0, |node| node.load > node.most, NodeLoad::fits_share) {}
+        while self.shift_load(0, |node| node.load > node.least, NodeLoad::lacks) {}
+        let too_full = |node: &NodeLoad| node.load > node.most + node.slack;
+        while self.shift_load(usize::MAX, too_full, NodeLoad::fits_share) {}
+        while self.shift_load(
+            usize::MAX,
+            |node| node.load > node.least,
+            NodeLoad::is_far_below_share,
+        ) {}
     }
 
-    /// Lets copies that were to move stay where they are, as far as copies that are still to be made can make
-    /// up for it.
-    pub(super) fn stay_put(&mut self) {
+    /// Cancels moves of existing replicas where moving planned replicas can restore the balance instead.
+    pub(super) fn cancel_avoidable_moves(&mut self) {
         for partition in 0..self.partitions() {
             while let Some((new, left)) = self.avoidable(partition) {
                 if !self.keep(partition, new, left) {
@@ -43,21 +44,21 @@ impl Layout {
         }
     }
 
-    /// Whether the copy could stay on the node that was to lose it, instead of a new one.
+    /// Tries to keep a replica on node `left` instead of moving it to node `new`. Returns true on success.
     fn keep(&mut self, partition: usize, new: usize, left: usize) -> bool {
         self.replace(partition, new, left);
         let (Some(from), Some(to)) = (self.nodes.get(new), self.nodes.get(left)) else {
             return false;
         };
-        let (id, lacks) = (from.id, from.lacks_much());
+        let (id, lacks) = (from.id, from.is_far_below_share());
         if !lacks && to.load <= to.most + to.slack {
             return true;
         }
-        let makes_up = |node: &Spot| {
+        let makes_up = |node: &NodeLoad| {
             if lacks {
                 node.id == id
             } else {
-                node.tolerates()
+                node.fits_slack()
             }
         };
         let steps = self.cheapest_chain(&[left], 0, makes_up);
@@ -69,30 +70,29 @@ impl Layout {
     }
 }
 
-/// Copies that are being placed.
-struct Filling<'a> {
+/// The state of one [`Layout::fill`] run.
+struct Filler<'a> {
     layout: &'a mut Layout,
-    /// Of each partition.
+    /// The hash of each partition.
     keys: &'a [u64],
-    /// What each node had when it began.
+    /// Each node's load at the start of the run.
     began: Vec<usize>,
     done: usize,
     missing: usize,
-    /// Whether there was no chain when one was needed. That is for want of room, and looking for it again
-    /// and again would take long.
-    cramped: bool,
+    /// True once a chain search has failed for lack of room. Further searches are skipped, because they would be slow.
+    is_out_of_room: bool,
 }
 
-impl<'a> Filling<'a> {
+impl<'a> Filler<'a> {
     fn new(layout: &'a mut Layout, keys: &'a [u64]) -> Self {
-        let with_home = (0..layout.partitions()).map(|at| layout.replicas(at).len());
-        let with_home = with_home.filter(|copies| *copies > 0);
-        let missing = with_home.map(|copies| layout.copies.saturating_sub(copies));
+        let with_leader = (0..layout.partitions()).map(|at| layout.replicas(at).len());
+        let with_leader = with_leader.filter(|copies| *copies > 0);
+        let missing = with_leader.map(|copies| layout.copies.saturating_sub(copies));
         Self {
             began: layout.nodes.iter().map(|node| node.load).collect(),
             done: 0,
             missing: missing.sum(),
-            cramped: false,
+            is_out_of_room: false,
             keys,
             layout,
         }
@@ -103,74 +103,74 @@ impl<'a> Filling<'a> {
         copies > 0 && copies < self.layout.copies
     }
 
-    /// Places one more copy: on a node below its share, by a chain to such a node if that moves nothing,
-    /// on one a little above, by any chain, or else wherever there is room.
+    /// Places one replica. Tries in order: a node below its share, a free chain to such a node, a node within its
+    /// slack, any chain to such a node, and finally any node with room.
     fn add(&mut self, partition: usize) -> Option<()> {
         let apart = |layout: &Layout, node| layout.may_add(partition, node);
         let anywhere = |layout: &Layout, node| !layout.replicas(partition).contains(&node);
         let node = self
-            .best(partition, apart, Spot::takes)
-            .or_else(|| self.relieve(partition, 0, Spot::takes))
-            .or_else(|| self.best(partition, apart, Spot::tolerates))
-            .or_else(|| self.relieve(partition, usize::MAX, Spot::tolerates))
-            .or_else(|| self.best(partition, apart, Spot::has_room))
-            .or_else(|| self.best(partition, anywhere, Spot::has_room))
-            .or_else(|| self.relieved(anywhere, usize::MAX, Spot::has_room))?;
+            .best(partition, apart, NodeLoad::fits_share)
+            .or_else(|| self.relieve(partition, 0, NodeLoad::fits_share))
+            .or_else(|| self.best(partition, apart, NodeLoad::fits_slack))
+            .or_else(|| self.relieve(partition, usize::MAX, NodeLoad::fits_slack))
+            .or_else(|| self.best(partition, apart, NodeLoad::has_room))
+            .or_else(|| self.best(partition, anywhere, NodeLoad::has_room))
+            .or_else(|| self.relieved(anywhere, usize::MAX, NodeLoad::has_room))?;
         self.layout.add(partition, node);
         self.done += 1;
         Some(())
     }
 
-    /// The best node among those allowed and fit.
+    /// Returns the best node for the partition among those that pass `allowed` and `fit`.
     fn best(
         &self,
         partition: usize,
         allowed: impl Fn(&Layout, usize) -> bool,
-        fit: impl Fn(&Spot) -> bool,
+        fit: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
         let key = *self.keys.get(partition)?;
-        let home = *self.layout.replicas(partition).first()?;
-        let home = self.layout.nodes.get(home)?.id;
-        let near = self.near(home);
+        let leader = *self.layout.replicas(partition).first()?;
+        let leader = self.layout.nodes.get(leader)?.id;
+        let near = self.near(leader);
         let mean = self.layout.mean();
         let nodes = self.layout.nodes.iter().zip(&self.began).enumerate();
         let fit = nodes.filter(|(at, (node, _))| fit(node) && allowed(self.layout, *at));
         let best = fit.min_by_key(|(_, (node, began))| {
             (
-                self.stray(node, **began),
-                stray_of_all(node, self.layout.mean_in_rack(node)),
-                stray_of_all(node, mean),
+                self.load_rank(node, **began),
+                total_load_rank(node, self.layout.mean_in_rack(node)),
+                total_load_rank(node, mean),
                 !node.lacks(),
-                distance(home, node.id).max(near),
+                distance(leader, node.id).max(near),
                 Reverse(hash::affinity(key, node.id)),
             )
         });
         best.map(|(at, _)| at)
     }
 
-    /// The distance within which there are at least as many other nodes as copies. Those are equally good:
-    /// if a pair that is far from all others had all its partitions together, the one could get none of
-    /// those that the other loses.
-    fn near(&self, home: NodeId) -> u32 {
-        let others = self.layout.nodes.iter().filter(|node| node.id != home);
-        let mut distances: Vec<_> = others.map(|node| distance(home, node.id)).collect();
+    /// Returns the smallest distance from `leader` that includes as many other nodes as there are replicas. Nodes
+    /// within it rank equally. Otherwise two nodes far from the rest would share all their partitions, and neither
+    /// could take over replicas from the other.
+    fn near(&self, leader: NodeId) -> u32 {
+        let others = self.layout.nodes.iter().filter(|node| node.id != leader);
+        let mut distances: Vec<_> = others.map(|node| distance(leader, node.id)).collect();
         let last = self.layout.copies.min(distances.len()).checked_sub(1);
         last.map_or(0, |last| *distances.select_nth_unstable(last).1)
     }
 
-    /// A node that may have this partition and is full, after it handed on a copy of another one.
+    /// Makes room on a full but eligible node by moving one of its other replicas away, and returns that node.
     fn relieve(
         &mut self,
         partition: usize,
         budget: usize,
-        ends: impl Fn(&Spot) -> bool,
+        ends: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
-        if self.cramped {
+        if self.is_out_of_room {
             return None;
         }
         let apart = |layout: &Layout, node| layout.may_add(partition, node);
         let node = self.relieved(apart, budget, ends);
-        self.cramped = node.is_none() && budget > 0;
+        self.is_out_of_room = node.is_none() && budget > 0;
         node
     }
 
@@ -178,7 +178,7 @@ impl<'a> Filling<'a> {
         &mut self,
         allowed: impl Fn(&Layout, usize) -> bool,
         budget: usize,
-        ends: impl Fn(&Spot) -> bool,
+        ends: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
         let nodes = 0..self.layout.nodes.len();
         let starts: Vec<_> = nodes.filter(|node| allowed(self.layout, *node)).collect();
@@ -194,27 +194,26 @@ impl<'a> Filling<'a> {
         Some(node)
     }
 
-    /// How far the node is from where it should be by now: all are to reach their share at about the same
-    /// time. One that stays behind, because few are near it, could not be filled at the end: no partition
-    /// can lie on a node twice.
-    fn stray(&self, node: &Spot, began: usize) -> usize {
+    /// Ranks a node by how far it is ahead of schedule, so that all nodes reach their share at about the same time. A
+    /// remote node that fell behind could not catch up at the end, because it can hold each partition only once.
+    fn load_rank(&self, node: &NodeLoad, began: usize) -> usize {
         let gets = node.least.saturating_sub(began);
         let by_now = began + gets.saturating_mul(self.done) / self.missing.max(1);
-        stray(node.load, by_now, 1 + node.least / 16)
+        load_rank(node.load, by_now, 1 + node.least / 16)
     }
 }
 
-/// The same for all that a node holds.
-fn stray_of_all(node: &Spot, mean: usize) -> usize {
-    stray(
+/// Ranks a node by its total load, including other topics, relative to `mean`.
+fn total_load_rank(node: &NodeLoad, mean: usize) -> usize {
+    load_rank(
         node.elsewhere.saturating_add(node.load),
         mean,
         1 + mean / 32,
     )
 }
 
-/// 0 for a load that is behind, 1 for one that is about as it should be, and more for one that is ahead.
-const fn stray(load: usize, should_be: usize, slack: usize) -> usize {
+/// Returns 0 for a load below the target, 1 for a load within `slack` of it, and more for a load above it.
+const fn load_rank(load: usize, should_be: usize, slack: usize) -> usize {
     if load + slack < should_be {
         return 0;
     }

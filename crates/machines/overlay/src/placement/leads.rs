@@ -1,21 +1,21 @@
-//! Who is the home of a partition: each topic is led evenly by the nodes that hold copies of it.
+//! Balances preferred leaders among each partition's replicas, which moves no data.
 //!
-//! A topic without work must not make up for one that has some, so topics are evened out one by one. Only where that
-//! leaves a choice, all of them together decide. No data moves.
+//! Each topic is balanced on its own, so that an idle topic cannot offset a busy one. The totals across topics only
+//! break ties.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use super::layout::Layout;
 
-/// Rounds over all partitions. Each exchange lowers a sum of squares, so they end; they are cut short where what is left
-/// to gain is little.
+/// The maximum number of passes over all partitions. Each swap lowers a sum of squares, so the passes terminate anyway,
+/// but late ones gain little.
 const ROUNDS_MAX: usize = 32;
 
-/// How many partitions nodes are the home of. Has every node that could be the home of one.
+/// The number of partitions that each node leads. Includes every node with a replica.
 type Leads = BTreeMap<usize, usize>;
 
-/// Evens out the homes of topics, each of which is a list of partitions.
+/// Balances the preferred leaders. Each topic is a list of partition indices.
 pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
     for partitions in topics {
         even_out_one(layout, partitions);
@@ -26,14 +26,14 @@ pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
         for partitions in topics {
             let mut own = leads(layout, partitions);
             for partition in partitions {
-                // As even for the topic as before, and better for all.
-                let pick = |home: usize, node: usize| {
-                    of(&own, home) == of(&own, node) + 1 && of(&all, home) > of(&all, node) + 1
+                // Swap only if the topic stays equally balanced and the totals improve.
+                let pick = |leader: usize, node: usize| {
+                    of(&own, leader) == of(&own, node) + 1 && of(&all, leader) > of(&all, node) + 1
                 };
-                if let Some((home, node)) = follower(layout, *partition, &all, pick) {
-                    make_home(layout, *partition, node);
-                    hand_over(&mut own, home, node);
-                    hand_over(&mut all, home, node);
+                if let Some((leader, node)) = follower(layout, *partition, &all, pick) {
+                    make_leader(layout, *partition, node);
+                    transfer_leadership(&mut own, leader, node);
+                    transfer_leadership(&mut all, leader, node);
                     has_changed = true;
                 }
             }
@@ -49,10 +49,10 @@ fn even_out_one(layout: &mut Layout, partitions: &[usize]) {
     for _ in 0..ROUNDS_MAX {
         let mut has_changed = false;
         for partition in partitions {
-            let pick = |home: usize, node: usize| of(&leads, home) > of(&leads, node) + 1;
-            if let Some((home, node)) = follower(layout, *partition, &leads, pick) {
-                make_home(layout, *partition, node);
-                hand_over(&mut leads, home, node);
+            let pick = |leader: usize, node: usize| of(&leads, leader) > of(&leads, node) + 1;
+            if let Some((leader, node)) = follower(layout, *partition, &leads, pick) {
+                make_leader(layout, *partition, node);
+                transfer_leadership(&mut leads, leader, node);
                 has_changed = true;
             }
         }
@@ -60,12 +60,12 @@ fn even_out_one(layout: &mut Layout, partitions: &[usize]) {
             break;
         }
     }
-    // Where two nodes have no partition in common, others hand on what the one has too much.
+    // If two nodes share no partition, shift leaderships between them through other nodes.
     while let Some(steps) = chain(layout, partitions, &leads) {
         for (partition, node) in steps {
-            if let Some(home) = layout.replicas(partition).first().copied() {
-                make_home(layout, partition, node);
-                hand_over(&mut leads, home, node);
+            if let Some(leader) = layout.replicas(partition).first().copied() {
+                make_leader(layout, partition, node);
+                transfer_leadership(&mut leads, leader, node);
             }
         }
     }
@@ -85,47 +85,47 @@ fn of(leads: &Leads, node: usize) -> usize {
     leads.get(&node).copied().unwrap_or_default()
 }
 
-fn hand_over(leads: &mut Leads, from: usize, to: usize) {
+fn transfer_leadership(leads: &mut Leads, from: usize, to: usize) {
     if let Some(count) = leads.get_mut(&from) {
         *count = count.saturating_sub(1);
     }
     *leads.entry(to).or_default() += 1;
 }
 
-/// The home of a partition, and the follower that leads least of those that may take its place.
+/// Returns a partition's leader, and the follower with the fewest leaderships among those that `may` accepts.
 fn follower(
     layout: &Layout,
     partition: usize,
     leads: &Leads,
     may: impl Fn(usize, usize) -> bool,
 ) -> Option<(usize, usize)> {
-    let (home, followers) = layout.replicas(partition).split_first()?;
-    let followers = followers.iter().copied().filter(|node| may(*home, *node));
+    let (leader, followers) = layout.replicas(partition).split_first()?;
+    let followers = followers.iter().copied().filter(|node| may(*leader, *node));
     let least = followers.min_by_key(|node| (of(leads, *node), *node));
-    Some((*home, least?))
+    Some((*leader, least?))
 }
 
-fn make_home(layout: &mut Layout, partition: usize, node: usize) {
+fn make_leader(layout: &mut Layout, partition: usize, node: usize) {
     let replicas = layout.replicas_mut(partition);
     if let Some(place) = replicas.iter().position(|held| *held == node) {
         replicas.swap(0, place);
     }
 }
 
-/// Partitions with their next homes, the last one first, that let a node lead one less and another one more which leads at
-/// least two less.
+/// Finds a chain of leader changes that shifts one leadership to a node with at least two fewer. Returns (partition,
+/// new leader) pairs, last step first.
 fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(usize, usize)>> {
     let least = leads.values().min()?;
     let mut led: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for partition in partitions {
-        if let Some(home) = layout.replicas(*partition).first() {
-            led.entry(*home).or_default().push(*partition);
+        if let Some(leader) = layout.replicas(*partition).first() {
+            led.entry(*leader).or_default().push(*partition);
         }
     }
     let too_many = leads.iter().filter(|(_, count)| **count > least + 1);
     let mut starts: Vec<_> = too_many.map(|(node, count)| (*count, *node)).collect();
     starts.sort_unstable();
-    // What was reached from one node with more is of no use to one with less.
+    // A node reached in vain from a more loaded start cannot help a less loaded start.
     let mut reached = BTreeSet::new();
     starts
         .into_iter()
@@ -140,7 +140,7 @@ fn search(
     (start, count): (usize, usize),
     reached: &mut BTreeSet<usize>,
 ) -> Option<Vec<(usize, usize)>> {
-    // Of each node, who hands what to it.
+    // For each reached node: the previous leader, and the partition that it passes on.
     let mut from: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
     let mut next = VecDeque::new();
     if reached.insert(start) {

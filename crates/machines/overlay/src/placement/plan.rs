@@ -1,4 +1,4 @@
-//! What moves when nodes come and go.
+//! Plans replica moves after nodes join or leave.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -7,28 +7,26 @@ use core::cmp::Reverse;
 
 use model::{NodeId, PartitionId, TopicId};
 
-use super::home::Homes;
-use super::layout::{Layout, Spot};
+use super::layout::{Layout, NodeLoad};
+use super::leader::LeaderPicker;
 use super::{Candidate, Member, leads};
 use crate::hash;
 
-/// A partition that is to lie elsewhere than it does.
+/// A new replica set for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// Which.
     pub partition: PartitionId,
-    /// The nodes that are to keep a copy, the home first.
+    /// The new replicas, preferred leader first.
     pub replicas: Vec<NodeId>,
 }
 
-/// Plans how `members` keep `copies` of every partition in as many racks as can be and in about even
-/// shares, moving few copies. `present` is where they lie, the home first; nodes that are not members have lost
-/// them.
+/// Returns a small set of moves that gives every partition `copies` replicas on `members`, with maximum rack spread and
+/// roughly even load. `present` lists the current replicas, preferred leader first. Replicas on non-members count as
+/// lost.
 ///
-/// What lies on a member stays there unless that member, or one in another rack, is off its share by more
-/// than an eighth, or a member has nothing yet. The homes of each topic are then evened out among the nodes
-/// that hold a copy, which moves no data. A partition is left with fewer copies when
-/// there are fewer members, and with none when there are none.
+/// An existing replica stays put unless its node, or a node in another rack, is more than an eighth off its share, or a
+/// member is empty. Each topic's preferred leaders are then balanced, which moves no data. With fewer than `copies`
+/// members, partitions get one replica per member.
 #[must_use]
 pub fn plan(
     present: &[(PartitionId, Vec<NodeId>)],
@@ -43,18 +41,18 @@ pub fn plan(
         return lost(present);
     }
     let mut plan = Plan::new(present, copies, &members);
-    plan.find_homes(&members);
-    // There is room without limit, and there are as many members as copies.
+    plan.pick_leaders(&members);
+    // This cannot fail: room is unlimited, and there are at least `copies` members.
     let _filled = plan.layout.fill(&plan.keys);
     plan.spread_out();
     plan.take_shares();
     plan.layout.even_out();
-    plan.layout.stay_put();
+    plan.layout.cancel_avoidable_moves();
     leads::even_out(&mut plan.layout, &by_topic(present));
     plan.moves(present)
 }
 
-/// The partitions of each topic, by their places.
+/// Groups the partition indices by topic.
 fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
     let mut topics: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (at, (id, _)) in present.iter().enumerate() {
@@ -63,7 +61,7 @@ fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
     topics.into_values().collect()
 }
 
-/// Nobody can keep anything.
+/// Returns the moves that empty every replica set, for a cluster without members.
 fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Move> {
     let lost = present.iter().filter(|(_, replicas)| !replicas.is_empty());
     lost.map(|(partition, _)| Move {
@@ -75,12 +73,12 @@ fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Move> {
 
 struct Plan {
     layout: Layout,
-    /// Of each partition.
+    /// The hash of each partition.
     keys: Vec<u64>,
 }
 
 impl Plan {
-    /// What is left of the present.
+    /// Starts from the existing replicas that are on members.
     fn new(present: &[(PartitionId, Vec<NodeId>)], copies: usize, members: &[Member<'_>]) -> Self {
         let candidates: Vec<_> = members.iter().map(|member| idle(*member)).collect();
         let places: BTreeMap<_, _> = members.iter().map(|member| member.id).zip(0..).collect();
@@ -101,8 +99,8 @@ impl Plan {
         }
     }
 
-    /// Gives a home to partitions that have lost all copies.
-    fn find_homes(&mut self, members: &[Member<'_>]) {
+    /// Picks a leader for each partition that has lost all replicas.
+    fn pick_leaders(&mut self, members: &[Member<'_>]) {
         let partitions = 0..self.layout.partitions();
         let lost = partitions.filter(|at| self.layout.replicas(*at).is_empty());
         let lost: Vec<_> = lost.collect();
@@ -111,16 +109,16 @@ impl Plan {
             leads,
             ..idle(*member)
         });
-        let mut homes = Homes::new(&candidates.collect::<Vec<_>>(), lost.len());
+        let mut leaders = LeaderPicker::new(&candidates.collect::<Vec<_>>(), lost.len());
         for partition in lost {
             let key = self.keys.get(partition).copied();
-            if let Some(home) = key.and_then(|key| homes.next(key)) {
-                self.layout.add(partition, home);
+            if let Some(leader) = key.and_then(|key| leaders.next(key)) {
+                self.layout.add(partition, leader);
             }
         }
     }
 
-    /// Moves a copy to another rack where two share one and need not.
+    /// Moves replicas out of shared racks until every partition has the maximum rack spread.
     fn spread_out(&mut self) {
         for partition in 0..self.layout.partitions() {
             while self.layout.racks(partition) < self.layout.spread {
@@ -132,7 +130,7 @@ impl Plan {
         }
     }
 
-    /// A copy that shares its rack, and where it had better be: from the fullest to the emptiest.
+    /// Returns the fullest replica node that shares a rack, and the emptiest node in an unused rack.
     fn apart(&self, partition: usize) -> Option<(usize, usize)> {
         let layout = &self.layout;
         let sharing = layout.replicas(partition).iter().copied().enumerate();
@@ -148,10 +146,10 @@ impl Plan {
         Some((from?.1, to?))
     }
 
-    /// Lets nodes that have much less than their share have copies of those that have more, or of those
-    /// that have theirs: the ones to which they have the highest affinity.
+    /// Moves replicas to nodes far below their share, from nodes above theirs. Each receiver takes the partitions for
+    /// which it has the highest affinity.
     fn take_shares(&mut self) {
-        for receiver in self.layout.nodes_where(Spot::lacks_much) {
+        for receiver in self.layout.nodes_where(NodeLoad::is_far_below_share) {
             let mut order: Vec<_> = (0..self.layout.partitions()).collect();
             order.sort_by_cached_key(|partition| Reverse(self.affinity(*partition, receiver)));
             self.take(receiver, &order, |node| node.load > node.most);
@@ -159,13 +157,13 @@ impl Plan {
         }
     }
 
-    fn take(&mut self, receiver: usize, order: &[usize], gives: impl Fn(&Spot) -> bool) {
+    fn take(&mut self, receiver: usize, order: &[usize], gives: impl Fn(&NodeLoad) -> bool) {
         for partition in order {
             if !self
                 .layout
                 .nodes
                 .get(receiver)
-                .is_some_and(Spot::lacks_much)
+                .is_some_and(NodeLoad::is_far_below_share)
             {
                 break;
             }
@@ -175,12 +173,12 @@ impl Plan {
         }
     }
 
-    /// Who would give its copy of this partition to the receiver: the fullest that can.
+    /// Returns the fullest node that can give its replica of the partition to `receiver`.
     fn giver(
         &self,
         partition: usize,
         receiver: usize,
-        gives: impl Fn(&Spot) -> bool,
+        gives: impl Fn(&NodeLoad) -> bool,
     ) -> Option<usize> {
         let layout = &self.layout;
         let replicas = layout.replicas(partition).iter().copied().enumerate();
@@ -192,12 +190,12 @@ impl Plan {
         fullest.map(|(_, giver)| giver)
     }
 
-    /// How many partitions each node is the home of.
+    /// Returns the number of partitions that each node leads.
     fn leads(&self) -> Vec<usize> {
         let mut leads = vec![0; self.layout.nodes.len()];
         for partition in 0..self.layout.partitions() {
-            let home = self.layout.replicas(partition).first();
-            if let Some(leads) = home.and_then(|home| leads.get_mut(*home)) {
+            let leader = self.layout.replicas(partition).first();
+            if let Some(leads) = leader.and_then(|leader| leads.get_mut(*leader)) {
                 *leads += 1;
             }
         }
@@ -222,7 +220,7 @@ impl Plan {
     }
 }
 
-/// A member that can be given whatever is to be placed.
+/// Returns a candidate with no load and unlimited room.
 const fn idle(member: Member<'_>) -> Candidate<'_> {
     Candidate {
         member,

@@ -1,4 +1,4 @@
-//! What one node knows of another.
+//! Per-peer state: pending pushes and failure detection.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,37 +7,37 @@ use model::{Instant, Offset, PartitionId};
 
 use super::Timings;
 
-/// A suspect is asked ever more rarely, up to this many times doubled.
+/// The maximum number of times that the interval between probes of a suspect doubles.
 const DOUBLINGS_MAX: u32 = 5;
 
-/// A part of the cube to which this node owes something of a log.
+/// A pending task to forward one log's records into one subcube.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Duty {
+pub(super) struct ForwardTask {
     pub(super) log: PartitionId,
-    /// From 1.
+    /// The subcube's level, starting at 1.
     pub(super) level: u32,
 }
 
-/// A push under way.
+/// A push in flight.
 #[derive(Debug)]
-pub(super) struct Sending {
+pub(super) struct InFlightPush {
     pub(super) since: Instant,
-    /// With the offset from which each was sent.
-    pub(super) duties: Vec<(Duty, Offset)>,
+    /// Each task, with the first offset that was sent.
+    pub(super) tasks: Vec<(ForwardTask, Offset)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    /// What it is to get next.
-    pub(super) queue: Vec<Duty>,
-    pub(super) sending: Option<Sending>,
+    /// The tasks for the next push.
+    pub(super) queue: Vec<ForwardTask>,
+    pub(super) sending: Option<InFlightPush>,
     suspect_until: Option<Instant>,
-    /// When a suspect is asked for a sign of life again, if there is nobody else.
-    ask_again: Option<Instant>,
-    /// How often it was silent since it was last heard.
+    /// The earliest time to probe a suspect again, if its subcube has no other member to use.
+    next_probe: Option<Instant>,
+    /// The number of consecutive timeouts.
     silences: u32,
     heard: Option<Instant>,
-    /// When it was asked for a sign of life that has not come yet.
+    /// The send time of an unanswered probe.
     probed: Option<Instant>,
 }
 
@@ -46,7 +46,7 @@ impl Link {
         self.suspect_until.is_some_and(|until| now < until)
     }
 
-    /// Whether it was heard within this time.
+    /// Returns true if the peer was heard from in the last `within`.
     pub(super) fn is_alive(&self, now: Instant, within: Duration) -> bool {
         self.heard.is_some_and(|heard| now.since(heard) <= within)
     }
@@ -63,9 +63,9 @@ impl Link {
         self.suspect_until = Some(now.after(timings.suspicion));
         let pause = match self.silences {
             0 => Duration::ZERO,
-            more => timings.patience * (1 << more.min(DOUBLINGS_MAX)),
+            more => timings.ack_timeout * (1 << more.min(DOUBLINGS_MAX)),
         };
-        self.ask_again = Some(now.after(pause.min(timings.suspicion)));
+        self.next_probe = Some(now.after(pause.min(timings.suspicion)));
         self.silences += 1;
         self.probed = None;
         self.heard = None;
@@ -77,24 +77,24 @@ impl Link {
         self.trust();
     }
 
-    /// It may be tried again.
+    /// Clears the suspicion, so that the peer is used again.
     pub(super) const fn trust(&mut self) {
         self.suspect_until = None;
-        self.ask_again = None;
+        self.next_probe = None;
         self.probed = None;
     }
 
-    /// Whether a suspect may have come back.
-    pub(super) fn is_to_be_asked(&self, now: Instant) -> bool {
-        self.probed.is_none() && self.ask_again.is_none_or(|at| at <= now)
+    /// Returns true if a suspect is due for another probe.
+    pub(super) fn is_probe_due(&self, now: Instant) -> bool {
+        self.probed.is_none() && self.next_probe.is_none_or(|at| at <= now)
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
         self.suspect_until.take_if(|until| *until <= now);
-        self.ask_again.take_if(|at| *at <= now);
+        self.next_probe.take_if(|at| *at <= now);
     }
 
-    /// Since when an answer is waited for.
+    /// Returns the send time of the oldest unanswered push or probe.
     fn waits_since(&self) -> Option<Instant> {
         let sending = self.sending.as_ref().map(|sending| sending.since);
         sending.into_iter().chain(self.probed).min()
@@ -102,14 +102,14 @@ impl Link {
 
     pub(super) fn is_late(&self, now: Instant, timings: &Timings) -> bool {
         let since = self.waits_since();
-        since.is_some_and(|since| now.since(since) >= timings.patience)
+        since.is_some_and(|since| now.since(since) >= timings.ack_timeout)
     }
 
     pub(super) fn deadline(&self, timings: &Timings) -> Option<Instant> {
         let late = self
             .waits_since()
-            .map(|since| since.after(timings.patience));
-        let suspected = self.suspect_until.into_iter().chain(self.ask_again);
+            .map(|since| since.after(timings.ack_timeout));
+        let suspected = self.suspect_until.into_iter().chain(self.next_probe);
         late.into_iter().chain(suspected).min()
     }
 }

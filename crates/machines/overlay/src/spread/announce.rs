@@ -1,4 +1,4 @@
-//! Telling neighbours how far logs are, and asking those who are further.
+//! Anti-entropy: announces end offsets to neighbours, and pulls from those that are ahead.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,60 +9,60 @@ use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use super::{Heads, Output, Spread, Topic};
 use crate::{Members, Peer};
 
-/// How many neighbours are told at a time.
-const TOLD_AT_ONCE: usize = 2;
+/// The number of neighbours that get an announcement in each round.
+const ANNOUNCE_FANOUT: usize = 2;
 
-/// When somebody is told of a topic's logs, and of what.
+/// The announcement schedule of one topic.
 #[derive(Debug)]
-pub(super) struct Telling {
+pub(super) struct Announcer {
     pub(super) next: Instant,
     interval: Duration,
-    /// Counts how often any log has grown.
+    /// A counter that increases whenever any of the topic's logs grows.
     changes: u64,
-    /// How often it had when somebody was last told.
+    /// The value of `changes` in the previous round.
     last: u64,
-    /// The same for each node.
-    told: BTreeMap<Peer, u64>,
-    /// The level whose neighbour comes next.
+    /// The value of `changes` at the last announcement to each peer.
+    announced: BTreeMap<Peer, u64>,
+    /// The round-robin position among the levels.
     turn: u32,
 }
 
-/// A log that is further elsewhere.
+/// A scheduled or running pull of a log in which a peer is ahead.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct PendingPull {
     pub(super) source: Peer,
-    /// How far it is there.
+    /// The highest end offset that a peer has announced.
     pub(super) end: Offset,
-    /// The tree may bring it before that.
-    ask_at: Instant,
-    /// How far it was here when it was asked for, while that is under way.
-    asked_at: Option<Offset>,
+    /// The earliest time to pull. Until then, a push may still deliver the records.
+    pull_at: Instant,
+    /// The local end offset when the pull was sent, while it is in flight.
+    pulled_from: Option<Offset>,
 }
 
-impl Wanted {
-    /// Asks no earlier than this.
+impl PendingPull {
+    /// Postpones the pull until at least `at`.
     pub(super) fn wait_until(&mut self, at: Instant) {
-        self.ask_at = self.ask_at.max(at);
+        self.pull_at = self.pull_at.max(at);
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        self.asked_at.is_none().then_some(self.ask_at)
+        self.pulled_from.is_none().then_some(self.pull_at)
     }
 }
 
-impl Telling {
+impl Announcer {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             next: now,
             interval: Duration::ZERO,
             changes: 0,
             last: 0,
-            told: BTreeMap::new(),
+            announced: BTreeMap::new(),
             turn: 0,
         }
     }
 
-    /// A log has grown. Gives the number of the change.
+    /// Records that a log has grown, and returns the new change counter.
     pub(super) fn changed(&mut self, now: Instant, interval: Duration) -> u64 {
         self.changes += 1;
         self.interval = interval;
@@ -70,20 +70,20 @@ impl Telling {
         self.changes
     }
 
-    /// Others take part than before.
-    pub(super) fn start_over(&mut self, now: Instant, is_larger: bool) {
+    /// Schedules an immediate announcement if the topic has gained members.
+    pub(super) fn members_changed(&mut self, now: Instant, is_larger: bool) {
         if is_larger {
             self.interval = Duration::ZERO;
             self.next = now;
         }
     }
 
-    /// A node may have lost what it was told.
+    /// Forgets what was announced to a peer, so that its next announcement lists all logs.
     pub(super) fn forget(&mut self, peer: Peer) {
-        self.told.remove(&peer);
+        self.announced.remove(&peer);
     }
 
-    /// Whether all logs are to be told of, however long they have been quiet.
+    /// Schedules the next round. Returns true if this round is a periodic refresh, which lists unchanged logs too.
     fn step(&mut self, now: Instant, (min, max): (Duration, Duration)) -> bool {
         let is_quiet = self.changes == self.last;
         let is_refresh = is_quiet && self.interval >= max;
@@ -98,15 +98,15 @@ impl Telling {
 }
 
 impl Topic {
-    /// The neighbours whose turn it is.
+    /// Returns the neighbours for this round, rotating through the levels.
     fn next_neighbours(&mut self, me: Peer, is_up: impl Fn(Peer) -> bool) -> Vec<Peer> {
         let levels = self.members.levels(me);
         let mut chosen = Vec::new();
         for _ in 0..levels {
-            self.telling.turn = self.telling.turn % levels + 1;
-            let mut across = self.members.across(me, self.telling.turn);
-            chosen.extend(across.find(|peer| is_up(*peer)));
-            if chosen.len() == TOLD_AT_ONCE {
+            self.announcer.turn = self.announcer.turn % levels + 1;
+            let mut subcube = self.members.subcube(me, self.announcer.turn);
+            chosen.extend(subcube.find(|peer| is_up(*peer)));
+            if chosen.len() == ANNOUNCE_FANOUT {
                 break;
             }
         }
@@ -120,24 +120,30 @@ impl Topic {
 }
 
 impl Spread {
-    pub(super) fn tell_neighbours(&mut self, now: Instant) {
+    pub(super) fn announce_to_neighbours(&mut self, now: Instant) {
         let (links, me) = (&self.links, self.me);
         let is_up = |peer: Peer| links.get(&peer).is_none_or(|link| !link.is_suspect(now));
-        let intervals = (self.timings.tell_interval, self.timings.tell_interval_max);
+        let intervals = (
+            self.timings.announce_interval,
+            self.timings.announce_interval_max,
+        );
         for (id, topic) in &mut self.topics {
-            if now < topic.telling.next {
+            if now < topic.announcer.next {
                 continue;
             }
-            let is_refresh = topic.telling.step(now, intervals);
+            let is_refresh = topic.announcer.step(now, intervals);
             for to in topic.next_neighbours(me, is_up) {
-                let told = topic.telling.told.get(&to).copied();
-                let is_all = is_refresh || told.is_none();
-                let heads = topic.heads_since(told.filter(|_| !is_all).unwrap_or(0));
+                let announced = topic.announcer.announced.get(&to).copied();
+                let is_all = is_refresh || announced.is_none();
+                let heads = topic.heads_since(announced.filter(|_| !is_all).unwrap_or(0));
                 if heads.is_empty() && !is_all {
                     continue;
                 }
-                topic.telling.told.insert(to, topic.telling.changes);
-                self.outputs.push_back(Output::Tell {
+                topic
+                    .announcer
+                    .announced
+                    .insert(to, topic.announcer.changes);
+                self.outputs.push_back(Output::Announce {
                     to,
                     topic: *id,
                     heads,
@@ -147,8 +153,8 @@ impl Spread {
         }
     }
 
-    /// Another node tells how far logs are there. Gives those that are further here.
-    pub fn hear(
+    /// Handles a peer's announcement. Returns the logs in which this node is ahead.
+    pub fn handle_announcement(
         &mut self,
         now: Instant,
         from: Peer,
@@ -161,18 +167,18 @@ impl Spread {
         let Some(topic) = self.topics.get(&topic) else {
             return Heads::new();
         };
-        let told: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
+        let announced: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
         let ahead = topic
             .logs
             .iter()
-            .filter(|(index, log)| match told.get(index) {
+            .filter(|(index, log)| match announced.get(index) {
                 Some(end) => log.end > *end,
                 None => is_all && log.end > Offset::ZERO,
             });
         ahead.map(|(index, log)| (*index, log.end)).collect()
     }
 
-    /// Notes which logs are further at another node.
+    /// Schedules a pull for each log in which `source` is ahead.
     pub(super) fn compare(
         &mut self,
         now: Instant,
@@ -184,36 +190,36 @@ impl Spread {
             return;
         };
         if !topic.members.contains(self.me) {
-            // It hands on what it writes itself, and keeps nothing else.
+            // A non-member forwards its own writes, but stores no other node's log.
             return;
         }
         if heads.is_empty() {
             return;
         }
-        let patience = self.timings.pull_after * depth(&topic.members, source, self.me);
+        let delay = self.timings.pull_after * depth(&topic.members, source, self.me);
         for (index, end) in heads {
             let log = topic.logs.entry(*index).or_default();
             if *end <= log.end {
                 continue;
             }
-            let ask_at = now.after(patience);
+            let pull_at = now.after(delay);
             match &mut log.wanted {
-                Some(wanted) if wanted.asked_at.is_some() || wanted.ask_at <= ask_at => {
+                Some(wanted) if wanted.pulled_from.is_some() || wanted.pull_at <= pull_at => {
                     wanted.end = wanted.end.max(*end);
                 }
                 wanted => {
-                    *wanted = Some(Wanted {
+                    *wanted = Some(PendingPull {
                         source,
                         end: *end,
-                        ask_at,
-                        asked_at: None,
+                        pull_at,
+                        pulled_from: None,
                     });
                 }
             }
         }
     }
 
-    pub(super) fn ask_for_wanted(&mut self, now: Instant) {
+    pub(super) fn send_due_pulls(&mut self, now: Instant) {
         for (id, topic) in &mut self.topics {
             for (index, log) in &mut topic.logs {
                 let due = log
@@ -221,7 +227,7 @@ impl Spread {
                     .as_mut()
                     .filter(|it| it.due().is_some_and(|due| due <= now));
                 let Some(wanted) = due else { continue };
-                wanted.asked_at = Some(log.end);
+                wanted.pulled_from = Some(log.end);
                 self.outputs.push_back(Output::Pull {
                     from: wanted.source,
                     log: PartitionId {
@@ -234,26 +240,26 @@ impl Spread {
         }
     }
 
-    /// Asks on for as long as that brings something.
+    /// Handles the end of a pull, and pulls again if it made progress.
     pub(super) fn pulled(&mut self, now: Instant, id: PartitionId) {
         let topic = self.topics.get_mut(&id.topic);
         let Some(log) = topic.and_then(|topic| topic.logs.get_mut(&id.index)) else {
             return;
         };
-        let is_further = |asked_at: Offset| log.end > asked_at;
+        let is_further = |pulled_from: Offset| log.end > pulled_from;
         match &mut log.wanted {
-            Some(wanted) if wanted.asked_at.is_some_and(is_further) => {
-                wanted.asked_at = None;
-                wanted.ask_at = now;
-                self.ask_for_wanted(now);
+            Some(wanted) if wanted.pulled_from.is_some_and(is_further) => {
+                wanted.pulled_from = None;
+                wanted.pull_at = now;
+                self.send_due_pulls(now);
             }
-            // Somebody will tell again.
+            // A later announcement will schedule another pull if needed.
             wanted => *wanted = None,
         }
     }
 }
 
-/// Over how many hops records get here from a node; a nearer node asks earlier, and hands them on.
+/// Returns the number of tree hops from `from` to `to`. Nearer nodes pull first, and then forward to farther ones.
 fn depth(members: &Members, from: Peer, to: Peer) -> u32 {
     members.place(from, to).map_or(1, |place| place.depth)
 }

@@ -1,4 +1,4 @@
-//! Which nodes keep copies, and who leads when one of them is down.
+//! Commands that change a partition's replicas, ISR and leader, and leader election when a node is fenced.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -12,7 +12,7 @@ use super::{limit, loss};
 use crate::{Catalog, Outcome, PartitionChange, PartitionState, Refusal, Topic};
 
 impl Catalog {
-    /// From now on commands and messages of this version may be used.
+    /// Enables the commands and messages of protocol `version`.
     pub(super) fn raise_version(&mut self, version: u8) -> Outcome {
         if version > self.version {
             self.version = version;
@@ -21,8 +21,8 @@ impl Catalog {
         Outcome::Done
     }
 
-    /// Whether these nodes can keep the copies of one partition.
-    pub(super) fn check_place(&self, replicas: &[NodeId]) -> Result<(), Refusal> {
+    /// Checks that `replicas` is a valid replica set of known nodes with room for another partition.
+    pub(super) fn check_replica_set(&self, replicas: &[NodeId]) -> Result<(), Refusal> {
         if replicas.is_empty() || replicas.len() > REPLICAS_MAX || !are_distinct(replicas) {
             return Err(Refusal::InvalidPartition);
         }
@@ -38,14 +38,14 @@ impl Catalog {
         Ok(())
     }
 
-    /// Changes each partition that is still as the caller has seen it, and can be as is asked.
+    /// Applies each change that is valid and whose expected epoch is current. Skips the other changes.
     pub(super) fn change_partitions(&mut self, changes: &[PartitionChange]) -> Outcome {
         let mut by_topic: BTreeMap<TopicId, Vec<&PartitionChange>> = BTreeMap::new();
         for change in changes {
             let topic = by_topic.entry(change.partition.topic).or_default();
             topic.push(change);
         }
-        let mut is_news = false;
+        let mut any_changed = false;
         for (id, changes) in by_topic {
             let Some(topic) = self.topic_by_id(id).cloned() else {
                 continue;
@@ -56,7 +56,7 @@ impl Catalog {
                 let index = usize::try_from(change.partition.index.0).ok();
                 let state = index.and_then(|index| topic.partitions.get_mut(index));
                 if let Some(state) = state
-                    && let Some(next) = self.changed_to(state, change)
+                    && let Some(next) = self.state_after(state, change)
                 {
                     *state = Arc::new(next);
                     has_changed = true;
@@ -65,17 +65,17 @@ impl Catalog {
             if has_changed {
                 topic.changed = self.revision.saturating_add(1);
                 self.put_topic(topic);
-                is_news = true;
+                any_changed = true;
             }
         }
-        if is_news {
+        if any_changed {
             self.changed();
         }
         Outcome::Done
     }
 
-    /// The partition after a change, if that is news and possible.
-    fn changed_to(
+    /// Returns the partition's state after `change`, or `None` if the change is stale, invalid or a no-op.
+    fn state_after(
         &self,
         state: &PartitionState,
         change: &PartitionChange,
@@ -92,10 +92,10 @@ impl Catalog {
         };
         if state.epoch != change.expected_epoch
             || next == *state
-            || !(is_placed || self.check_place(&change.replicas).is_ok())
-            || !next.can_be(change.leader, &change.isr)
+            || !(is_placed || self.check_replica_set(&change.replicas).is_ok())
+            || !next.is_valid_isr(change.leader, &change.isr)
             || !change.isr.iter().any(|id| state.isr.contains(id))
-            // It was in sync a moment ago, and is down.
+            // A node that was fenced after it caught up must not join the ISR.
             || change.isr.iter().any(|id| is_down(id) && !state.isr.contains(id))
         {
             return None;
@@ -107,9 +107,9 @@ impl Catalog {
         Some(next)
     }
 
-    /// A node that is down leaves the ISR of every partition of which another node has everything, and what
-    /// it led is led by one of those. Says whether anything has changed.
-    pub(super) fn step_back(&mut self, id: NodeId) -> bool {
+    /// Removes a fenced node from every ISR that has another member, and elects new leaders where it led. Returns true
+    /// if anything changed.
+    pub(super) fn leave_isrs(&mut self, id: NodeId) -> bool {
         let is_shared = |state: &PartitionState| state.isr.contains(&id) && state.isr.len() > 1;
         let shared = self.held_by(id).filter(|(_, _, state)| is_shared(state));
         let mut seen = BTreeSet::new();
@@ -130,10 +130,12 @@ impl Catalog {
     }
 }
 
-/// The home leads, if it has everything; else the highest id that has.
+/// Elects the preferred leader if it is in the ISR, and otherwise the ISR member with the highest id.
 fn elect(state: &mut PartitionState) {
-    let home = state.home().filter(|home| state.isr.contains(home));
-    state.leader = home.or_else(|| state.isr.iter().copied().max());
+    let preferred_leader = state
+        .preferred_leader()
+        .filter(|preferred_leader| state.isr.contains(preferred_leader));
+    state.leader = preferred_leader.or_else(|| state.isr.iter().copied().max());
     state.leader_epoch = loss::next(state.leader_epoch);
 }
 
