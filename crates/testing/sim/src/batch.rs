@@ -1,4 +1,4 @@
-//! The batches of the workload.
+//! Record batches for the simulated workload.
 
 use std::fmt;
 
@@ -6,7 +6,6 @@ use bytes::Bytes;
 use model::{Record, Timestamp};
 use wire::{Batch, BatchBuilder};
 
-/// How a batch of the workload looks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BatchShape {
     pub(crate) records: u32,
@@ -14,11 +13,11 @@ pub(crate) struct BatchShape {
     pub(crate) now: Timestamp,
 }
 
-/// Where the first value begins in a batch depends on its framing, so it is found by this.
+/// Prefix of every value. Checkers search for it, because a value's position depends on the batch framing.
 pub(crate) const MARK: &[u8; 8] = b"<sim-id>";
 
 impl BatchShape {
-    /// A batch whose every value carries the entry's id, so that no two batches are alike.
+    /// Builds a batch whose values all carry `id`, so that every batch is unique.
     pub(crate) fn build(self, id: u64) -> Batch {
         let mut builder = BatchBuilder::new(self.now);
         for number in 0..self.records {

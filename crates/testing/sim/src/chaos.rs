@@ -1,7 +1,7 @@
-//! Many faults at once, chosen by a seed: what no exhaustive test reaches.
+//! Random combinations of disk faults, which the exhaustive tests cannot cover.
 //!
-//! Each seed first decides which kinds of fault it knows at all, so that rare mixes are met, and
-//! then lives through several crashes and restarts, checked at every one of them.
+//! Each seed enables a random subset of the fault kinds (swarm testing), then runs through several crashes and
+//! restarts. Invariants are checked after each recovery.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::plan::{self, Step};
 
 const STEPS: usize = 400;
 
-/// Seeds that once found a mistake.
+/// Regression seeds: each one once found a bug.
 pub const KNOWN_SEEDS: [u64; 8] = [132, 361, 1048, 5508, 20023, 1_003_915, 3_090_981, 2844];
 
-/// What happened to one seed.
+/// Counters for one seed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ChaosReport {
     /// Power cuts and restarts survived.
@@ -29,15 +29,15 @@ pub struct ChaosReport {
     pub acks: u64,
 }
 
-/// What the file system does with a block that is written again. By the seed's number, so that
-/// everything else a seed draws stays the same.
+/// The file system's policy for overwriting a block. Derived from the seed without drawing from the RNG, so that other
+/// random choices are unaffected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rewrites {
-    /// It stays where it is: ext4.
+    /// Overwrite in place, like ext4.
     InPlace,
-    /// It goes to a new place: btrfs.
+    /// Copy on write, like btrfs.
     Copied,
-    /// Only what a reflink copy of the files has too goes to a new place: xfs.
+    /// Copy on write only for blocks shared with a reflink copy, like XFS.
     CopiedIfShared,
 }
 
@@ -51,7 +51,7 @@ impl Rewrites {
     }
 }
 
-/// Which faults a seed knows.
+/// The fault kinds that a seed enables.
 #[derive(Debug)]
 struct Faults {
     rewrites: Rewrites,
@@ -73,7 +73,7 @@ impl Faults {
             writes: rng.chance(35),
             syncs: rng.chance(35),
             reads: rng.chance(25),
-            // Without a limit it makes no difference where blocks go.
+            // Copy on write only matters if disk space is limited.
             space: rng.chance(35) || rewrites != Rewrites::InPlace,
             slow: rng.chance(20),
             rot: rng.chance(30),
@@ -81,12 +81,12 @@ impl Faults {
     }
 }
 
-/// One seed from beginning to end.
+/// Runs one seed.
 pub fn run(seed: u64) -> Result<ChaosReport, Violation> {
     live(&mut Driver::new(seed)?, seed)
 }
 
-/// Steps, disk operations and acks of one seed, one a line: the same for the same seed.
+/// Returns the steps, disk operations and acks of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> Result<String, Violation> {
     let mut driver = Driver::new(seed)?;
     let end =
@@ -128,12 +128,12 @@ fn one_step(
 ) -> Result<u64, Violation> {
     inject(driver, faults, rng);
     if matches!(step, Step::Reopen) {
-        // A start on a disk that refuses is refused too; that is another test's matter. On a full
-        // one it must serve.
+        // Opening the store on a failing disk is expected to fail and is tested elsewhere. Opening it on a full disk
+        // must succeed.
         driver.disk.heal();
         fill_before_a_start(&driver.disk, faults);
         if faults.rewrites != Rewrites::InPlace {
-            // The close before it would take what is left for the start.
+            // Otherwise closing the store would use up the space that reopening needs.
             driver.disk.set_capacity(None);
         }
     }
@@ -152,7 +152,7 @@ fn one_step(
     Ok(0)
 }
 
-/// Sets up what will go wrong soon.
+/// Schedules random faults for upcoming disk operations.
 fn inject(driver: &Driver, faults: &Faults, rng: &mut Rng) {
     let disk = &driver.disk;
     if faults.writes && rng.chance(1) {
@@ -173,7 +173,7 @@ fn inject(driver: &Driver, faults: &Faults, rng: &mut Rng) {
         disk.set_sync_cost(Duration::from_millis(rng.below(5_000)));
     }
     if faults.space && rng.chance(4) {
-        // Full at once or soon; sometimes lifted.
+        // Fill the disk now or soon, or lift the limit.
         let room = driver.disk.used() + rng.below(12_000);
         disk.set_capacity(rng.chance(60).then_some(room));
     }
@@ -186,7 +186,7 @@ fn inject(driver: &Driver, faults: &Faults, rng: &mut Rng) {
     }
 }
 
-/// A stopped store starts again, in the same machine or after a power cut.
+/// Restarts a stopped store, with or without a power cut. Returns the number of restarts.
 fn revive(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<u64, Violation> {
     if !driver.has_stopped() {
         return Ok(0);
@@ -200,7 +200,7 @@ fn revive(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<u64, Vi
     Ok(1)
 }
 
-/// The power fails, now and then again while the store recovers.
+/// Cuts the power, and sometimes cuts it again during recovery.
 fn power_cut(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<(), Violation> {
     let mut found = driver.disk.crash(pick(rng), rng.next());
     driver.bury()?;
@@ -213,12 +213,12 @@ fn power_cut(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<(), 
     driver.crash_to(found)
 }
 
-/// Lifts the limit, or where space is short at times, sets it to little more than there is. What
-/// decides is how much there is, so that everything else a seed draws stays the same.
+/// Lifts the capacity limit or, if space faults are enabled, sets it just above current usage. The choice depends on
+/// usage rather than the RNG, so that other random choices are unaffected.
 fn fill_before_a_start(disk: &SimDisk, faults: &Faults) {
     let used = disk.used();
     let tight = faults.space && !used.is_multiple_of(3);
-    // A start writes the last group once more, and its reserve, tiny here, may be gone.
+    // Recovery rewrites the last commit group, and the tiny space reserve may already be used up.
     let least = match faults.rewrites {
         Rewrites::InPlace => 0,
         Rewrites::Copied | Rewrites::CopiedIfShared => engine::JOURNAL_FILE_BYTES,
@@ -230,7 +230,7 @@ fn pick(rng: &mut Rng) -> Crash {
     *rng.pick(&Crash::ALL).unwrap_or(&Crash::Torn)
 }
 
-/// Bits of segments rot under the open store: S3 holds without a restart too.
+/// Flips random bits under the open store, to check that S3 also holds without a restart.
 fn rot(driver: &Driver, found: &Found, rng: &mut Rng) -> Result<(), Violation> {
     let files = driver.disk.files();
     for _ in 0..4 {

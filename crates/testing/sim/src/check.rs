@@ -1,15 +1,15 @@
-//! One function per invariant, each named by it.
+//! The storage invariants. Check functions are named after the invariant's id.
 //!
-//! | id | what it says | where it is checked |
+//! | id | invariant | checked in |
 //! |---|---|---|
-//! | S1 | an ack means that a sync covered the record's bytes after they were written | [`acks`] |
-//! | S2 | recovery gives a prefix of what was appended, with every acked record | [`recovery`] |
-//! | S3 | a torn tail is cut without complaint; damage is told, never served, never cut | [`recovery`], `flip` |
-//! | S4 | after a failed write or sync nothing is acked, and that sync is not tried again | [`acks`], `History` |
-//! | S5 | acks come in the order of the appends; a refusal takes all that is queued with it | `History` |
-//! | S6 | a name is synced before anything relies on it | [`acks`], every crash |
-//! | S7 | indexes are derivable: without them the same reads have the same answers | [`recovery`] |
-//! | S8 | no more segment files are open than the store was allowed | after every step |
+//! | S1 | a record is acked only after its bytes were written and then synced | [`acks`] |
+//! | S2 | recovery yields a prefix of the appends that includes every acked record | [`recovery`] |
+//! | S3 | a torn tail is truncated silently; corruption is reported, never served or truncated | [`recovery`], `flip` |
+//! | S4 | nothing is acked after a failed write or sync, and a failed sync is not retried | [`acks`], `History` |
+//! | S5 | acks arrive in append order; rejecting an append rejects all queued appends | `History` |
+//! | S6 | a file's directory entry is synced before anything relies on it | [`acks`], every crash |
+//! | S7 | deleting the index files does not change any read result | [`recovery`] |
+//! | S8 | the number of open segment files stays within the limit | after every step |
 
 pub(crate) mod acks;
 pub(crate) mod recovery;
@@ -24,15 +24,14 @@ pub(crate) const S5: &str = "S5";
 pub(crate) const S6: &str = "S6";
 pub(crate) const S7: &str = "S7";
 pub(crate) const S8: &str = "S8";
-/// Not an invariant of the disk: the store recovers by itself once there is space again.
+/// Liveness: after the disk was full, the store accepts appends again as soon as there is space.
 pub(crate) const S10: &str = "S10";
 
 /// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which one.
+    /// The invariant's id.
     pub invariant: &'static str,
-    /// What was seen.
     pub detail: String,
 }
 
@@ -44,7 +43,7 @@ impl Violation {
         }
     }
 
-    /// The same with a note of where it was seen in front.
+    /// Prefixes the detail with the context in which the violation was found.
     #[must_use]
     pub(crate) fn at(self, place: impl fmt::Display) -> Self {
         Self {
@@ -60,7 +59,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Fails with `invariant` unless `holds`.
+/// Returns a violation of `invariant` unless `holds` is true.
 pub(crate) fn ensure(
     holds: bool,
     invariant: &'static str,

@@ -1,10 +1,9 @@
-//! A cluster on a simulated network, from seeds.
+//! Deterministic simulation of a cluster.
 //!
-//! Two tiers share checkers, links and memberships. [`pure`] runs the machines that have no input or
-//! output at all: thousands of seeds in seconds. [`whole`] runs whole control nodes with their consensus.
-//! [`replicas`] runs whole brokers over an agreement that is simulated.
+//! There are three tiers. [`pure`] runs only the sans-I/O state machines, at thousands of seeds in seconds. [`whole`]
+//! runs the real control plane, including Raft. [`replicas`] runs real brokers on a mock of Raft.
 //!
-//! Where to start: `check` lists the invariants; [`pure::run`] and [`whole::run`] live through one seed.
+//! Start with `check`, which lists the invariants, and with [`pure::run`] or [`whole::run`], which run one seed.
 
 mod check;
 mod clocks;

@@ -1,8 +1,7 @@
-//! The power fails at every single operation of a trace, in every way.
+//! Exhaustive crash testing: a power cut at every disk operation, in every crash mode.
 //!
-//! The trace runs once. After each operation that changes the disk, and before the store hears of
-//! it, the disk is copied as each kind of crash would leave it, and a store is opened on the copy
-//! and compared with what was asked and acked up to that moment.
+//! The workload runs once. After each mutating disk operation, before it returns, the disk is copied as each crash mode
+//! would leave it. A store is recovered from the copy and compared with the history up to that point.
 
 use std::sync::Arc;
 
@@ -17,44 +16,41 @@ use crate::engine;
 use crate::history::History;
 use crate::plan::{self, SLOTS, Step};
 
-/// Share of the crashes after which the recovered store is put to further tests.
+/// Percentage of crashes after which the recovered store gets additional checks.
 const DEEPER_PERCENT: u64 = 8;
 
-/// What is explored.
+/// Parameters of a crash test.
 #[derive(Debug, Clone, Copy)]
 pub struct CrashRun {
-    /// Decides the trace and what each crash keeps.
+    /// Determines the workload and which writes survive each crash.
     pub seed: u64,
-    /// Steps of the trace.
+    /// Number of workload steps.
     pub steps: usize,
-    /// Only operations whose number leaves `part` when divided by `parts`: for several threads, or
-    /// for a sample.
+    /// Number of shards, for parallel runs or sampling. A run crashes at the operations where `number % parts == part`.
     pub parts: u64,
-    /// See `parts`.
     pub part: u64,
-    /// Only this operation, and with a violation the trace of what led to it.
+    /// If set, crashes only at this operation and adds a trace to any violation.
     pub only: Option<u64>,
 }
 
-/// What was explored.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CrashReport {
-    /// Power cuts at different operations.
+    /// Operations at which the power was cut.
     pub crash_points: u64,
-    /// Disks opened and compared.
+    /// Stores recovered and checked.
     pub recoveries: u64,
-    /// Records acked in the trace.
+    /// Appends acked in the workload.
     pub acks: u64,
 }
 
-/// Shared with the observer.
+/// State shared with the disk observer.
 #[derive(Debug, Default)]
 struct Progress {
     report: CrashReport,
     violation: Option<Violation>,
 }
 
-/// Every crash of one run.
+/// Runs the workload and checks recovery at every selected crash point.
 pub fn explore(run: CrashRun) -> Result<CrashReport, Violation> {
     let progress = Arc::new(Mutex::new(Progress::default()));
     let mut driver = Driver::over(SimDisk::new(run.seed));
@@ -108,7 +104,7 @@ fn cut(
 ) -> Result<(), Violation> {
     let seed = run.seed ^ (op.number << 8) ^ crash as u64;
     let found_disk = disk.crash(crash, seed);
-    // Recovery changes the disk, so what looks at it again takes its own copy first.
+    // Recovery modifies the disk, so copy it first for the additional checks.
     let mut rng = Rng::new(seed);
     let copy = rng
         .chance(DEEPER_PERCENT)
@@ -129,7 +125,7 @@ fn cut(
     })
 }
 
-/// S2: a crash at any point of a recovery leaves a disk from which the same is recovered.
+/// Checks S2: a second crash during recovery does not change the recovered contents.
 fn crash_during_recovery(
     disk: &SimDisk,
     expected: &Found,
@@ -160,7 +156,7 @@ fn crash_during_recovery(
     Ok(())
 }
 
-/// The recovered store is as good as any: it takes appends, and they survive the next crash.
+/// Checks that a recovered store accepts appends and that they survive another crash.
 fn second_life(driver: &mut Driver, seed: u64) -> Result<(), Violation> {
     let appends = (0..SLOTS).map(|slot| Step::Append {
         slot,

@@ -1,4 +1,4 @@
-//! Does the steps of a plan to the shipped log and writes down what was asked and answered.
+//! Runs workload steps against the production log and records requests and responses in the history.
 
 mod life;
 
@@ -18,34 +18,34 @@ use crate::engine::{self, Log};
 use crate::history::{History, PartitionHistory, Presence};
 use crate::plan::{self, LONG_SLOT, SLOTS, Step};
 
-/// Segments so small that every few flushed groups begin a new one.
+/// Small enough that a segment rolls every few flushes.
 const SEGMENT_BYTES: u64 = 4 * 1024;
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
-/// One machine under test.
+/// One store under test, with its disk and history.
 pub(crate) struct Driver {
     pub(crate) disk: SimDisk,
     pub(crate) history: Arc<Mutex<History>>,
     log: Option<Log>,
-    /// Which partition of the history is in which slot.
+    /// The index into `History::partitions` for each occupied slot.
     slots: [Option<usize>; SLOTS],
     now_ms: i64,
-    /// How much of the disk's operation log is in the trace.
+    /// Number of disk operations already written to the trace.
     ops_seen: u64,
-    /// The disk operation with which this process began.
+    /// The disk's operation count when the current process started.
     born_at: u64,
     trace: String,
 }
 
 impl Driver {
-    /// A store on an empty disk.
+    /// Opens a store on an empty disk.
     pub(crate) fn new(seed: u64) -> Result<Self, Violation> {
         let mut driver = Self::over(SimDisk::new(seed));
         driver.open()?;
         Ok(driver)
     }
 
-    /// A disk with no store opened on it yet.
+    /// Creates a driver without opening the store.
     pub(crate) fn over(disk: SimDisk) -> Self {
         Self {
             disk,
@@ -59,7 +59,7 @@ impl Driver {
         }
     }
 
-    /// A store on a disk that holds what `history` says.
+    /// Opens the store on a disk whose contents match `history`.
     pub(crate) fn resume(disk: SimDisk, mut history: History) -> Result<Self, Violation> {
         let mut driver = Self::over(disk);
         let present = |partition: &PartitionHistory| partition.presence == Presence::Present;
@@ -77,7 +77,7 @@ impl Driver {
         Ok(driver)
     }
 
-    /// One step, then everything that can be checked at once.
+    /// Runs one step and the cheap invariant checks.
     pub(crate) fn step(&mut self, step: Step) -> Result<(), Violation> {
         let _ = writeln!(self.trace, "{step}");
         let acted = self.act(step);
@@ -90,12 +90,12 @@ impl Driver {
         self.history.lock().verdict()
     }
 
-    /// Whether the store has stopped and waits for [`Driver::restart`].
+    /// Returns whether the store has stopped and needs [`Driver::restart`].
     pub(crate) fn has_stopped(&self) -> bool {
         self.history.lock().stopped || self.log.as_ref().is_none_or(engine::has_stopped)
     }
 
-    /// What happened so far: steps, disk operations and acks, one a line.
+    /// Returns the steps, disk operations and acks so far, one per line.
     pub(crate) fn trace(&self) -> &str {
         &self.trace
     }
@@ -123,7 +123,7 @@ impl Driver {
         }
     }
 
-    /// Something done with the open log; nothing when there is none.
+    /// Calls `act` if the log is open.
     pub(crate) fn with_open<T: Default>(
         &self,
         act: impl FnOnce(&Log) -> Result<T, Violation>,
@@ -138,7 +138,7 @@ impl Driver {
         Ok(())
     }
 
-    /// The partition in a slot, with its place in the history, unless it is about to go.
+    /// Returns the history index and id of a slot's partition, unless the partition is being dropped.
     fn partition(&self, slot: usize) -> Option<(usize, PartitionId)> {
         let place = self.slots[slot]?;
         let mut history = self.history.lock();
@@ -229,7 +229,7 @@ impl Driver {
         Ok(())
     }
 
-    /// What is behind the new end may be there until the answer, and never afterwards.
+    /// Truncates a partition. Records past the new end may survive a crash only until the call returns.
     fn cut(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
         let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
             return Ok(());
@@ -260,7 +260,7 @@ impl Driver {
         }
     }
 
-    /// Nobody notices, whenever the power is cut.
+    /// Rewrites finished segments with the same records. This must be invisible to readers, even after a crash.
     fn rewrite(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
         let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
             return Ok(());
@@ -273,7 +273,7 @@ impl Driver {
             .bounds(id)
             .map_err(|error| Violation::new(S3, error))?
             .start;
-        // What is deleted of the first one cannot be read.
+        // Skip a partly deleted first segment, whose deleted records cannot be read.
         let mut parts = parts.into_iter().map(|part| part.offsets);
         let parts = parts.by_ref().filter(|part| start <= part.start);
         let mut parts = parts.take_while(|part| part.end <= up_to);
@@ -327,7 +327,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Reads are exact, and nothing is readable that was not acked.
+    /// Checks that a read returns exactly the appended bytes, and only acked records.
     fn read(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
         let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
             return Ok(());
@@ -364,7 +364,7 @@ impl Driver {
     }
 }
 
-/// The trace of a run without faults: the same text for the same seed.
+/// Returns the deterministic trace of a run without faults.
 pub fn trace(seed: u64, steps: usize) -> Result<String, Violation> {
     let mut driver = Driver::new(seed)?;
     for step in plan::steps(seed, steps) {
@@ -375,7 +375,7 @@ pub fn trace(seed: u64, steps: usize) -> Result<String, Violation> {
     Ok(driver.trace)
 }
 
-/// Each slot keeps its partitions in another way.
+/// Returns the slot's settings. Slots differ in segment size and retention.
 fn settings(slot: usize) -> PartitionSettings {
     PartitionSettings {
         segment_bytes: if slot == LONG_SLOT {
@@ -388,7 +388,7 @@ fn settings(slot: usize) -> PartitionSettings {
     }
 }
 
-/// The offset this far into what is known to be there.
+/// Returns the offset `percent` of the way through the records that the partition must still hold.
 fn share(partition: &PartitionHistory, percent: u64) -> Offset {
     let held = partition.acked_end().since(partition.start_max);
     partition.start_max.saturating_add(held * percent / 100)

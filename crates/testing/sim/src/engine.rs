@@ -1,4 +1,4 @@
-//! How the shipped log is opened and what its files are called.
+//! Opens the production log with the simulator's settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use simdisk::{Crash, SimDisk};
 
 pub(crate) use seglog::log::Log;
 
-/// No group is larger.
+/// Also an upper bound on the size of a commit group.
 pub(crate) const JOURNAL_FILE_BYTES: u64 = 16 * 1024;
 
-/// Most segment files that a store has open, so few that they are closed and opened again all the time.
+/// Low enough that segment files are constantly closed and reopened.
 pub(crate) const SEGMENT_FILES_OPEN_MAX: usize = 6;
 
-/// Sizes so small that every few steps wrap the ring, and every bound is met.
+/// Returns limits so small that the journal ring wraps every few steps and every limit is reached.
 fn options() -> LogOptions {
     LogOptions {
         journal_file_bytes: JOURNAL_FILE_BYTES,
@@ -31,22 +31,20 @@ fn options() -> LogOptions {
     }
 }
 
-/// Opens the store on `disk` as a process of its own.
+/// Opens the store on `disk` as a new process.
 pub(crate) fn open(disk: &SimDisk) -> Result<Log, StoreError> {
     Log::open(Arc::new(disk.another_process()), options(), None)
 }
 
-/// Whether the log takes nothing any more.
 pub(crate) fn has_stopped(log: &Log) -> bool {
     matches!(log.health(), Health::Failed(_))
 }
 
-/// The same bytes on another disk.
+/// Returns an independent disk with the same contents.
 pub(crate) fn copy(disk: &SimDisk) -> SimDisk {
     disk.crash(Crash::KeepAll, 0)
 }
 
-/// Whether the file at `path` can be made again from others.
 pub(crate) fn is_index(path: &str) -> bool {
     path.ends_with(".index")
 }

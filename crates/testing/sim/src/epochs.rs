@@ -1,6 +1,6 @@
-//! Where the epochs of one origin log begin, in short schedules of what can become of its node.
+//! Checks the choice of origin log epochs under crashes, disk loss and restores from backup.
 //!
-//! No position may be used twice, once somebody has seen what stands there: a record is shown only when it is on the disk.
+//! An offset must never be reused once another node or a client has seen its record. Only durable records are visible.
 
 use std::time::Duration;
 
@@ -9,30 +9,29 @@ use model::{OFFSETS_PER_EPOCH, Offset, OriginEpoch, Rng, Timestamp};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Steps of one schedule.
 const STEPS: u32 = 12;
-/// A node that keeps other copies of the log.
+/// Number of other nodes that replicate the log.
 const NEIGHBOURS: usize = 3;
-/// The least time between a start and one from an older disk: an epoch is told from another by the second.
+/// Minimum time between a boot and the next boot from an older disk, because epochs have one-second resolution.
 const DISK_CHANGE: Duration = Duration::from_secs(1);
 
 struct Origin {
     now: Timestamp,
-    /// When its process started, and where it began to write.
+    /// Start time of the current process. `first` is the first offset that it wrote.
     started: Timestamp,
     first: Offset,
-    /// Where the log ends for its process, and on its disk.
+    /// The log end in memory. `synced` is the log end on disk.
     next: Offset,
     synced: Offset,
-    /// The end of its log in a backup.
+    /// The log end in the backup.
     backup: Offset,
-    /// How far the log is at each neighbour.
+    /// The log end on each neighbour.
     copies: [Offset; NEIGHBOURS],
-    /// One past everything that anybody has seen.
+    /// The offset after the last record ever made visible.
     seen: Offset,
 }
 
-/// Plays one schedule; gives how often the node started.
+/// Runs one random schedule and returns the number of boots.
 pub fn run(seed: u64) -> Result<u32, Violation> {
     let mut random = Rng::new(seed);
     let now = Timestamp::from_millis(1_790_000_000_000).unwrap_or_default();
@@ -56,7 +55,7 @@ pub fn run(seed: u64) -> Result<u32, Violation> {
             4 => origin.push(&mut random),
             5 => origin.backup = origin.synced,
             6 => {
-                // What was not on the disk is gone, and nobody has seen it.
+                // A crash loses unsynced records, which were never visible.
                 starts += 1;
                 origin.next = origin.synced;
                 origin.start(&mut random)?;
@@ -76,7 +75,7 @@ pub fn run(seed: u64) -> Result<u32, Violation> {
 }
 
 impl Origin {
-    /// A process starts and begins an epoch, behind what its disk has and what the neighbours that answer have.
+    /// Starts a new epoch after the local log end and the log ends of the reachable neighbours.
     fn start(&mut self, random: &mut Rng) -> Result<(), Violation> {
         let answers = self.copies.iter().filter(|_| random.below(2) == 0);
         let elsewhere = answers.max().copied().unwrap_or_default();
@@ -91,7 +90,7 @@ impl Origin {
         Ok(())
     }
 
-    /// At most two million records a second: then the clock stays ahead of the positions.
+    /// Appends at most two million records per second, the rate up to which the clock stays ahead of the offsets.
     fn write(&mut self, random: &mut Rng) {
         let millis = self.now.as_millis() - self.started.as_millis();
         let most = u64::try_from(millis).unwrap_or(0) * OFFSETS_PER_EPOCH / 2_000;
@@ -103,7 +102,7 @@ impl Origin {
         self.next = self.next.saturating_add(count);
     }
 
-    /// Only what is on the disk is handed on, acknowledged or read.
+    /// Replicates the durable records to a random neighbour, which makes them visible.
     fn push(&mut self, random: &mut Rng) {
         let at = random.below(NEIGHBOURS as u64) as usize;
         self.copies[at] = self.synced;

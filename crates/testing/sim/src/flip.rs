@@ -1,8 +1,8 @@
-//! Bits rot: S3 for every kind of byte on the disk.
+//! Checks S3 under bit rot, in every kind of file.
 //!
-//! One bit is turned over in a copy of a good disk. Then either the start is refused, and turning
-//! the bit back makes everything good again; or the store opens, and every read gives the exact
-//! records or says where they are damaged. Never wrong bytes, never fewer records without a word.
+//! One bit is flipped in a copy of a healthy disk. Either the store refuses to open, and opens intact once the bit is
+//! restored, or it opens and every read returns exact records or reports the damaged range. Wrong bytes and silent loss
+//! are violations.
 
 use model::Rng;
 use seglog::{ReadError, StoreError};
@@ -14,32 +14,31 @@ use crate::driver::Driver;
 use crate::engine::{self, Log};
 use crate::plan::{self, Step};
 
-/// Bytes at the front of every file whose every bit is tried: headers and tables are there.
+/// Length of each file's prefix in which every byte gets a flip, because it holds headers and tables.
 const FRONT_BYTES: u64 = 128;
 
-/// What was tried, and how it ended.
+/// Outcomes of the bit flips.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FlipReport {
-    /// Bits turned over.
     pub flips: u64,
-    /// Starts refused.
+    /// Flips after which the store refused to open.
     pub refused: u64,
-    /// Stores that told of damaged records.
+    /// Flips that a read reported as damage.
     pub told: u64,
-    /// Stores to which the bit meant nothing.
+    /// Flips with no effect.
     pub harmless: u64,
 }
 
-/// Which disks bits are turned over on.
+/// The state of the store before the flip.
 #[derive(Debug, Clone, Copy)]
 enum State {
-    /// Closed in good order.
+    /// Closed cleanly.
     Closed,
-    /// The process was killed after its idle mark, records still in the journal.
+    /// Killed after writing the idle mark, with records still in the journal.
     Killed,
 }
 
-/// Bits of every file in the disk that `steps` steps of `seed` leave; `per_page` of each 4 KiB.
+/// Runs `steps` workload steps, then flips bits in every file, including `per_page` random bits per 4 KiB.
 pub fn explore(seed: u64, steps: usize, per_page: u64) -> Result<FlipReport, Violation> {
     let mut report = FlipReport::default();
     for state in [State::Closed, State::Killed] {
@@ -56,7 +55,7 @@ pub fn explore(seed: u64, steps: usize, per_page: u64) -> Result<FlipReport, Vio
     Ok(report)
 }
 
-/// A disk as the workload leaves it.
+/// Runs the workload and returns the resulting disk.
 fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
     let mut driver = Driver::new(seed)?;
     for step in plan::steps(seed, steps) {
@@ -89,7 +88,7 @@ fn baseline(disk: &SimDisk) -> Result<Found, Violation> {
     Ok(found)
 }
 
-/// Every byte at the front, then some of every page.
+/// Returns the (byte, bit) positions to flip: every byte of the prefix and a sample of each page.
 fn targets(seed: u64, len: u64, per_page: u64) -> Vec<(u64, u8)> {
     let mut rng = Rng::new(seed ^ len);
     let mut targets: Vec<(u64, u8)> = (0..len.min(FRONT_BYTES))
@@ -128,7 +127,7 @@ fn flip(
     Ok(())
 }
 
-/// S3: what is read is exact, and what cannot be read is named. Gives whether anything was.
+/// Checks S3: every read returns exact records or reports damage. Returns whether any damage was reported.
 pub(crate) fn s3_damage_is_told_never_served(
     log: &Log,
     expected: &Found,
@@ -183,7 +182,7 @@ fn reads_are_exact_or_damaged(log: &Log, expected: &FoundPartition) -> Result<bo
     Ok(told)
 }
 
-/// S3: a start that is refused because of damage leaves the disk as it was: repaired, all is there.
+/// Checks S3: a failed open leaves the disk unchanged, so all records are readable after `repair`.
 fn s3_a_refused_start_changes_nothing(
     disk: &SimDisk,
     error: &StoreError,

@@ -1,8 +1,8 @@
-//! What was asked of the store, what it answered, and so what it may and must hold.
+//! The history of requests and responses, which determines what the store may and must contain.
 //!
-//! A record is *waiting* until its `done` is called, then *acked*, refused (it must never be seen)
-//! or *unknown* (the store stopped: it may be there or not). A crash makes every waiting record
-//! unknown; what recovery then finds is durable forever after, because only a disk can tell.
+//! An append is *waiting* until its `done` callback runs. It is then *acked*, rejected (it must never be readable) or
+//! *unknown* (the store stopped, so it may or may not survive). A crash makes all waiting appends unknown. Any record
+//! that recovery finds must stay durable from then on.
 
 use std::collections::BTreeSet;
 
@@ -13,56 +13,52 @@ use wire::Batch;
 use crate::batch::BatchShape;
 use crate::check::{S4, S5, Violation};
 
-/// Everything that one run knows.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct History {
     pub(crate) partitions: Vec<PartitionHistory>,
-    /// Acks in the order in which they came, each with the disk's operation count at that moment.
+    /// Acks in arrival order, each with the disk's operation count at that time.
     pub(crate) acks: Vec<Ack>,
     next_entry: u64,
-    /// Every entry queued before this one was refused with the first refused one.
+    /// Entries with lower ids that were still queued at the last rejection must be rejected too.
     refused_below: u64,
-    /// Whether an append was answered with a stop.
+    /// Set once an append fails with `AppendError::Stopped`.
     pub(crate) stopped: bool,
     violation: Option<Violation>,
 }
 
-/// One acknowledgement.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ack {
     pub(crate) entry: u64,
     pub(crate) op_count: u64,
 }
 
-/// One partition, from its making to its end.
 #[derive(Debug, Clone)]
 pub(crate) struct PartitionHistory {
     pub(crate) id: PartitionId,
     pub(crate) settings: PartitionSettings,
     pub(crate) presence: Presence,
     pub(crate) entries: Vec<Entry>,
-    /// The first offset kept is at least this.
+    /// Lower bound on the log start offset.
     pub(crate) start: Offset,
-    /// And at most this.
+    /// Upper bound on the log start offset.
     pub(crate) start_max: Offset,
-    /// Whether a delete was refused that may take effect all the same.
+    /// Set if a deletion failed but may still take effect.
     pub(crate) start_unsure: bool,
-    /// An end that was asked for and not confirmed: nothing can be appended.
+    /// The target of an unconfirmed truncation. Appends are not allowed while it is set.
     pub(crate) new_end: Option<Offset>,
 }
 
-/// Whether a partition exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// Asked for, not answered.
+    /// Creation was requested but not confirmed.
     Unsure,
     Present,
-    /// Asked to go, not answered.
+    /// Deletion was requested but not confirmed.
     Leaving,
     Gone,
 }
 
-/// One appended batch that was not refused.
+/// An appended batch that was not rejected.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) id: u64,
@@ -77,14 +73,14 @@ pub(crate) enum Outcome {
     Waiting,
     Acked,
     Unknown,
-    /// Behind an end that was asked for.
+    /// Past the target of an unconfirmed truncation.
     Leaving,
 }
 
 impl History {
     // -- partitions -----------------------------------------------------------
 
-    /// Notes that a new partition is asked for; gives its place in `partitions`.
+    /// Records a request to create a partition and returns its index in `partitions`.
     pub(crate) fn creating(&mut self, settings: PartitionSettings) -> usize {
         let place = self.partitions.len();
         let topic = TopicId::from_bytes((place as u128 + 1).to_be_bytes());
@@ -104,14 +100,14 @@ impl History {
         place
     }
 
-    /// Notes that a delete up to `before` is asked for.
+    /// Records a request to delete the records below `before`.
     pub(crate) fn deleting(&mut self, place: usize, before: Offset) {
         let partition = self.at(place);
         partition.start_max = partition.start_max.max(before);
     }
 
-    /// Notes that a partition is to end at this offset, or where the next batch begins; it starts
-    /// at `start` now. Gives the end.
+    /// Records a truncation request and returns its target: `end` rounded up to a batch boundary, or the target of an
+    /// earlier unconfirmed truncation. `start` is the current log start offset.
     pub(crate) fn cutting(&mut self, place: usize, end: Offset, start: Offset) -> Offset {
         let partition = self.at(place);
         match partition.new_end.take() {
@@ -119,7 +115,7 @@ impl History {
                 partition.new_end = Some(end);
                 return end;
             }
-            // Retention has gone further meanwhile, so the end has not moved.
+            // Retention has since passed the old target, so that truncation did not take effect.
             Some(_) => {
                 let leaving = |it: &&mut Entry| it.outcome == Outcome::Leaving;
                 let kept = partition.entries.iter_mut().filter(leaving);
@@ -138,7 +134,7 @@ impl History {
         end
     }
 
-    /// Notes that it does.
+    /// Records that the truncation completed.
     pub(crate) fn cut(&mut self, place: usize) {
         let partition = self.at(place);
         partition.new_end = None;
@@ -149,14 +145,14 @@ impl History {
         self.acks.retain(|ack| !gone.contains(&ack.entry));
     }
 
-    /// Notes that every partition may lose what its retention lets go.
+    /// Raises each partition's `start_max` to the limit that its retention allows.
     pub(crate) fn retaining(&mut self, now: Timestamp) {
         for partition in &mut self.partitions {
             partition.start_max = partition.start_max.max(partition.retained_from(now));
         }
     }
 
-    /// Notes where a partition is known to start from now on.
+    /// Records a partition's durable log start offset.
     pub(crate) fn starts_at(&mut self, place: usize, start: Offset) {
         let partition = self.at(place);
         partition.start = start;
@@ -165,8 +161,8 @@ impl History {
         }
     }
 
-    /// Notes where retention has moved a start to: a crash may bring back what it let go, until a
-    /// checkpoint no longer names it.
+    /// Records the log start offset after retention. Only the upper bound is set, because a crash before the next
+    /// checkpoint can bring the deleted records back.
     pub(crate) fn retained(&mut self, place: usize, start: Offset) {
         let partition = self.at(place);
         if !partition.start_unsure {
@@ -180,7 +176,7 @@ impl History {
 
     // -- appends --------------------------------------------------------------
 
-    /// Makes the next batch of a partition and notes it as waiting.
+    /// Builds a partition's next batch and records it as waiting.
     pub(crate) fn appending(&mut self, place: usize, shape: BatchShape) -> (u64, Batch) {
         let id = self.next_entry;
         self.next_entry += 1;
@@ -199,12 +195,12 @@ impl History {
         (id, batch)
     }
 
-    /// Notes that the last append was refused at once.
+    /// Records that an append was rejected synchronously.
     pub(crate) fn not_taken(&mut self, place: usize, id: u64) {
         self.at(place).entries.retain(|entry| entry.id != id);
     }
 
-    /// Notes that an append was taken: by then all that was queued before a refusal is answered.
+    /// Checks S5 when an append is accepted: all appends queued before the last rejection must have completed.
     pub(crate) fn taken(&mut self) {
         let refused_below = self.refused_below;
         let late = self
@@ -219,7 +215,7 @@ impl History {
         }
     }
 
-    /// What an append's `done` calls.
+    /// Records the result passed to an append's `done` callback.
     pub(crate) fn done(&mut self, id: u64, result: Result<(), AppendError>, op_count: u64) {
         let Some((place, index)) = self.find(id) else {
             return self.violated(S5, format!("append {id} was answered twice"));
@@ -279,7 +275,7 @@ impl History {
             })
     }
 
-    /// Appends that nobody has answered.
+    /// Returns the appends that have not completed.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &Entry> {
         let entries = self
             .partitions
@@ -293,14 +289,14 @@ impl History {
             .get_or_insert(Violation { invariant, detail });
     }
 
-    /// The first rule broken by the answers themselves, if any.
+    /// Returns the first violation found in the responses.
     pub(crate) fn verdict(&self) -> Result<(), Violation> {
         self.violation.clone().map_or(Ok(()), Err)
     }
 
     // -- lives ----------------------------------------------------------------
 
-    /// The store was opened again and holds this: nothing is unknown any more.
+    /// Resolves all unknown outcomes from the bounds that recovery found.
     pub(crate) fn adopt(&mut self, found: &[(PartitionId, Bounds)]) {
         for partition in &mut self.partitions {
             let bounds = found
@@ -311,7 +307,7 @@ impl History {
         }
         let known = self.partitions.iter().flat_map(|it| &it.entries);
         let known: BTreeSet<u64> = known.map(|entry| entry.id).collect();
-        // Of those that had to leave some may be gone.
+        // An unconfirmed truncation may have removed acked entries.
         self.acks.retain(|ack| known.contains(&ack.entry));
         self.stopped = false;
         self.refused_below = 0;
@@ -319,12 +315,12 @@ impl History {
 }
 
 impl PartitionHistory {
-    /// One past the last record asked for and not refused.
+    /// Returns the offset after the last append that was not rejected.
     pub(crate) fn end(&self) -> Offset {
         self.entries.last().map_or(Offset::ZERO, |entry| entry.end)
     }
 
-    /// One past the last acknowledged record.
+    /// Returns the offset after the last acked record.
     pub(crate) fn acked_end(&self) -> Offset {
         let acked = self
             .entries
@@ -334,14 +330,13 @@ impl PartitionHistory {
         acked.map_or(Offset::ZERO, |entry| entry.end)
     }
 
-    /// Whether an append to it is open.
     pub(crate) fn has_waiting(&self) -> bool {
         self.entries
             .iter()
             .any(|entry| entry.outcome == Outcome::Waiting)
     }
 
-    /// How old its records are at this time.
+    /// Returns the age boundaries that the log's `retain` needs at `now`.
     pub(crate) fn aged(&self, now: Timestamp) -> Aged {
         let Some(retention) = self.settings.retention else {
             return Aged::default();
@@ -357,11 +352,10 @@ impl PartitionHistory {
         }
     }
 
-    /// The highest start that retention may leave: everything younger and everything within the
-    /// size stays.
+    /// Returns the highest log start offset that time and size retention allow.
     fn retained_from(&self, now: Timestamp) -> Offset {
         let oldest = self.settings.retention.map(|age| now.before(age));
-        // About as much as a batch takes with what stands before it, and surely no less.
+        // An upper bound on a batch's size on disk, including its framing.
         let size = |entry: &Entry| entry.batch.bytes().len() as u64 + 96;
         let mut bytes_after: u64 = self.entries.iter().map(size).sum();
         let mut from = Offset::ZERO;

@@ -1,10 +1,10 @@
-//! Crash and fault simulation of the shipped log, from seeds.
+//! Deterministic fault simulation of the log and of the cluster.
 //!
-//! The code under test is `seglog::log::Log`, byte for byte what the product runs; only the disk is
-//! simulated, and the three steps that have a thread each in the product are called in seeded order.
+//! The storage tests run the unmodified `seglog::log::Log` on a simulated disk. Its three background steps, which have
+//! a thread each in production, are called in an order determined by the seed.
 //!
-//! Where to start: [`crash`] cuts the power at every operation, [`flip`] turns bits over, [`chaos`]
-//! mixes everything, [`epochs`] is about positions in gossiped topics; `check` has one function per invariant.
+//! [`crash`] cuts the power at every disk operation, [`flip`] flips bits and [`chaos`] combines faults; `check` lists
+//! their invariants. [`epochs`] checks offsets in gossip topics, and [`cluster`] simulates several nodes.
 
 #![expect(
     clippy::indexing_slicing,

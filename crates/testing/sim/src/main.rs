@@ -1,4 +1,4 @@
-//! `sim`: the fault simulator from a command line.
+//! The simulator's command line.
 
 #![expect(clippy::print_stdout, reason = "the report is for a person or a log")]
 
@@ -46,7 +46,7 @@ struct Args {
     seeds: u64,
     steps: usize,
     op: Option<u64>,
-    /// Random bits turned over in each 4 KiB.
+    /// Random bit flips per 4 KiB.
     per_page: u64,
     trace: bool,
 }
@@ -117,7 +117,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
     Some(args)
 }
 
-/// The violation, and the one command that shows it again.
+/// Formats a violation with the command that replays it.
 fn failed(violation: &Violation, command: &str) -> String {
     format!("{violation}\nreplay: cargo run -p sim -- {command}")
 }
@@ -309,7 +309,7 @@ fn every_epoch(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-/// Every situation on this seed, or COUNT from it on.
+/// Runs every scripted scenario with each seed.
 fn every_script(args: &Args) -> Result<(), String> {
     for seed in args.seed..args.seed.saturating_add(args.seeds) {
         for script in whole::SCRIPTS {
@@ -325,7 +325,7 @@ fn every_script(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-/// A sample of everything about a cluster.
+/// Runs a sample of the control plane simulations.
 fn quick_cluster(args: &Args) -> Result<(), String> {
     let sample = |seeds| Args {
         what: String::new(),
@@ -337,7 +337,7 @@ fn quick_cluster(args: &Args) -> Result<(), String> {
     every_cluster(&sample(12))
 }
 
-/// A sample of everything.
+/// Runs a sample of the storage simulations.
 fn quick(args: &Args) -> Result<(), String> {
     let run = CrashRun {
         seed: args.seed,

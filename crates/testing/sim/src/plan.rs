@@ -1,15 +1,15 @@
-//! The workload: a sequence of steps, the same for the same seed.
+//! Generates the storage workload from a seed.
 
 use std::fmt;
 
 use model::Rng;
 
-/// Partitions that live at the same time, at most.
+/// Maximum number of partitions that exist at once.
 pub(crate) const SLOTS: usize = 5;
-/// The one whose segments grow so long that their indexes have more than one line.
+/// The slot whose segments are large enough to have several index entries.
 pub(crate) const LONG_SLOT: usize = 4;
 
-/// One thing done to the store.
+/// One operation on the store. `percent` selects an offset within the partition's records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Step {
     Append {
@@ -20,9 +20,9 @@ pub(crate) enum Step {
     Commit,
     Flush,
     Checkpoint,
-    /// One more piece of the next journal file.
+    /// Preallocates another piece of the next journal file.
     MakeJournal,
-    /// The mark that covers the last group once appends pause.
+    /// Writes the marker that confirms the last commit group when appends pause.
     IdleMark,
     Create {
         slot: usize,
@@ -30,38 +30,35 @@ pub(crate) enum Step {
     Drop {
         slot: usize,
     },
-    /// Up to this share of what the partition holds.
     DeleteBefore {
         slot: usize,
         percent: u64,
     },
-    /// Ends after this share of what the partition holds.
     Cut {
         slot: usize,
         percent: u64,
     },
-    /// Writes the finished segments in this share of the partition again, as compaction does, with the same records.
+    /// Rewrites finished segments as compaction does, but keeps all records.
     Rewrite {
         slot: usize,
         percent: u64,
     },
-    /// After the clock has moved.
+    /// Advances the clock, then applies retention.
     Retain {
         advance_ms: i64,
     },
-    /// From this share of what the partition holds.
     Read {
         slot: usize,
         percent: u64,
     },
-    /// Closed in good order, opened again.
+    /// Closes the store cleanly and opens it again.
     Reopen,
 }
 
-/// The first `count` steps of `seed`.
+/// Returns the first `count` steps of `seed`.
 pub(crate) fn steps(seed: u64, count: usize) -> Vec<Step> {
     let mut rng = Rng::new(seed);
-    // Two partitions from the start, so that no seed idles for long.
+    // Start with two partitions, so that early steps have an effect.
     let opening = [Step::Create { slot: 0 }, Step::Create { slot: 1 }];
     let rest = std::iter::repeat_with(|| match draw(&mut rng) {
         Step::Cut { slot, percent } if !cuts(seed) => Step::DeleteBefore { slot, percent },
@@ -70,7 +67,7 @@ pub(crate) fn steps(seed: u64, count: usize) -> Vec<Step> {
     opening.into_iter().chain(rest).take(count).collect()
 }
 
-/// Not in every seed, because the rest of one that cuts a log rarely has much in it.
+/// Returns whether a seed truncates logs. Most do not, because truncation keeps the logs short.
 const fn cuts(seed: u64) -> bool {
     seed % 4 == 2
 }
@@ -113,7 +110,7 @@ fn draw(rng: &mut Rng) -> Step {
     }
 }
 
-/// Mostly small, now and then larger than a page.
+/// Draws a value size: usually small, sometimes several kilobytes.
 fn value_bytes(slot: usize, rng: &mut Rng) -> usize {
     let large = if slot == LONG_SLOT { 40 } else { 10 };
     let bytes = if rng.chance(large) {

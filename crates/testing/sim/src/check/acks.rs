@@ -1,4 +1,4 @@
-//! S1, S4 and S6, by joining the disk's operation log with the acks.
+//! Checks S1, S4 and S6 by matching acks against the disk's operation log.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -18,8 +18,8 @@ struct Cover {
     inode: u64,
 }
 
-/// S1: for every ack there is a write of the whole batch, then a sync of that file that succeeded
-/// and was the first one tried, and only then the ack.
+/// Checks S1: every ack follows a write of the whole batch and a sync of that file which succeeded on the first
+/// attempt.
 pub(crate) fn s1_acked_bytes_were_synced(ops: &[Op], history: &History) -> Result<(), Violation> {
     let covers = covers(ops, history);
     for ack in &history.acks {
@@ -39,8 +39,8 @@ pub(crate) fn s1_acked_bytes_were_synced(ops: &[Op], history: &History) -> Resul
     Ok(())
 }
 
-/// S4: within one process's `ops`, nothing is acked after a write or sync has failed, and a file
-/// whose sync failed is not synced again. Index files are derivable, so they may fail.
+/// Checks S4 on the `ops` of one process: nothing is acked after a failed write or sync, and a file whose sync failed
+/// is not synced again. Index files are exempt because they can be rebuilt.
 pub(crate) fn s4_a_failed_write_or_sync_stops_the_store(
     ops: &[Op],
     history: &History,
@@ -69,7 +69,7 @@ fn is_fatal(op: &Op) -> bool {
     hardware && data && !engine::is_index(&op.path)
 }
 
-/// S6: when a record is acked, the name of the file that holds it is durable.
+/// Checks S6: when a record is acked, its file's directory entry is durable.
 pub(crate) fn s6_acked_files_have_durable_names(
     ops: &[Op],
     history: &History,
@@ -78,7 +78,7 @@ pub(crate) fn s6_acked_files_have_durable_names(
     let covers = covers(ops, history);
     for ack in &history.acks {
         let reachable = |cover: &Cover| {
-            // A file that was not made in this log had its name before it began.
+            // A file that was created before the operation log began already has a durable name.
             named
                 .get(&cover.inode)
                 .is_none_or(|at| at.is_some_and(|at| at < ack.op_count))
@@ -94,7 +94,7 @@ pub(crate) fn s6_acked_files_have_durable_names(
     Ok(())
 }
 
-/// Where every acked batch was written whole, and the first sync of that file afterwards.
+/// Maps each batch id to the writes that contained the whole batch, each with the file's next sync.
 fn covers(ops: &[Op], history: &History) -> BTreeMap<u64, Vec<Cover>> {
     let entries: BTreeMap<u64, &Entry> = history
         .partitions
@@ -122,7 +122,7 @@ fn covers(ops: &[Op], history: &History) -> BTreeMap<u64, Vec<Cover>> {
     covers
 }
 
-/// A sync covers what was written before it; a failed one leaves it uncovered forever.
+/// Records a sync for the file's unsynced writes. If the sync failed, those writes never count as durable.
 fn note_sync(op: &Op, covers: &mut BTreeMap<u64, Vec<Cover>>) {
     for list in covers.values_mut() {
         let open = |cover: &Cover| cover.inode == op.inode && cover.sync.is_none();
@@ -136,7 +136,7 @@ fn note_sync(op: &Op, covers: &mut BTreeMap<u64, Vec<Cover>>) {
     }
 }
 
-/// The entries whose batches lie whole in `data`.
+/// Returns the ids of the entries whose batches are fully contained in `data`.
 fn whole_batches(data: &[u8], entries: &BTreeMap<u64, &Entry>) -> Vec<u64> {
     let mut found = Vec::new();
     for at in marks(data) {
@@ -174,7 +174,7 @@ fn id_at(data: &[u8], mark: usize) -> Option<u64> {
     ))
 }
 
-/// For every file made in this log, the operation that made its name durable, if any did.
+/// Maps the inode of each file created in `ops` to the directory sync that made its name durable, if any.
 fn durable_names(ops: &[Op]) -> BTreeMap<u64, Option<u64>> {
     let mut named: BTreeMap<u64, Option<u64>> = BTreeMap::new();
     let mut open: Vec<(u64, &str)> = Vec::new();

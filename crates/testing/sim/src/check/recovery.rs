@@ -1,4 +1,4 @@
-//! S2, S3 and S7: what a store holds after it was opened, against the history.
+//! Checks S2, S3 and S7 by comparing a recovered store with the history.
 
 use model::{Offset, PartitionId};
 use seglog::{Bounds, Disk, ReadError};
@@ -9,7 +9,7 @@ use super::{S2, S3, S7, Violation, ensure};
 use crate::engine::{self, Log};
 use crate::history::{Entry, History, Outcome, PartitionHistory, Presence};
 
-/// All that a store holds.
+/// The full contents of a store.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) partitions: Vec<FoundPartition>,
@@ -23,7 +23,7 @@ pub(crate) struct FoundPartition {
 }
 
 impl Found {
-    /// Reads everything. S3: without rot on the disk nothing reads as damaged.
+    /// Reads every partition. A read error violates S3, because no corruption was injected.
     pub(crate) fn read(log: &Log) -> Result<Self, Violation> {
         let ids = log.partitions();
         let partitions = ids.into_iter().map(|id| FoundPartition::read(log, id));
@@ -32,7 +32,6 @@ impl Found {
         })
     }
 
-    /// The bounds of every partition.
     pub(crate) fn bounds(&self) -> Vec<(PartitionId, Bounds)> {
         self.partitions
             .iter()
@@ -75,14 +74,13 @@ fn unreadable(id: PartitionId, at: Offset, error: &ReadError) -> Violation {
     Violation::new(S3, format!("{id} at {at} cannot be read: {error}"))
 }
 
-/// One past the last offset of a batch.
+/// Returns the offset after the batch's last record.
 pub(crate) fn end_of(batch: &Batch) -> Offset {
     batch.header().last_offset.saturating_add(1)
 }
 
-/// S2: every partition that must exist does, none that must not; each holds a prefix of what was
-/// appended to it, with everything acked, byte for byte; and over all partitions no later append
-/// is there when an earlier one is missing.
+/// Checks S2. Created partitions exist and dropped partitions do not. Each partition holds a byte-exact prefix of its
+/// appends, including all acked ones. Across partitions, no append survives if an earlier append was lost.
 pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
     found: &Found,
     history: &History,
@@ -139,7 +137,7 @@ fn holds_a_prefix(found: &FoundPartition, partition: &PartitionHistory) -> Resul
     holds_exactly(&found.batches, partition, bounds.start, bounds.end)
 }
 
-/// S2: batches read from `from` to `end` are the ones appended there, byte for byte.
+/// Checks S2: `batches`, read from `from` to `end`, equal the appended batches byte for byte.
 pub(crate) fn holds_exactly(
     batches: &[Batch],
     partition: &PartitionHistory,
@@ -166,7 +164,7 @@ pub(crate) fn holds_exactly(
     })
 }
 
-/// Groups are strictly serial, so what was not acked survives in the order of the appends.
+/// Checks that the surviving unacked appends are a prefix in append order, since group commits are serial.
 fn groups_come_in_order(found: &Found, history: &History) -> Result<(), Violation> {
     let mut open: Vec<(u64, bool)> = Vec::new();
     for partition in &history.partitions {
@@ -186,7 +184,7 @@ fn groups_come_in_order(found: &Found, history: &History) -> Result<(), Violatio
     })
 }
 
-/// S3: a disk that only lost power opens, and nothing on it reads as damaged.
+/// Checks S3: after a plain power cut the store opens and no read reports corruption.
 pub(crate) fn s3_a_torn_tail_is_cut_without_complaint(
     disk: &SimDisk,
 ) -> Result<(Log, Found), Violation> {
@@ -196,7 +194,7 @@ pub(crate) fn s3_a_torn_tail_is_cut_without_complaint(
     Ok((log, found))
 }
 
-/// S7: with every index file gone the store opens and reads the same, by offset and by time.
+/// Checks S7: with all index files deleted, the store opens and lookups by offset and time give the same results.
 pub(crate) fn s7_indexes_are_derivable(
     disk: &SimDisk,
     expected: &Found,
@@ -223,7 +221,7 @@ pub(crate) fn s7_indexes_are_derivable(
     })
 }
 
-/// What a look-up of every batch's own time gives, and of one past the last.
+/// Looks up the timestamp of every third batch, checks the offsets found and returns them.
 pub(crate) fn find_times(log: &Log, found: &Found) -> Result<Vec<Option<Offset>>, Violation> {
     let mut answers = Vec::new();
     for partition in &found.partitions {

@@ -1,29 +1,29 @@
-//! The invariants of a cluster, by their ids.
+//! The control plane invariants.
 //!
-//! | id | what it says | where it is checked |
+//! | id | invariant | checked in |
 //! |---|---|---|
-//! | E1 | of one term and one node there is one leader, ever | `watch::agreement` |
-//! | E2 | entries of one position, wherever they lie, are the same | `watch::agreement` |
-//! | E3 | what was agreed on at an index is never another thing, on any disk | `watch::agreement` |
-//! | E4 | a leader has everything that was agreed on before its term | `watch::agreement` |
-//! | E5 | purged ≤ applied ≤ agreed ≤ last; terms, agreed and applied positions never go back | `watch::agreement` |
-//! | E6 | what was acknowledged is in the log that was agreed on, and takes effect once | `history` |
-//! | M1 | catalogs at one position are equal; a snapshot and the rest of the log give what the whole log gives | `ledger`, `watch` |
-//! | M2 | the identity of a topic is used once and has one name | `ledger::topics` |
-//! | M3 | one disk, in one line of starts, is a node; what was removed or given up never comes back | `ledger::nodes` |
-//! | M4 | a fresh read sees everything that anybody saw before it began | `history` |
-//! | M5 | votes and entries are on disk before they are answered, a start before it is registered | `whole::wire` |
-//! | M6 | who answers is who was asked | `whole::wire` |
-//! | M7 | a refused command changes nothing; one that changed something has counted it | `ledger` |
-//! | M8 | new partitions lie on nodes that may hold them, spread evenly | `ledger::topics` |
-//! | M9 | a change that names what it saw takes effect only on that | `ledger` |
-//! | G1 | membership takes down only who is away, sees who is there, and knows which start it sees | `pure` |
-//! | V1 | ten seconds after the faults a proposal succeeds | `converge` |
-//! | V2 | ten seconds after the faults there is one controller; in the end it is the highest that lives | `converge` |
-//! | V3 | nobody stays behind | `converge` |
-//! | B1 | leadership is handed over once a minute at most, to who is steady and lacks nothing | `watch::leadership` |
-//! | B2 | a leader that cannot lead is replaced within ten seconds, once | `whole::scripts` |
-//! | B3 | voters are registered nodes, five at most, each under the name of its present disk | `converge` |
+//! | E1 | at most one process ever leads for a given term and node | `watch::agreement` |
+//! | E2 | entries with the same log id are identical on all nodes | `watch::agreement` |
+//! | E3 | a committed entry never changes, on any disk | `watch::agreement` |
+//! | E4 | a leader has every entry committed before its term | `watch::agreement` |
+//! | E5 | purged ≤ applied ≤ committed ≤ last; term, committed and applied never decrease | `watch::agreement` |
+//! | E6 | an acknowledged command is in the committed log and takes effect once | `history` |
+//! | M1 | catalogs at the same index are equal; snapshot plus log tail equals the full log | `ledger`, `watch` |
+//! | M2 | a topic id is never reused or renamed | `ledger::topics` |
+//! | M3 | a node is one disk with a linear boot history; removed nodes and disks never return | `ledger::nodes` |
+//! | M4 | a fresh read of the catalog is linearizable | `history` |
+//! | M5 | votes and entries are durable before the response, and a boot before it registers | `whole::wire` |
+//! | M6 | a response comes from the node that the request addressed | `whole::wire` |
+//! | M7 | a refused command changes nothing; a change increments the revision | `ledger` |
+//! | M8 | new partitions are spread evenly over eligible nodes | `ledger::topics` |
+//! | M9 | a conditional change applies only to the epoch or incarnation that it expects | `ledger` |
+//! | G1 | membership converges on each node's true liveness and incarnation | `pure` |
+//! | V1 | a proposal succeeds within ten seconds after faults stop | `converge` |
+//! | V2 | one controller emerges within ten seconds; eventually it is the highest live voter | `converge` |
+//! | V3 | every node catches up | `converge` |
+//! | B1 | leadership transfers at most once a minute, to a stable, caught-up node | `watch::leadership` |
+//! | B2 | an impaired leader is replaced within ten seconds, without flapping | `whole::scripts` |
+//! | B3 | there are at most five voters, each a registered node with its current disk | `converge` |
 
 pub(super) const E1: &str = "E1";
 pub(super) const E2: &str = "E2";
@@ -47,5 +47,5 @@ pub(super) const V3: &str = "V3";
 pub(super) const B1: &str = "B1";
 pub(super) const B2: &str = "B2";
 pub(super) const B3: &str = "B3";
-/// Not an invariant: the simulator itself cannot go on.
+/// Not an invariant: marks a failure of the simulator itself.
 pub(super) const HARNESS: &str = "X1";

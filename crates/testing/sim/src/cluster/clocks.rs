@@ -1,49 +1,49 @@
-//! The two clocks of a machine, neither of which need be right.
+//! A machine's monotonic clock and wall clock, with drift and jumps.
 
 use std::time::Duration;
 
 use control::Timings;
 use model::{Instant, Timestamp};
 
-/// When everything begins, in civil time.
+/// Wall-clock time at the start of a simulation.
 const EPOCH_MS: i64 = 1_800_000_000_000;
-/// Parts of the true pace that a pace is given in.
+/// Denominator of a clock rate: drift is given in thousandths.
 const PARTS: u64 = 1000;
 
-/// The clocks of a machine, as they are off just now.
+/// A machine's current clock errors, relative to true simulated time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Clocks {
-    /// By how many thousandths the monotonic clock is fast.
+    /// Drift of the monotonic clock in thousandths. Positive means fast.
     pace: i64,
-    /// How far it has leapt ahead, in all.
+    /// Sum of the monotonic clock's forward jumps.
     leapt: Duration,
-    /// How far the civil clock is off, in milliseconds.
+    /// Offset of the wall clock, in milliseconds.
     civil_off: i64,
 }
 
 impl Clocks {
-    /// A monotonic clock that is this many thousandths fast, or slow.
+    /// Resets the monotonic clock and sets its drift, in thousandths.
     pub(super) const fn start_over(&mut self, pace: i64) {
         self.pace = pace;
         self.leapt = Duration::ZERO;
     }
 
-    /// The monotonic clock is ahead at once.
+    /// Jumps the monotonic clock forward.
     pub(super) fn leap(&mut self, ahead: Duration) {
         self.leapt += ahead;
     }
 
-    /// The civil clock is so far off from now on.
+    /// Sets the wall clock's offset.
     pub(super) const fn set_civil(&mut self, off_ms: i64) {
         self.civil_off = off_ms;
     }
 
-    /// What the monotonic clock shows at a true time.
+    /// Converts true time to a reading of the monotonic clock.
     pub(super) fn shows(&self, now: Instant) -> Instant {
         scaled(now, self.parts(), PARTS).after(self.leapt)
     }
 
-    /// The first time at which it shows this.
+    /// Returns the earliest true time at which the monotonic clock reads `shown`.
     pub(super) fn when(&self, shown: Instant) -> Instant {
         let unleapt = Instant::ZERO.after(shown.since(Instant::ZERO.after(self.leapt)));
         let early = scaled(unleapt, PARTS, self.parts());
@@ -54,20 +54,20 @@ impl Clocks {
         }
     }
 
-    /// The longest that it can have measured between a true time and now.
+    /// Returns an upper bound on the time that the monotonic clock measured between the true times `then` and `now`.
     pub(super) fn most_between(&self, now: Instant, then: Instant) -> Duration {
         self.shows(now).since(scaled(then, self.parts(), PARTS))
     }
 
-    /// What the civil clock shows.
+    /// Converts true time to a reading of the wall clock.
     pub(super) fn civil(&self, now: Instant) -> Timestamp {
         let passed = now.since(Instant::ZERO).as_millis();
         let millis = EPOCH_MS + self.civil_off + i64::try_from(passed).unwrap_or(0);
         Timestamp::from_millis(millis).unwrap_or_default()
     }
 
-    /// How long things take in truth that a process here times by tokio's clock, which is true. What it
-    /// measures with its own clock stays.
+    /// Applies the drift to the timings that use tokio timers, which run on true time. Timings that the process
+    /// measures with its own clock are unchanged.
     pub(super) fn timings(&self, meant: &Timings) -> Timings {
         let truly = |time: Duration| {
             let end = Instant::ZERO.after(time);

@@ -1,20 +1,20 @@
-//! Things that come again and again, at times that are drawn.
+//! A recurring timer with random intervals.
 
 use std::time::Duration;
 
 use model::{Instant, Rng};
 
-/// When something comes next.
+/// A timer, holding its next deadline.
 #[derive(Debug)]
 pub(super) struct Due(Instant);
 
 impl Due {
-    /// For the first time now.
+    /// Creates a timer that is due immediately.
     pub(super) const fn now(now: Instant) -> Self {
         Self(now)
     }
 
-    /// Whether it comes now. The next time is about this many milliseconds later.
+    /// Returns whether the timer is due and, if so, re-arms it for roughly `millis` from now.
     pub(super) fn comes(&mut self, now: Instant, millis: u64, rng: &mut Rng) -> bool {
         if self.0 > now {
             return false;

@@ -1,4 +1,4 @@
-//! The memberships of all processes, with one queue of what is on its way between them.
+//! Runs the SWIM membership of every process on one shared event queue.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,15 +12,14 @@ use peer::membership::{Input, Listed, MemberId, MemberRow, Output, Profile, Swim
 use super::clocks::Clocks;
 use super::links::{Links, Machine};
 
-/// A process, by the number of its start among all.
+/// A process id. Processes are numbered in start order.
 pub(super) type Process = u64;
 
-/// How long a call waits for somebody who does not answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Datagrams that the system keeps for a process that does not read them.
+/// Number of datagrams that the simulated socket buffers for a paused process.
 const SOCKET_QUEUE: usize = 256;
 
-/// The memberships of all processes.
+/// The SWIM state machines of all processes, and the messages in flight between them.
 #[derive(Debug)]
 pub(super) struct Gossips {
     running: BTreeMap<Process, Gossiper>,
@@ -35,12 +34,11 @@ pub(super) struct Gossips {
 struct Gossiper {
     machine: Machine,
     swim: Swim,
-    /// By which the membership reads the time.
     clocks: Clocks,
     addresses: BTreeMap<NodeId, SocketAddr>,
-    /// When it is woken next; other wakings are of the past.
+    /// The current wake-up time. Queued wake-ups for other times are stale.
     wakes_at: Option<Instant>,
-    /// What arrived while the process did not run.
+    /// Inputs buffered while the process is paused. `None` while it runs.
     paused: Option<Vec<Input>>,
 }
 
@@ -49,7 +47,7 @@ enum Event {
     Wake(Process),
     Deliver(Machine, Input),
     Answer(Process, Input),
-    /// A call without an answer is over.
+    /// A call times out.
     GiveUp(u64),
 }
 
@@ -65,7 +63,6 @@ impl Gossips {
         }
     }
 
-    /// A process begins to gossip.
     pub(super) fn start(
         &mut self,
         now: Instant,
@@ -85,17 +82,16 @@ impl Gossips {
         self.wake(now, process);
     }
 
-    /// A process tells the others that it ends.
+    /// Announces a graceful leave to the other members.
     pub(super) fn leave(&mut self, now: Instant, process: Process, links: &mut Links) {
         self.input(now, process, Input::Leave, links);
     }
 
-    /// A process has ended, without a word.
+    /// Removes a process without notifying the other members.
     pub(super) fn stop(&mut self, process: Process) {
         self.running.remove(&process);
     }
 
-    /// The clocks of a process are off in another way.
     pub(super) fn set_clocks(&mut self, now: Instant, process: Process, clocks: Clocks) {
         if let Some(gossiper) = self.running.get_mut(&process) {
             gossiper.clocks = clocks;
@@ -103,14 +99,13 @@ impl Gossips {
         self.wake(now, process);
     }
 
-    /// A process does not run for a while.
     pub(super) fn pause(&mut self, process: Process) {
         if let Some(gossiper) = self.running.get_mut(&process) {
             gossiper.paused.get_or_insert_with(Vec::new);
         }
     }
 
-    /// A process runs again, and reads what the system kept for it.
+    /// Resumes a paused process and delivers its buffered inputs.
     pub(super) fn resume(&mut self, now: Instant, process: Process, links: &mut Links) {
         let gossiper = self.running.get_mut(&process);
         let waiting = gossiper.and_then(|gossiper| gossiper.paused.take());
@@ -120,7 +115,7 @@ impl Gossips {
         self.wake(now, process);
     }
 
-    /// A process may talk to the nodes of this catalog.
+    /// Sets a process's member list to the nodes in `catalog`.
     pub(super) fn set_roster(
         &mut self,
         now: Instant,
@@ -141,13 +136,12 @@ impl Gossips {
         self.input(now, process, Input::Roster(roster), links);
     }
 
-    /// When something happens next.
+    /// Returns the time of the next event.
     pub(super) fn next(&self) -> Option<Instant> {
         self.queue.keys().next().map(|(at, _)| *at)
     }
 
-    /// Lets everything happen that is due at `now`. `admits` says whether the second process takes calls of
-    /// the first one.
+    /// Processes all events due by `now`. `admits(caller, callee)` decides whether a call is accepted.
     pub(super) fn run(
         &mut self,
         now: Instant,
@@ -177,7 +171,7 @@ impl Gossips {
         }
     }
 
-    /// What a process sees; times are those of its own clock.
+    /// Returns a process's view of the members, with times on that process's clock.
     pub(super) fn rows(&self, process: Process) -> Vec<MemberRow> {
         let gossiper = self.running.get(&process);
         gossiper
@@ -185,7 +179,7 @@ impl Gossips {
             .unwrap_or_default()
     }
 
-    /// The call that an input is, and who makes it.
+    /// Returns the call id and the caller if `input` is a request.
     fn call_of(&self, input: &Input) -> Option<(u64, Process)> {
         let Input::Asked { ticket, .. } = input else {
             return None;
@@ -222,7 +216,7 @@ impl Gossips {
         }
     }
 
-    /// Wakes a process at this time, unless it is woken before anyway.
+    /// Schedules a wake-up unless an earlier one is pending.
     fn wake(&mut self, at: Instant, process: Process) {
         let Some(gossiper) = self.running.get_mut(&process) else {
             return;
@@ -320,13 +314,12 @@ impl Gossips {
     }
 }
 
-/// Where a machine is.
 pub(super) fn address_of(machine: Machine) -> SocketAddr {
     let [.., high, low] = (machine as u64).to_be_bytes();
     SocketAddr::from(([10, 0, high, low], 7946))
 }
 
-/// Who is at an address.
+/// Inverts [`address_of`].
 pub(super) fn machine_at(address: SocketAddr) -> Option<Machine> {
     match address.ip() {
         std::net::IpAddr::V4(ip) => {

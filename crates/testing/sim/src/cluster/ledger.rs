@@ -1,5 +1,5 @@
-//! What was agreed on, command by command: applied to a catalog of the checker's own, and every step
-//! held against rules that know nothing of how the catalog does it.
+//! Applies each committed command to a reference catalog and checks the transition. The checks are independent of the
+//! catalog's implementation.
 
 mod nodes;
 mod topics;
@@ -13,37 +13,37 @@ use super::check::{M1, M7};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Commands between two looks at the catalog's encoding.
+/// Number of commands between encode/decode round trips of the catalog.
 const LOOK_EVERY: u64 = 16;
 
-/// Everything that was agreed on, and what the checker knows of the world.
+/// The reference catalog, and the history needed to check its transitions.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     catalog: Catalog,
-    /// Restored now and then from the bytes of a catalog, it must go the same way.
+    /// A second catalog that is periodically restored from a snapshot. It must always equal `catalog`.
     restored: Catalog,
     commands: u64,
     starts: BTreeMap<BootId, Start>,
-    /// The name of every topic that ever was.
+    /// The name of every topic ever created.
     topics: BTreeMap<TopicId, TopicName>,
     deleted: BTreeSet<TopicId>,
     removed: BTreeSet<NodeId>,
-    /// Disks that were given up.
+    /// Disks retired by `ForgetDisk`.
     forgotten: BTreeSet<StorageId>,
-    /// The disk behind every name that the consensus ever knew.
+    /// The disk behind every Raft id ever registered.
     disks: BTreeMap<RaftId, StorageId>,
     slots: BTreeMap<Slot, NodeId>,
     next_producer_id: u64,
 }
 
-/// What the world knows of a start.
+/// The true history of a boot.
 #[derive(Debug, Clone)]
 pub(super) struct Start {
-    /// The starts that came before, on this disk or on the one that it is a copy of.
+    /// Earlier boots on this disk, or on the disk that it was copied from.
     pub(super) ancestors: Vec<BootId>,
 }
 
-/// One command, and the catalog on both sides of it.
+/// A command with its result and the catalog before and after.
 pub(super) struct Step<'a> {
     pub(super) before: &'a Catalog,
     pub(super) command: &'a Command,
@@ -52,17 +52,15 @@ pub(super) struct Step<'a> {
 }
 
 impl Ledger {
-    /// The catalog so far.
     pub(super) const fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    /// A process has started.
     pub(super) fn note_start(&mut self, boot: BootId, start: Start) {
         self.starts.insert(boot, start);
     }
 
-    /// The next command.
+    /// Applies the next committed command and checks the transition.
     pub(super) fn apply(
         &mut self,
         command: &Command,
@@ -102,7 +100,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Part of E6: nobody else was given them.
+    /// Checks part of E6: ranges of producer ids never overlap.
     fn e6_producer_ids_are_given_once(
         &mut self,
         answer: &Result<Outcome, Refusal>,
@@ -118,7 +116,6 @@ impl Ledger {
     }
 }
 
-/// M7.
 fn m7_all_or_nothing(step: &Step<'_>) -> Result<(), Violation> {
     let (before, after) = (step.before.revision(), step.after.revision());
     if step.answer.is_err() || before == after {

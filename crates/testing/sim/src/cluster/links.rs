@@ -1,30 +1,29 @@
-//! The network between machines: what passes, how late, and how often.
+//! The simulated network.
 //!
-//! Each of the links has two directions, and each direction is whole, cut, or bad in the way that all are bad
-//! just now. Datagrams are lost and doubled; what travels in a connection is only late, unless its
-//! direction is cut.
+//! Each direction of a link can be cut separately. All links that are up share one delay and loss setting. Datagrams
+//! can be lost or duplicated. Stream messages are only delayed, unless the link is cut.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::Rng;
 
-/// A machine, by its place in the list of all.
+/// The index of a machine.
 pub(super) type Machine = usize;
 
-/// How bad the network is where it is not cut.
+/// Loss, duplication and delay on links that are not cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Quality {
-    /// Datagrams lost, of a thousand.
+    /// Lost datagrams per thousand.
     pub(super) loss: u64,
-    /// Datagrams that arrive twice, of a thousand.
+    /// Duplicated datagrams per thousand.
     pub(super) doubled: u64,
-    /// Least and most time of one way.
+    /// Minimum and maximum one-way delay.
     pub(super) delay: (Duration, Duration),
 }
 
 impl Quality {
-    /// Machines in one room.
+    /// A healthy LAN.
     pub(super) const GOOD: Self = Self {
         loss: 0,
         doubled: 0,
@@ -44,30 +43,28 @@ impl Quality {
     }
 }
 
-/// A way in which the network is bad.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Weather {
-    /// Two sides that do not see each other.
+    /// A partition into two sides. The vector gives each machine's side.
     Halves(Vec<bool>),
-    /// One reaches nobody, and nobody reaches it.
+    /// The machine is isolated in both directions.
     Alone(Machine),
-    /// One hears nothing.
+    /// The machine can send but not receive.
     Deaf(Machine),
-    /// Nobody hears one.
+    /// The machine can receive but not send.
     Mute(Machine),
-    /// The one does not reach the other.
+    /// The first machine cannot send to the second.
     OneWay(Machine, Machine),
-    /// One sees all, the two sides do not see each other.
+    /// A partition into two sides, with one machine connected to both.
     Bridge(Machine),
-    /// Each sees its two neighbours.
+    /// Each machine reaches only its two neighbours.
     Ring,
-    /// Slow, and lossy.
+    /// All links are slow and lossy.
     Bad(Quality),
-    /// As it should be.
+    /// No fault.
     Good,
 }
 
-/// All links.
 #[derive(Debug)]
 pub(super) struct Links {
     rng: Rng,
@@ -86,7 +83,7 @@ impl Links {
         }
     }
 
-    /// When a datagram arrives, each time that it does.
+    /// Returns one delay per delivery of a datagram: none if it is lost, two if it is duplicated.
     pub(super) fn datagram(&mut self, from: Machine, to: Machine) -> Vec<Duration> {
         if self.is_cut(from, to) || self.rng.below(1000) < self.quality.loss {
             return Vec::new();
@@ -95,7 +92,7 @@ impl Links {
         (0..copies).map(|_| self.delay()).collect()
     }
 
-    /// When a message in a connection arrives, if it does. A lost packet is sent again, and late.
+    /// Returns the delay of a stream message, or `None` if the link is cut. Packet loss adds a retransmission delay.
     pub(super) fn stream(&mut self, from: Machine, to: Machine) -> Option<Duration> {
         if self.is_cut(from, to) {
             return None;
@@ -109,7 +106,7 @@ impl Links {
         self.cut.contains(&(from, to))
     }
 
-    /// Whether messages pass both ways.
+    /// Returns whether the link is up in both directions.
     pub(super) fn are_joined(&self, a: Machine, b: Machine) -> bool {
         !self.is_cut(a, b) && !self.is_cut(b, a)
     }
@@ -121,22 +118,20 @@ impl Links {
     }
 }
 
-/// What happens to the network.
+/// Fault injection.
 impl Links {
-    /// All links work, and well.
     pub(super) fn heal(&mut self) {
         self.cut.clear();
         self.quality = Quality::GOOD;
     }
 
-    /// Nothing passes from `from` to `to`.
     pub(super) fn cut(&mut self, from: Machine, to: Machine) {
         if from != to {
             self.cut.insert((from, to));
         }
     }
 
-    /// Makes the network bad in a way that is drawn, for one machine if it is about one.
+    /// Restores all cut links, then applies a random fault. Single-machine faults hit `one`.
     pub(super) fn worsen(&mut self, one: Machine, rng: &mut Rng) -> Weather {
         self.cut.clear();
         let weather = match rng.below(9) {
@@ -154,7 +149,7 @@ impl Links {
         weather
     }
 
-    /// The network is bad in this way too.
+    /// Applies a fault on top of the existing ones.
     pub(super) fn set(&mut self, weather: &Weather) {
         let machines = self.machines;
         match weather {
@@ -174,7 +169,6 @@ impl Links {
         }
     }
 
-    /// Nobody reaches it, and it reaches nobody.
     pub(super) fn isolate(&mut self, machine: Machine) {
         self.cut_where(|a, b| (a == machine) != (b == machine));
     }

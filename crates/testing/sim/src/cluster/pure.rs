@@ -1,9 +1,8 @@
-//! The pure machines of a cluster together: the catalog, the membership, the rules of the controller and
-//! placement, all as shipped. Instead of a consensus there is one log that simply agrees, with a leader
-//! that is elected when a quorum is joined; so a seed takes milliseconds, and there can be thousands.
+//! Simulates the production sans-I/O state machines: catalog, membership, controller rules and placement. Raft is
+//! replaced by one shared log whose leader needs a connected quorum, so a seed takes only milliseconds.
 //!
-//! A seed lives through faults of the network and of processes, with clients and an operator at work,
-//! and then through a calm time, at the end of which everything must be in order.
+//! Each seed injects network and process faults while clients and an operator send commands. Then the faults stop, and
+//! the cluster must converge.
 
 mod agreement;
 mod chaos;
@@ -17,30 +16,29 @@ use std::time::Duration;
 use crate::Violation;
 use world::World;
 
-/// How long there are faults.
 const STORM: Duration = Duration::from_secs(60);
 
-/// What happened to one seed.
+/// Counters for one seed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PureReport {
-    /// Commands that were agreed on.
+    /// Committed commands.
     pub commands: u64,
-    /// Processes that started.
+    /// Process starts.
     pub starts: u64,
-    /// Elections and transfers of leadership.
+    /// Elections and leadership transfers.
     pub terms: u64,
-    /// Processes that were told that they must end.
+    /// Processes that the cluster rejected.
     pub refused: u64,
 }
 
-/// One seed from beginning to end.
+/// Runs one seed.
 pub fn run(seed: u64) -> Result<PureReport, Violation> {
     let mut world = World::new(seed);
     live(&mut world)?;
     Ok(world.report)
 }
 
-/// What happened to one seed, one event a line: the same for the same seed.
+/// Returns the events of one seed, one per line. The trace is deterministic.
 #[must_use]
 pub fn trace(seed: u64) -> String {
     let mut world = World::new(seed);

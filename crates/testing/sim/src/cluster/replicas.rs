@@ -1,8 +1,8 @@
-//! Whole brokers: publishing, copying, in-sync replicas, leader epochs, truncation and recovery as shipped, on
-//! one thread in simulated time. The network and the disks are simulated, and so is what the cluster agrees
-//! on: one line of commands that reaches each node late.
+//! Runs production brokers on one thread in simulated time: publishing, replication, ISR changes, leader epochs,
+//! truncation and recovery. The network and disks are simulated. Raft is replaced by one shared catalog that reaches
+//! each node with a delay.
 //!
-//! A seed lives through faults with clients at work; then everything heals, and all copies must become equal.
+//! Each seed injects faults while clients run. Then the faults stop, and all replicas must converge.
 
 pub mod access;
 mod agreement;
@@ -38,37 +38,36 @@ use self::publishers::Topic;
 use self::world::World;
 use crate::Violation;
 
-/// How long there are faults.
 const STORM: Duration = Duration::from_secs(40);
 
-/// What happened to one seed.
+/// Counters for one seed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Processes that started.
+    /// Process starts.
     pub starts: u64,
-    /// Batches that were acknowledged.
+    /// Acknowledged batches.
     pub acknowledged: u64,
-    /// Times that another node led a partition.
+    /// Partition leader changes.
     pub leaders: u64,
-    /// Of them, those that an operator asked for.
+    /// Leader changes requested by the operator.
     pub handovers: u64,
-    /// Nodes that left for good.
+    /// Nodes removed from the cluster.
     pub removed: u64,
-    /// Nodes that got an empty disk.
+    /// Disks replaced with empty ones.
     pub replaced: u64,
-    /// Deletions of old records.
+    /// Successful `delete_records` calls.
     pub deletions: u64,
-    /// Commits that were acknowledged.
+    /// Acknowledged offset commits.
     pub commits: u64,
     /// Provisional topics that were merged into another topic.
     pub merged: u64,
     /// Commands that were refused because the rights of their client had changed.
     pub stale_guards: u64,
-    /// The longest time that nodes took to have the same of a gossiped topic, once nobody published any more.
+    /// The longest time that a gossip topic took to converge after publishing stopped.
     pub convergence: Duration,
 }
 
-/// What the brokers are used for.
+/// The workload to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scenario {
     Replicated,
@@ -77,12 +76,12 @@ enum Scenario {
     Access,
 }
 
-/// One seed from beginning to end.
+/// Runs one seed.
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Replicated, live).0
 }
 
-/// What happened to one seed, one event a line: the same for the same seed.
+/// Returns the events of one seed, one per line. The trace is deterministic.
 #[must_use]
 pub fn trace(seed: u64) -> String {
     told(simulate(seed, true, Scenario::Replicated, live))
@@ -110,8 +109,8 @@ fn simulate(
         Ok(runtime) => runtime,
         Err(error) => return (Err(Violation::new(HARNESS, error)), String::new()),
     };
-    // In memory, if the machine has such a place: hark.db is synced often. It goes with the seed, whatever
-    // still holds a file of it.
+    // Prefer tmpfs, because hark.db is synced often. The directory is removed after each seed, even if files are still
+    // open.
     let files = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let files = match files {
         Ok(files) => files,
@@ -141,7 +140,7 @@ fn simulate(
 
 async fn live(world: &World) -> Result<(), Violation> {
     drop(tokio::spawn(world.clone().run_controller()));
-    // The others join later.
+    // The remaining machines join later.
     let first = {
         let mut state = world.lock();
         let others = state.machines.len() as u64 - 2;
@@ -159,7 +158,7 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    /// The topic that everybody uses, made as soon as the nodes are there.
+    /// Creates the workload's topic as soon as enough nodes are up.
     async fn make_topic(&self) -> Result<Topic, Violation> {
         let partitions = 1 + self.lock().rng.below(3) as u32;
         let name: TopicName = "t"

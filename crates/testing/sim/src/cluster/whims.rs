@@ -1,4 +1,4 @@
-//! What clients ask for: new commands, late ones, and the same ones again.
+//! Generates random catalog commands, including stale ones and duplicates.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,12 +6,11 @@ use std::time::Duration;
 use catalog::{Catalog, Command, TopicChanges, TopicSettings};
 use model::{Incarnation, Mode, NodeId, PartitionId, PartitionIndex, Rng, Timestamp, TopicId};
 
-/// Commands that are kept to be asked for again.
+/// Number of recent commands kept for replay.
 const REMEMBERED: usize = 12;
-/// Topics from which on more are deleted than made.
+/// Topic count at which deletions start to outnumber creations.
 const TOPICS: usize = 12;
 
-/// Draws commands.
 #[derive(Debug)]
 pub(super) struct Whims {
     rng: Rng,
@@ -28,7 +27,7 @@ impl Whims {
         }
     }
 
-    /// The next command, as somebody wants it who sees this catalog.
+    /// Returns a random command from a client that has seen the catalog `seen`.
     pub(super) fn command(&mut self, seen: &Catalog) -> Command {
         if self.rng.chance(15)
             && let Some(command) = self.again()
@@ -43,7 +42,7 @@ impl Whims {
         command
     }
 
-    /// One that nobody asked for before and that is never refused, unless no node can take a partition.
+    /// Returns a `CreateTopic` with a unique name. It succeeds unless no node can host a partition.
     pub(super) fn topic(&mut self) -> Command {
         self.made += 1;
         let number = u128::from(self.made) << 64 | u128::from(self.rng.next());
@@ -101,7 +100,7 @@ impl Whims {
         })
     }
 
-    /// A partition that gets or loses a leader, seen as it is or as it was.
+    /// Returns a command that sets or clears a partition's leader, sometimes with a stale epoch.
     fn alteration(&mut self, seen: &Catalog) -> Option<Command> {
         let partition = PartitionId {
             topic: self.some_topic(seen)?,
@@ -117,7 +116,7 @@ impl Whims {
         })
     }
 
-    /// What a controller believed that was slow to say so.
+    /// Returns a delayed `Fence` command for a node's previous incarnation.
     fn belief(&mut self, seen: &Catalog) -> Option<Command> {
         let nodes: Vec<(NodeId, Incarnation)> = seen
             .nodes()

@@ -1,9 +1,8 @@
-//! Whole control nodes: the consensus engine, control's loop, the membership and the catalog as shipped, on
-//! one thread in simulated time. The network, disks and clocks are simulated; a disk loses what
-//! was not synced.
+//! Runs the production control plane on one thread in simulated time: Raft, the control loop, membership and the
+//! catalog. The network, disks and clocks are simulated, and a crash loses unsynced writes.
 //!
-//! A seed lives through faults with clients and an operator at work, every invariant checked every 20 ms; then
-//! through a time in which a majority alone is well, if the seed says so; then through a calm.
+//! Each seed injects faults while clients and an operator send commands, and checks the invariants every 20 ms. Half of
+//! the seeds then heal only a majority, which must become available. Finally all nodes heal and must converge.
 
 mod bytes;
 mod converge;
@@ -33,39 +32,37 @@ use world::World;
 
 use super::check;
 
-/// How long there are faults.
 const STORM: Duration = Duration::from_secs(45);
-/// Until the first nodes have found each other.
+/// Time allowed for the initial cluster to form.
 const FORM: Duration = Duration::from_secs(6);
 const CLIENTS: u64 = 3;
 
-/// What happened to one seed.
+/// Counters for one seed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WholeReport {
-    /// Processes that started.
+    /// Process starts.
     pub starts: u64,
-    /// Processes that were told that they must end.
+    /// Processes that the cluster rejected.
     pub refused: u64,
-    /// Requests and answers of control.
+    /// Control plane requests and responses.
     pub messages: u64,
-    /// Entries that were agreed on.
+    /// Committed Raft entries.
     pub agreed: u64,
-    /// Commands that were acknowledged to clients.
+    /// Commands acknowledged to clients.
     pub acknowledged: u64,
-    /// Leaders that there were.
+    /// Distinct leaders, by term and node.
     pub leaders: u64,
-    /// Times that leadership was handed over.
+    /// Leadership transfers.
     pub transfers: u64,
-    /// What went wrong.
     pub faults: Faults,
 }
 
-/// One seed from beginning to end.
+/// Runs one seed.
 pub fn run(seed: u64) -> Result<WholeReport, Violation> {
     simulate(seed, 3, false, live).0
 }
 
-/// One situation on one seed.
+/// Runs a scripted scenario with one seed.
 pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
     let played = simulate(seed, script.nodes, false, async |world: &World| {
         script.play(world).await
@@ -74,7 +71,7 @@ pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
     played.map_err(|violation| violation.at(script.name))
 }
 
-/// What happened to one seed, one event a line, every message among them: the same for the same seed.
+/// Returns the events and messages of one seed, one per line. The trace is deterministic.
 #[must_use]
 pub fn trace(seed: u64) -> String {
     let (lived, trace) = simulate(seed, 3, true, live);
@@ -137,7 +134,7 @@ fn spawn(task: impl Future<Output = ()> + Send + 'static) -> tokio::task::JoinHa
 }
 
 impl World {
-    /// The first machine founds a cluster and the next ones join.
+    /// Bootstraps a cluster on the first machine and joins the next ones.
     async fn form(&self) -> Result<(), Violation> {
         let first = 1 + self.lock().rng.below(5) as usize;
         let machines = self.lock().machines.len().min(first);
@@ -150,7 +147,7 @@ impl World {
 }
 
 impl world::State {
-    /// The state of all nodes, for the trace.
+    /// Writes every node's status to the trace.
     fn note_statuses(&mut self) {
         let serving = self
             .serving()

@@ -1,4 +1,4 @@
-//! The driver's lives, and what is checked between and within them.
+//! Restarts of the store under test, and the checks around them.
 
 use std::fmt::Write as _;
 use std::io::ErrorKind;
@@ -23,27 +23,27 @@ impl Driver {
         self.open()
     }
 
-    /// The process dies, the machine does not: the page cache stays.
+    /// Simulates a process crash and restart. The page cache survives.
     pub(crate) fn restart(&mut self) -> Result<(), Violation> {
         self.bury()?;
         self.open()
     }
 
-    /// The process is gone; what it promised is still to be kept.
+    /// Checks the acks so far, then drops the log without closing it.
     pub(crate) fn bury(&mut self) -> Result<(), Violation> {
         self.check_acks()?;
         self.log = None;
         Ok(())
     }
 
-    /// Closes in good order and leaves it closed.
+    /// Closes the store cleanly.
     pub(crate) fn close(&mut self) {
         if let Some(log) = self.log.take() {
             log.close();
         }
     }
 
-    /// The machine dies; `disk` is what is found afterwards.
+    /// Simulates a power cut and recovers from `disk`, the post-crash disk.
     pub(crate) fn crash_to(&mut self, disk: SimDisk) -> Result<(), Violation> {
         self.bury()?;
         self.disk = disk;
@@ -70,7 +70,7 @@ impl Driver {
 
     // -- checks ----------------------------------------------------------------
 
-    /// What the store holds now is exactly what was acked.
+    /// Checks that the store holds exactly the acked records.
     pub(crate) fn check_now(&self) -> Result<Option<Found>, Violation> {
         let Some(log) = &self.log else {
             return Ok(None);
@@ -84,7 +84,7 @@ impl Driver {
         Ok(Some(found))
     }
 
-    /// Nothing is readable that was not acked, whatever became of the store.
+    /// Checks that each partition ends at its last acked record, even if the store has stopped.
     pub(crate) fn check_ends(&self) -> Result<(), Violation> {
         let Some(log) = &self.log else { return Ok(()) };
         let history = self.history.lock();
@@ -100,7 +100,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Everything the operation log of this life says about its acks.
+    /// Checks S1, S4 and S6 against the disk's operation log.
     pub(crate) fn check_acks(&self) -> Result<(), Violation> {
         let ops = self.disk.ops_since(0);
         let history = self.history.lock();
@@ -110,7 +110,7 @@ impl Driver {
         acks::s6_acked_files_have_durable_names(&ops, &history)
     }
 
-    /// Want of space alone never stops the store.
+    /// Checks S10: only an I/O error may stop the store, never a full disk.
     pub(crate) fn check_why_stopped(&self) -> Result<(), Violation> {
         let life = self.disk.ops_since(self.born_at);
         let failed = life.iter().any(|op| op.error == Some(ErrorKind::Other));
@@ -119,13 +119,13 @@ impl Driver {
         })
     }
 
-    /// Once there is space, everything queued afterwards is taken and acked again.
+    /// Checks S10: appends are acked again once there is space.
     pub(crate) fn check_takes_appends(&mut self) -> Result<(), Violation> {
         self.make_way()?;
         let Some(slot) = (0..SLOTS).find(|slot| self.partition(*slot).is_some()) else {
             return Ok(());
         };
-        // One whose end was to move takes nothing before it has.
+        // A partition with an unfinished truncation rejects appends, so finish it first.
         self.step(Step::Cut { slot, percent: 100 })?;
         self.make_way()?;
         let before = self.history.lock().acks.len();
@@ -134,7 +134,7 @@ impl Driver {
             records: 1,
             value_bytes: 100,
         })?;
-        // The journal file may be full, and the next one is free after a checkpoint.
+        // The journal file may be full, and only a checkpoint frees the next one.
         self.make_way()?;
         let after = self.history.lock().acks.len();
         ensure(after > before, S10, || {
@@ -142,7 +142,7 @@ impl Driver {
         })
     }
 
-    /// Everything that is queued gets through.
+    /// Runs background steps until all queued appends have completed.
     fn make_way(&mut self) -> Result<(), Violation> {
         for _ in 0..8 {
             for step in [
@@ -157,7 +157,7 @@ impl Driver {
         Ok(())
     }
 
-    /// [`Driver::check_now`] for a disk on which reads may fail.
+    /// Runs [`Driver::check_now`] unless the disk has pending faults.
     pub(crate) fn check_now_if_readable(&self) -> Result<(), Violation> {
         if self.disk.has_faults() {
             Ok(())

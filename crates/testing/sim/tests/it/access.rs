@@ -1,4 +1,4 @@
-//! Users that lose their rights while they change the cluster: whole brokers on many seeds.
+//! Simulates brokers whose users lose their rights while changing the cluster.
 
 use sim::cluster::replicas::{Report, access};
 

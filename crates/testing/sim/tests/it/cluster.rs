@@ -1,4 +1,4 @@
-//! The invariants of a cluster: its pure machines on many seeds, whole nodes on a few.
+//! Simulates the control plane: the pure state machines with many seeds, and full nodes with a few.
 
 use std::env;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The invariants of gossiped topics: whole brokers on many seeds.
+//! Simulates brokers with a gossip topic.
 
 use sim::cluster::replicas::{Report, gossip};
 

@@ -1,5 +1,4 @@
-//! The invariants of the log, under every crash, under rot, and under everything at once; and those of a
-//! cluster.
+//! Checks the log's invariants under crashes, bit rot and mixed faults. The submodules simulate clusters.
 
 mod access;
 mod cluster;
@@ -15,7 +14,7 @@ use sim::{chaos, crash, flip};
 
 const STEPS: usize = 1000;
 
-/// F2 of the fault list: a power cut at every disk operation of a 1,000-step trace, in four ways.
+/// Cuts the power at every disk operation of a 1,000-step workload, in four crash modes.
 #[test]
 fn every_invariant_holds_after_a_crash_at_every_operation() {
     let parts = thread::available_parallelism().map_or(1, |count| count.get() as u64);
@@ -44,7 +43,6 @@ fn every_invariant_holds_after_a_crash_at_every_operation() {
     assert!(reports[0].acks > 200, "{} acks", reports[0].acks);
 }
 
-/// F8: wherever a bit flips, reads are exact or say that they cannot be.
 #[test]
 fn a_flipped_bit_is_found_and_never_served() {
     let report = flip::explore(1, 150, 8).unwrap();
@@ -55,7 +53,6 @@ fn a_flipped_bit_is_found_and_never_served() {
     );
 }
 
-/// F2, F7, F13 and F14 mixed; the seeds that once found a mistake stay in the list.
 #[test]
 fn fixed_seeds_survive_mixed_faults() {
     for seed in (0..100).chain(chaos::KNOWN_SEEDS) {
@@ -89,13 +86,13 @@ fn the_same_seed_gives_the_same_trace_in_two_processes() {
     }
 }
 
-/// Whether two processes print the same trace of a seed, and one that says something.
+/// Returns whether two processes print the same non-trivial trace for one seed.
 fn prints_the_same_twice(what: &str) -> std::io::Result<bool> {
     let (first, second) = (trace_of(what)?, trace_of(what)?);
     Ok(first.len() > 10_000 && first == second)
 }
 
-/// Where fresh seeds begin: always at the same one, unless time is given to look for new faults.
+/// Returns the first exploratory seed: a fixed one, or a random one if `HARK_SIM_SECONDS` is set.
 fn fresh_seed() -> u64 {
     if std::env::var_os("HARK_SIM_SECONDS").is_none() {
         return 7 << 32;

@@ -1,4 +1,4 @@
-//! Topics that are created without a majority: whole brokers on many seeds.
+//! Simulates brokers that create topics without a majority.
 
 use sim::cluster::replicas::{Report, new_topics};
 

@@ -1,4 +1,4 @@
-//! The invariants of replicated partitions: whole brokers on many seeds.
+//! Simulates brokers with replicated partitions.
 
 use sim::cluster::replicas;
 

@@ -1,4 +1,4 @@
-//! Nodes: who was let in, and as whom.
+//! Checks catalog transitions that register, fence or remove nodes.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use crate::Violation;
 use crate::check::ensure;
 
 impl Ledger {
-    /// M3.
     pub(super) fn m3_a_node_is_one_line_of_starts(
         &mut self,
         step: &Step<'_>,
@@ -36,7 +35,7 @@ impl Ledger {
         ensure(back.is_none(), M3, || format!("{back:?} was removed"))
     }
 
-    /// The consensus knows each disk under a name of its own.
+    /// Checks that a Raft id always refers to the same disk.
     fn check_disk(&mut self, node: &Node) -> Result<(), Violation> {
         if node.awaits_disk {
             return Ok(());
@@ -51,7 +50,7 @@ impl Ledger {
         })
     }
 
-    /// An admitted process continues where the node's last start was.
+    /// Checks that a newly registered boot descends from the node's previous boot.
     fn check_start(&self, before: Option<&Arc<Node>>, node: &Node) -> Result<(), Violation> {
         let Some(before) = before else {
             return ensure(node.incarnation.0 == 1, M3, || {
@@ -99,7 +98,7 @@ impl Ledger {
     }
 }
 
-/// M9: a belief about an earlier start says nothing of this one.
+/// Checks M9: a `Fence` command for an earlier incarnation has no effect.
 pub(super) fn m9_fences_hit_what_they_saw(step: &Step<'_>) -> Result<(), Violation> {
     let Command::Fence {
         id, incarnation, ..

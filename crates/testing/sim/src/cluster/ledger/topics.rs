@@ -1,4 +1,4 @@
-//! Topics and the places of their partitions.
+//! Checks catalog transitions that affect topics and replica placement.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,6 @@ use crate::Violation;
 use crate::check::ensure;
 
 impl Ledger {
-    /// M2.
     pub(super) fn m2_topics_are_used_once(&mut self, step: &Step<'_>) -> Result<(), Violation> {
         for topic in step.after.topics() {
             let is_new = step.before.topic_by_id(topic.id).is_none();
@@ -41,7 +40,7 @@ impl Ledger {
     }
 }
 
-/// M8: a node that is given a partition may be given one, and a new topic is spread evenly.
+/// Checks M8: new replicas go only to eligible nodes and are spread evenly.
 pub(super) fn m8_places_are_fit(step: &Step<'_>) -> Result<(), Violation> {
     let told = matches!(step.command, Command::CreateTopic { home: Some(_), .. });
     let mut fit = fit_for_partitions(step.before);
@@ -77,7 +76,7 @@ fn fit_for_partitions(catalog: &Catalog) -> Vec<NodeId> {
     fit.map(|node| node.id).collect()
 }
 
-/// M9, and that states of a partition only go forward.
+/// Checks M9, and that partition epochs only increase.
 pub(super) fn m9_changes_hit_what_they_saw(step: &Step<'_>) -> Result<(), Violation> {
     for (topic, index, after) in step.after.partitions() {
         let id = PartitionId {

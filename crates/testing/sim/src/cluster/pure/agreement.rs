@@ -1,5 +1,5 @@
-//! A log that agrees by itself. It keeps the promises of a consensus and has none of its details: who
-//! leads must be joined with a majority of the voters, and one who leads again has everything.
+//! A mock of Raft: one shared log. A leader must be connected to a majority of the voters, and only a node with the
+//! complete log can be elected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::world::World;
 use crate::Violation;
 use crate::check::ensure;
 
-/// How long there is no leader after one is gone.
+/// Delay between losing a leader and electing the next.
 const ELECTION: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, Default)]
@@ -26,27 +26,28 @@ pub(super) struct Agreement {
     pub(super) leader: Option<Process>,
     pub(super) voters: BTreeSet<RaftId>,
     pub(super) learners: BTreeSet<RaftId>,
-    /// When the last leader was found to be gone.
+    /// Time at which the last leader was lost.
     lost_at: Instant,
-    /// When leadership was last handed over.
+    /// Time of the last leadership transfer.
     handed_at: Option<Instant>,
     transfer_seen: Option<Instant>,
-    /// The leader has handed over to one who did not take it, and takes no commands any more.
+    /// Set while a leadership transfer is incomplete. The leader then rejects commands.
     promised: bool,
-    /// What the leader knows of those that follow it, since it leads.
+    /// The current leader's view of its followers.
     heard: BTreeMap<RaftId, Heard>,
 }
 
-/// The last answer of a follower.
+/// A follower's last response.
 #[derive(Debug, Clone, Copy)]
 struct Heard {
     at: Instant,
-    /// How much of the log it has.
+    /// Length of the follower's log.
     holds: usize,
 }
 
 impl World {
-    /// A command at the one who leads, if anybody does and is joined with `from`. The answer may get lost.
+    /// Proposes a command to the leader. Returns `None` if `from` cannot reach a working leader or the response is
+    /// lost.
     pub(super) fn propose(
         &mut self,
         from: Process,
@@ -75,7 +76,7 @@ impl World {
         Ok(answer)
     }
 
-    /// Elects if there is nobody who can lead, and lets everybody hear the news whom the leader reaches.
+    /// Elects a leader if there is none, or replicates the log to all reachable followers.
     pub(super) fn step_agreement(&mut self) {
         let leader = self.agreement.leader;
         match leader.filter(|leader| self.has_quorum(*leader)) {
@@ -85,7 +86,7 @@ impl World {
         }
     }
 
-    /// The others hear nothing of the leader, and will elect.
+    /// Drops the leader and starts the election delay.
     fn fall_silent(&mut self) {
         self.agreement.leader = None;
         self.agreement.lost_at = self.now;
@@ -144,7 +145,7 @@ impl World {
         };
         let news = process.applied < self.agreement.log.len();
         for command in &self.agreement.log[process.applied..] {
-            // Refusals were answered where it was proposed.
+            // The proposer has already received any refusal.
             let _ = process.catalog.apply(command);
         }
         process.applied = self.agreement.log.len();
@@ -157,9 +158,9 @@ impl World {
         }
     }
 
-    /// Whether a process that runs is a voter to the consensus. One on a copied directory, or on one that was
-    /// put back, is none until it is registered, and from then on the process whose place it took is none:
-    /// no consensus bears two logs of one voter.
+    /// Returns whether a process is running and counts as a voter. A process on a copied or restored data directory
+    /// votes only after it registers, and its predecessor then stops voting: Raft cannot tolerate two logs for one
+    /// voter.
     fn votes(&self, id: Process) -> bool {
         let Some(process) = self.processes.get(&id) else {
             return false;
@@ -171,7 +172,7 @@ impl World {
         is_named && !disk.lacks && self.is_running(id) && self.is_admitted(id)
     }
 
-    /// Whether a process is joined with a majority of the voters.
+    /// Returns whether a process is connected to a majority of the voters.
     pub(super) fn has_quorum(&self, leader: Process) -> bool {
         let with = self.joined_voters(leader);
         with.len() * 2 > self.agreement.voters.len()
@@ -185,7 +186,7 @@ impl World {
         joined.filter_map(|id| self.raft_id(id)).collect()
     }
 
-    /// The one who leads does what the rules say.
+    /// Runs the controller's rules on the leader and performs the resulting actions.
     pub(super) fn decide(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.agreement.leader else {
             return Ok(());
@@ -235,13 +236,13 @@ impl World {
             voters: self.agreement.voters.clone(),
             learners: self.agreement.learners.clone(),
             stable: true,
-            // A change takes effect at once, and whole.
+            // Voter changes are atomic here: there is no joint consensus.
             half_done: false,
             transfer_seen: self.agreement.transfer_seen,
         })
     }
 
-    /// What a process would tell control of the others, as in the assembly of a node.
+    /// Returns a process's view of member liveness, converted as a real node does for `control`.
     fn members(&self, of: Process) -> impl Iterator<Item = (model::NodeId, Liveliness)> {
         let rows = self.gossips.rows(of).into_iter();
         let heard = rows.filter(|row| row.liveness != Liveness::NeverSeen);
@@ -283,9 +284,9 @@ impl World {
         Ok(())
     }
 
-    /// B3. Needs a majority of those who voted and of those who will. A consensus cannot take a change back
-    /// that does not get one, so none may begin unless a majority of the next voters has answered lately. If
-    /// they are gone this very moment, nothing comes of it here.
+    /// Changes the voter set and checks B3. Raft cannot abort a change that lacks a majority of the new voters, so the
+    /// controller may start one only if such a majority responded recently. If that majority has just failed, the mock
+    /// drops the change.
     fn change_voters(
         &mut self,
         leader: Process,
@@ -323,17 +324,16 @@ impl World {
         Ok(())
     }
 
-    /// Whether a node has answered a leader so lately that it counts as one that does.
+    /// Returns whether `node` is the leader or responded within the election timeout.
     fn answers(&self, leader: Process, node: RaftId) -> bool {
         let heard = self.agreement.heard.get(&node);
         let answers = heard.is_some_and(|it| self.now.since(it.at) < self.timings.election_max);
         answers || self.raft_id(leader) == Some(node)
     }
 
-    /// B1. Leadership, or the only vote and leadership with it, moves once in a while, and to a node that has
-    /// run for long enough. A leader that must go is free of both: its node is drained or gone, or it has no
-    /// vote any more, because it gave its only one away. Nobody can know of a start that was not registered
-    /// yet.
+    /// Checks B1: leadership transfers are rate-limited and go to a node with enough uptime. Moving the only vote
+    /// counts as a transfer. A leader that is draining, removed or no longer a voter is exempt. So is a target whose
+    /// restart is not registered yet, because the leader cannot know about it.
     fn b1_quiet_and_to_the_steady(&self, leader: Process, to: RaftId) -> Result<(), Violation> {
         let has_vote = |raft_id: RaftId| self.agreement.voters.contains(&raft_id);
         if !self.is_active(leader) || !self.raft_id(leader).is_some_and(has_vote) {
@@ -353,7 +353,7 @@ impl World {
         })
     }
 
-    /// The process that the others know as this one.
+    /// Returns the admitted process with this Raft id.
     fn process_as(&self, raft_id: RaftId) -> Option<Process> {
         let mut ids = self.processes.keys().copied();
         ids.find(|id| self.raft_id(*id) == Some(raft_id) && self.is_admitted(*id))
@@ -377,7 +377,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether the node of a process may hold everything.
+    /// Returns whether the process's node is registered and `Active`.
     fn is_active(&self, id: Process) -> bool {
         let node = self
             .raft_id(id)

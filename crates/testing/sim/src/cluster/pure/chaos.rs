@@ -1,4 +1,4 @@
-//! What goes wrong, and what clients and operators do meanwhile.
+//! Fault injection, with concurrent client and operator commands.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::process::Disk;
 use super::world::{World, storage};
 use crate::Violation;
 
-/// Which faults a seed knows, so that rare mixes are met, and when the next ones come.
+/// The fault kinds that a seed enables (swarm testing), and the timers that trigger them.
 struct Storm {
     weather: bool,
     kills: bool,
@@ -45,7 +45,7 @@ impl Storm {
 }
 
 impl World {
-    /// Faults for a while.
+    /// Injects random faults for `time`.
     pub(super) fn storm(&mut self, time: Duration) -> Result<(), Violation> {
         let mut storm = Storm::draw(self);
         self.run(time, |world| world.storm_once(&mut storm))
@@ -67,7 +67,7 @@ impl World {
         Ok(())
     }
 
-    /// Somebody asks some process for something.
+    /// Proposes a random command through a random process.
     pub(super) fn one_command(&mut self) -> Result<(), Violation> {
         let ids: Vec<_> = self.processes.keys().copied().collect();
         let Some(id) = self.rng.pick(&ids).copied() else {
@@ -129,8 +129,7 @@ impl World {
         self.note(format_args!("process {id} paused: {paused:?}"));
     }
 
-    /// A disk is lost, and the next process finds an empty one. Never so many that no majority of the
-    /// voters is left.
+    /// Replaces a machine's disk with an empty one, unless that would destroy the quorum.
     fn lose_disk(&mut self, machine: Machine) {
         let member = self.machines[machine].disk.member;
         if member.is_some_and(|raft_id| !self.can_do_without(raft_id)) {
@@ -143,7 +142,7 @@ impl World {
         self.note(format_args!("the disk of machine {machine} is lost"));
     }
 
-    /// Whether the other voters whose disks are there are a majority.
+    /// Returns whether the other voters with intact disks form a majority.
     fn can_do_without(&self, raft_id: catalog::RaftId) -> bool {
         let voters = &self.agreement.voters;
         let there = |voter: &&catalog::RaftId| {
@@ -158,7 +157,7 @@ impl World {
         voters.iter().filter(there).count() * 2 > voters.len()
     }
 
-    /// Whether the last process of its node was on this disk, it has everything, and nobody gave it up.
+    /// Returns whether `disk` is its node's current disk, has lost no entries and was not retired.
     fn counts(&self, disk: &Disk) -> bool {
         let node = self.ledger.catalog().node_of_storage(disk.storage);
         let is_its = node.is_some_and(|it| !it.awaits_disk && disk.ancestors.contains(&it.boot));
@@ -169,7 +168,7 @@ impl World {
         Disk::empty(storage(1_000_000 + self.rng.below(1 << 40)))
     }
 
-    /// A data directory is copied to a machine that nobody uses, and started there.
+    /// Copies a data directory to an unused machine and starts a process on the copy.
     fn copy_disk(&mut self, from: Machine, rng: &mut Rng) {
         let to = self.any_machine(rng);
         let is_member = self.machines[from].disk.member.is_some();
@@ -185,8 +184,8 @@ impl World {
         self.start(to);
     }
 
-    /// A process gets no time, a person takes it for dead and starts its node elsewhere from a copy, and then
-    /// it goes on.
+    /// Pauses a process and starts its node elsewhere from a copy, as an operator might who believes it dead. The
+    /// original process resumes later.
     fn replace_paused(&mut self, machine: Machine, rng: &mut Rng) {
         let serves = |id: &Process| self.processes.get(id).is_some_and(|it| it.serves.is_some());
         let Some(id) = self.process_on(machine).filter(serves) else {
@@ -198,13 +197,13 @@ impl World {
         self.copy_disk(machine, rng);
     }
 
-    /// Whether a machine has no node, or one that does not come back like this.
+    /// Returns whether a machine is idle and either has no node or is retired.
     fn is_unused(&self, machine: Machine) -> bool {
         let place = &self.machines[machine];
         self.process_on(machine).is_none() && (place.disk.member.is_none() || place.retired)
     }
 
-    /// A data directory is saved, or put back as it was then.
+    /// Backs up a machine's data directory, or restores an earlier backup.
     fn back_up_or_restore(&mut self, machine: Machine, rng: &mut Rng) {
         let place = &mut self.machines[machine];
         let member = place.disk.member;
@@ -223,7 +222,7 @@ impl World {
         self.start(machine);
     }
 
-    /// A machine that nobody uses gets a new disk and joins under whatever id, or under one of another.
+    /// Gives an unused machine an empty disk and joins it. The requested node id may be absent or already taken.
     fn join_as_new(&mut self, machine: Machine) {
         if !self.is_unused(machine) {
             return;
@@ -237,7 +236,7 @@ impl World {
         self.start(machine);
     }
 
-    /// What a person does: nodes leave, are drained, or get another disk.
+    /// Performs a random operator action: remove, drain or reactivate a node, or retire its disk.
     fn operate(&mut self, machine: Machine, rng: &mut Rng) -> Result<(), Violation> {
         let Some(raft_id) = self.machines[machine].disk.member else {
             return self.replace_disk(machine);

@@ -1,4 +1,4 @@
-//! After the faults: everything works again, and in the end is in order.
+//! Checks that the cluster recovers and converges after faults stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,13 +13,13 @@ use super::world::World;
 use crate::Violation;
 use crate::check::ensure;
 
-/// Until a proposal must succeed.
+/// Time within which a leader must be elected.
 const AVAILABLE: Duration = Duration::from_secs(10);
-/// Until everything must be in order: detection, fencing, voters one by one, and a transfer.
+/// Time allowed for convergence: failure detection, fencing, voter changes and a leadership transfer.
 const CALM: Duration = Duration::from_secs(70);
 
 impl World {
-    /// All links are whole, all disks have a process, and nothing happens any more.
+    /// Heals all links, resumes or restarts all processes, waits, and checks the final state.
     pub(super) fn converge(&mut self) -> Result<(), Violation> {
         self.links.heal();
         self.note(format_args!("calm"));
@@ -57,7 +57,7 @@ impl World {
         self.v2_the_highest_leads(&serving)
     }
 
-    /// M3: of two processes of a node one has ended.
+    /// Checks M3: at most one process serves each node. Returns the serving processes.
     fn m3_one_process_serves_a_node(&self) -> Result<BTreeMap<NodeId, Process>, Violation> {
         let mut serving = BTreeMap::new();
         for (id, process) in &self.processes {
@@ -78,7 +78,7 @@ impl World {
         Ok(serving)
     }
 
-    /// V3 and M1.
+    /// Checks V3 and M1.
     fn v3_all_hold_the_same(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
         for id in serving.values() {
             let Some(process) = self.processes.get(id) else {
@@ -95,7 +95,7 @@ impl World {
         Ok(())
     }
 
-    /// G1, and that the catalog says the same.
+    /// Checks G1, and that exactly the stopped nodes are fenced.
     fn g1_all_see_what_is(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
         for node in self.ledger.catalog().nodes() {
             let is_up = serving.contains_key(&node.id);
@@ -118,7 +118,7 @@ impl World {
         Ok(())
     }
 
-    /// E6: what was agreed on is what there is.
+    /// Checks E6: replaying the log reproduces the catalog.
     fn e6_the_log_is_whole(&self) -> Result<(), Violation> {
         let mut again = catalog::Catalog::default();
         for command in &self.agreement.log {
@@ -129,7 +129,6 @@ impl World {
         })
     }
 
-    /// B3.
     fn b3_voters_are_the_best(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
         let voters = &self.agreement.voters;
         let fit = self.fit(serving);
@@ -153,7 +152,6 @@ impl World {
         })
     }
 
-    /// V2.
     fn v2_the_highest_leads(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
         let fit = self.fit(serving);
         let voters = self.agreement.voters.iter().map(|voter| voter.node());
@@ -168,7 +166,7 @@ impl World {
         })
     }
 
-    /// The nodes that may vote.
+    /// Returns the nodes that are eligible to vote.
     fn fit(&self, serving: &BTreeMap<NodeId, Process>) -> BTreeSet<NodeId> {
         let catalog = self.ledger.catalog();
         let active = |id: &&NodeId| {

@@ -1,4 +1,4 @@
-//! How a process enters the cluster: as `control` does it, and as the controller answers.
+//! Process registration. Mirrors both the joining side and the controller side of `control`.
 
 use catalog::{Addresses, Command, Outcome, RaftId, Refusal, Registration};
 use model::{Site, Timestamp};
@@ -10,7 +10,7 @@ use super::world::World;
 use crate::Violation;
 
 impl World {
-    /// Asks for a place once more.
+    /// Makes one attempt to register a process.
     pub(super) fn register(&mut self, id: Process) -> Result<(), Violation> {
         let Some(process) = self.processes.get(&id) else {
             return Ok(());
@@ -43,7 +43,8 @@ impl World {
         Ok(())
     }
 
-    /// As the one who leads finds out: from the process itself, and from membership if it cannot be asked.
+    /// Returns whether another live process holds the node id. Like the real controller, asks that process first and
+    /// falls back on membership.
     fn holder_is_alive(&self, start: &Registration) -> bool {
         let catalog = self.ledger.catalog();
         let holder = match start.id {
@@ -103,7 +104,7 @@ impl World {
     }
 
     fn refused(&mut self, id: Process, refusal: &Refusal) {
-        // What holds only for now is tried again.
+        // Transient refusals are retried.
         let for_now = matches!(refusal, Refusal::Limit(_) | Refusal::NoPlace);
         if !for_now {
             self.retire(id, refusal);

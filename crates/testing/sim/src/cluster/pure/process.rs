@@ -1,4 +1,4 @@
-//! Machines, what is on their disks, and the processes that run on them.
+//! Simulated machines, disks and processes.
 
 use catalog::{Catalog, Claim, RaftId};
 use control::decide::Memory;
@@ -6,30 +6,28 @@ use model::{BootId, ClusterId, Incarnation, Instant, NodeId, StorageId};
 
 use super::super::links::Machine;
 
-/// A place where a process can run.
 #[derive(Debug, Clone)]
 pub(super) struct PureMachine {
     pub(super) disk: Disk,
-    /// The disk as it was once.
     pub(super) backup: Option<Disk>,
-    /// The id that its processes ask for.
+    /// The node id to request when joining.
     pub(super) wanted: Option<NodeId>,
-    /// Nobody starts anything here any more, because the last process was told not to come back.
+    /// Set if the machine is unused or the cluster rejected its last process. Such a machine is not restarted.
     pub(super) retired: bool,
 }
 
-/// What a process leaves behind: what `control` keeps, in the same order of writes.
+/// The state that `control` persists, updated in the same order.
 #[derive(Debug, Clone)]
 pub(super) struct Disk {
     pub(super) storage: StorageId,
     pub(super) member: Option<RaftId>,
     pub(super) confirmed: Option<(BootId, Incarnation)>,
     pub(super) tried: Vec<BootId>,
-    /// Every start on this disk, or on the one that it is a copy of: what no process can know for sure.
+    /// Every boot on this disk or on the disk that it was copied from. Only the simulator knows this.
     pub(super) ancestors: Vec<BootId>,
-    /// How much of the log it holds.
+    /// Length of the log on this disk.
     pub(super) holds: usize,
-    /// Whether it may have held more, before it was copied or put back.
+    /// Set if the disk is a copy or a restored backup, and so may lack entries that its node acknowledged.
     pub(super) lacks: bool,
 }
 
@@ -46,7 +44,7 @@ impl Disk {
         }
     }
 
-    /// What a process on this disk says of itself.
+    /// Returns the identity that a process on this disk presents in a handshake.
     pub(super) fn claim(&self, cluster: Option<ClusterId>, boot: BootId) -> Claim {
         Claim {
             cluster,
@@ -67,16 +65,16 @@ impl Disk {
     }
 }
 
-/// A process that runs, or is stopped for a while.
+/// A running or paused process.
 #[derive(Debug)]
 pub(super) struct PureProcess {
     pub(super) machine: Machine,
     pub(super) boot: BootId,
     pub(super) started: Instant,
-    /// As whom it is registered.
+    /// The registered identity, or `None` before registration.
     pub(super) serves: Option<(NodeId, Incarnation)>,
     pub(super) paused: bool,
-    /// What it has applied, and how many commands that is.
+    /// The catalog after the first `applied` commands.
     pub(super) catalog: Catalog,
     pub(super) applied: usize,
     pub(super) memory: Memory,

@@ -1,4 +1,4 @@
-//! The world: machines, processes, links, and time that jumps.
+//! The simulation state and its main loop.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -20,11 +20,10 @@ use super::process::{Disk, PureMachine, PureProcess};
 use crate::Violation;
 use crate::check::ensure;
 
-/// From one step of everything but gossip to the next.
+/// Tick interval for everything except gossip, which is event-driven.
 const STEP: Duration = Duration::from_millis(50);
-/// Machines with a node from the beginning.
+/// Number of nodes in the initial cluster.
 const FIRST: u64 = 3;
-/// Machines in all, at most.
 const MACHINES: u64 = 8;
 
 pub(super) struct World {
@@ -74,7 +73,7 @@ impl World {
         }
     }
 
-    /// The first machine founds a cluster and the next ones join.
+    /// Bootstraps a cluster on the first machine and joins the next ones.
     pub(super) fn form(&mut self) -> Result<(), Violation> {
         let cluster = ClusterId::from_bytes([7; 16]);
         let founder = self.start(0);
@@ -91,7 +90,7 @@ impl World {
         self.run(Duration::from_secs(10), |_| Ok(()))
     }
 
-    /// Lets time pass, with `each` called after every step.
+    /// Advances simulated time by `time`, calling `each` after every step.
     pub(super) fn run(
         &mut self,
         time: Duration,
@@ -109,7 +108,7 @@ impl World {
         let until = self.now.after(STEP);
         while let Some(at) = self.gossips.next().filter(|at| *at <= until) {
             self.now = at.max(self.now);
-            // Who is not admitted learns it when it makes a connection.
+            // Gossip is always accepted here. `greet` detects rejected processes.
             self.gossips.run(self.now, &mut self.links, |_, _| true);
         }
         self.now = until;
@@ -124,7 +123,7 @@ impl World {
         Ok(())
     }
 
-    /// A process that is to end does; one that is not registered yet tries.
+    /// Periodically retries a process's registration or, once it is registered, its handshake with the leader.
     fn step_process(&mut self, id: Process) -> Result<(), Violation> {
         if !self.is_running(id) {
             return Ok(());
@@ -141,7 +140,7 @@ impl World {
         Ok(())
     }
 
-    /// A process makes a connection to the one who leads, and ends if that one does not want it.
+    /// Simulates a handshake with the leader, and retires the process if it is rejected.
     fn greet(&mut self, id: Process) {
         let Some(leader) = self
             .agreement
@@ -161,9 +160,8 @@ impl World {
         }
     }
 
-    /// Whether the others talk to a process as to a member: every connection between nodes begins with this
-    /// question. Once another process has taken its place they do not, and it neither votes nor leads nor
-    /// hears anything new, even before it knows.
+    /// Returns whether the committed catalog admits a process, as checked in every peer handshake. A superseded process
+    /// cannot vote, lead or replicate, even before it learns that it was replaced.
     pub(super) fn is_admitted(&self, id: Process) -> bool {
         let Some(process) = self.processes.get(&id) else {
             return false;
@@ -174,7 +172,6 @@ impl World {
         catalog.admit(&claim).is_ok()
     }
 
-    /// Starts a process on a machine.
     pub(super) fn start(&mut self, on: Machine) -> Process {
         self.report.starts += 1;
         let id = self.report.starts;
@@ -202,14 +199,13 @@ impl World {
         id
     }
 
-    /// A process ends where it stands.
     pub(super) fn kill(&mut self, id: Process) {
         self.gossips.stop(id);
         self.processes.remove(&id);
         self.note(format_args!("process {id} ends"));
     }
 
-    /// A process is told to end and not to come back like this.
+    /// Kills a rejected process and prevents its machine from restarting it.
     pub(super) fn retire(&mut self, id: Process, why: impl fmt::Display) {
         self.note(format_args!("process {id} must end: {why}"));
         self.report.refused += 1;
@@ -219,7 +215,7 @@ impl World {
         self.kill(id);
     }
 
-    /// Tells a membership who is in the catalog of its process.
+    /// Updates a process's member list from its catalog.
     pub(super) fn spread_roster(&mut self, id: Process) {
         let Some(process) = self.processes.get(&id) else {
             return;
@@ -228,7 +224,7 @@ impl World {
             .set_roster(self.now, id, &process.catalog, &mut self.links);
     }
 
-    /// How the consensus knows a process, once it has a place there.
+    /// Returns a process's Raft id, or `None` if it has not joined.
     pub(super) fn raft_id(&self, id: Process) -> Option<RaftId> {
         let process = self.processes.get(&id)?;
         self.machines[process.machine].disk.member
@@ -247,7 +243,6 @@ impl World {
         }
     }
 
-    /// The process that runs on a machine.
     pub(super) fn process_on(&self, machine: Machine) -> Option<Process> {
         let mut processes = self.processes.iter();
         let found = processes.find(|(_, process)| process.machine == machine);
@@ -264,7 +259,7 @@ impl World {
     }
 }
 
-/// The disk of this number.
+/// Returns a distinct storage id for each `number`.
 pub(super) fn storage(number: u64) -> StorageId {
     StorageId::from_bytes((u128::from(number) + 1).to_be_bytes())
 }

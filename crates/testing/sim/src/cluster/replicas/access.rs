@@ -1,7 +1,7 @@
-//! Users that lose their rights while their clients change the cluster through every node, on whole brokers.
+//! Revokes users' rights while their clients change the cluster through every node.
 //!
-//! An operator adds one numbered user after the other, and withdraws its rights in one of four ways. Everything that a
-//! user changes carries its number in a name, so the invariant needs no knowledge of how commands are authorized.
+//! An operator adds numbered users in sequence and revokes each user's rights in one of four ways. Every object that a
+//! user changes has the user's number in its name, so the check is independent of how commands are authorized.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Clients use the tokens of this many users, of which only the last one may have rights.
 const TOKENS_IN_USE: usize = 3;
 
-/// The tokens of all users so far, by the user's number.
+/// Every token issued so far, with its user's number.
 type Tokens = Arc<Mutex<Vec<(u64, Token)>>>;
 
 /// Runs one seed from beginning to end.
@@ -90,7 +90,7 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    /// Gives one user after the other all rights and a token, and takes them away again.
+    /// Repeatedly creates a user with full rights and a token, then revokes the rights.
     async fn replace_users(self, tokens: Tokens) {
         self.as_owner(|it| async move { it.add_user("root", role(true)).await })
             .await;
@@ -126,7 +126,8 @@ impl World {
         }
     }
 
-    /// Tries a change through one node after the other. Returns `None` if it is refused, as when an earlier try took effect.
+    /// Retries a change on random nodes. Returns `None` if it is refused, for example because an earlier attempt
+    /// succeeded.
     async fn as_owner<T, F>(&self, change: impl Fn(Broker) -> F) -> Option<T>
     where
         F: Future<Output = Result<T, AccessError>>,
@@ -143,7 +144,7 @@ impl World {
         }
     }
 
-    /// Sends changes with recent tokens through one node, without waiting for the answers.
+    /// Sends changes with recent tokens through one node, without awaiting the responses.
     async fn change_cluster(self, machine: Machine, tokens: Tokens) {
         loop {
             self.think(100).await;
@@ -172,7 +173,7 @@ impl World {
         }
     }
 
-    /// Returns whether the change was acknowledged.
+    /// Makes a random change as `user`. Returns whether it was acknowledged.
     async fn change_something(&self, client: &Client, user: u64) -> bool {
         let (kind, serial) = {
             let mut state = self.lock();

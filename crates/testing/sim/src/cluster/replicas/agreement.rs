@@ -1,5 +1,5 @@
-//! The cluster's agreement, without its consensus: one line of commands, that grows while a controller hears
-//! a majority, and reaches each node late or not at all.
+//! A mock of Raft: one shared catalog, which accepts commands while the controller reaches a majority. Updates reach
+//! each node late or not at all.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +14,17 @@ use super::check::{L4, L5};
 use super::world::{State, World};
 use crate::check::{Violation, ensure};
 
-/// How often the controller looks after the nodes.
+/// Interval of the controller's election and fencing checks.
 const BEAT: Duration = Duration::from_millis(100);
 
-/// What was agreed on, and by whom the next thing will be.
+/// The committed catalog and the current controller.
 #[derive(Debug)]
 pub(super) struct Agreement {
     pub(super) newest: Arc<Catalog>,
-    /// The one that decides, as long as a majority hears it.
     pub(super) controller: Option<Machine>,
-    /// When the controller last had a majority, or the next one may be elected.
+    /// The last time that the controller had a majority.
     heard: Instant,
-    /// When each node was last seen by the controller.
+    /// The last time that the controller saw each machine.
     seen: Vec<Instant>,
 }
 
@@ -33,7 +32,7 @@ impl Agreement {
     pub(super) fn new(machines: usize) -> Self {
         let mut catalog = Catalog::default();
         let cluster = ClusterId::from_bytes([1; 16]);
-        // An empty catalog takes it.
+        // Cannot fail on an empty catalog.
         let _ = catalog.apply(&Command::Found { cluster });
         Self {
             newest: Arc::new(catalog),
@@ -45,7 +44,7 @@ impl Agreement {
 }
 
 impl World {
-    /// The controller at work, forever.
+    /// Runs elections, fencing and catalog propagation forever.
     pub(super) async fn run_controller(self) {
         loop {
             sleep(BEAT).await;
@@ -62,7 +61,7 @@ impl World {
         }
     }
 
-    /// The newest catalog is on its way to a node.
+    /// Sends the latest catalog to a node, with network delay.
     pub(super) fn tell(&self, machine: Machine) {
         let (delay, catalog, process) = {
             let mut state = self.lock();
@@ -88,7 +87,8 @@ impl World {
         }));
     }
 
-    /// A command of a node reaches the controller and takes effect, or not. `None` when no answer comes back.
+    /// Sends a command to the controller, or only reads the catalog if `command` is `None`. Returns `None` if no
+    /// response arrives, in which case the command may still have been applied.
     pub(super) async fn agree(
         &self,
         from: Machine,
@@ -107,7 +107,7 @@ impl World {
             let state = self.lock();
             state.machines[controller].process.as_ref()?.life.clone()
         };
-        // A request that was under way is read when the process goes on.
+        // A paused controller handles the request when it resumes.
         if !life.gets_time().await {
             return None;
         }
@@ -130,7 +130,7 @@ impl World {
 }
 
 impl State {
-    /// Agrees on a command.
+    /// Commits a command and checks the invariants that it affects.
     pub(super) fn apply(&mut self, command: &Command) -> Result<Outcome, Refusal> {
         let before = Arc::clone(&self.agreement.newest);
         let mut catalog = Catalog::clone(&before);
@@ -154,7 +154,7 @@ impl State {
         Ok(outcome)
     }
 
-    /// Whether a node runs and hears more than half of the registered nodes, and they it.
+    /// Returns whether `of` is running and connected to a majority of the registered nodes.
     fn has_majority(&self, of: Machine) -> bool {
         let is_there = |machine: Machine| {
             let process = self.machines[machine].process.as_ref();
@@ -187,7 +187,7 @@ impl State {
         }
     }
 
-    /// Nodes that the controller has not heard for long are taken out, and come back once they are heard.
+    /// Fences nodes that have been unreachable for three seconds, and unfences them when they return.
     fn fence(&mut self, now: Instant) {
         let Some(controller) = self
             .agreement
@@ -216,13 +216,13 @@ impl State {
                     incarnation: node.incarnation,
                     fenced: is_down,
                 };
-                // What is refused has changed meanwhile.
+                // A refusal only means that the node's state has changed.
                 let _ = self.apply(&fence);
             }
         }
     }
 
-    /// Nodes that lack something that was agreed on.
+    /// Returns the machines whose catalog is out of date.
     fn late(&self) -> Vec<Machine> {
         let newest = self.agreement.newest.revision();
         let is_late = |machine: &Machine| {
@@ -237,7 +237,7 @@ impl State {
     }
 }
 
-/// Who leads next has everything that was acknowledged, and leads under an epoch of its own.
+/// Checks L4 and L5: a new leader comes from the ISR and has a higher leader epoch.
 fn l5_the_next_leader_was_in_sync(before: &Catalog, after: &Catalog) -> Result<(), Violation> {
     for (topic, index, state) in after.partitions() {
         let Some(old) = before

@@ -1,26 +1,26 @@
-//! The invariants of whole brokers, by their ids.
+//! The broker invariants.
 //!
-//! | id | what it says | where it is checked |
+//! | id | invariant | checked in |
 //! |---|---|---|
-//! | L1 | each in-sync replica has every committed record on its disk, at its offset | `copies` |
-//! | L2 | a committed record is never another one, and never disappears | `history` |
-//! | L3 | a batch is in a partition once, and those of an idempotent producer are in their order | `contents`, `history` |
-//! | L4 | a leader epoch has one leader | `agreement`, `contents` |
-//! | L5 | the next leader was an in-sync replica | `agreement` |
-//! | L6 | records go only when they were deleted | `copies` |
-//! | C3 | a group's commit outlives its coordinator | `groups` |
-//! | C4 | what a group has committed was given to one of its members | `groups` |
-//! | V4 | after the faults publishers get on | `converge` |
-//! | V5 | after the faults every replica is in sync, and all copies are equal from where the last one begins | `converge` |
-//! | G1 | two batches never have the same place in a log of a gossiped topic | `origins` |
-//! | G2 | a batch is on the disk of the node that took it before anybody hears of it or has it | `origins`, `gossip::clients` |
-//! | G4 | a copy of such a log has everything up to its end | `origins` |
-//! | G5 | a node that runs takes batches, even if no other answers | `gossip::clients` |
-//! | G6 | after the faults all nodes have the same | `gossip::converge` |
-//! | G7 | a reader gets everything once, and each log in its order, from whatever nodes | `origins`, `gossip` |
-//! | G8 | a node that runs accepts the first message of a new gossiped topic, even if no other answers | `new_topics` |
-//! | G9 | after the faults a name means one topic, which has every acknowledged message once | `new_topics` |
-//! | A1 | a client's command takes effect only if its user has the right in the catalog that it changes | `access` |
+//! | L1 | every in-sync replica has every committed record on disk, at the same offset | `copies` |
+//! | L2 | a committed record never changes or disappears | `history` |
+//! | L3 | no batch is duplicated, and an idempotent producer's batches stay in order | `contents`, `history` |
+//! | L4 | each leader epoch has one leader | `agreement`, `contents` |
+//! | L5 | a new leader comes from the ISR | `agreement` |
+//! | L6 | records disappear only when deleted on request | `copies` |
+//! | C3 | a committed offset survives coordinator failover | `groups` |
+//! | C4 | every record below a group's committed offset was delivered to a member | `groups` |
+//! | V4 | publishers make progress after faults stop | `converge` |
+//! | V5 | after faults stop, all replicas are in sync and equal from the highest start offset | `converge` |
+//! | G1 | no offset of an origin log is used for two different batches | `origins` |
+//! | G2 | a batch is durable on its origin node before it is acked or replicated | `origins`, `gossip::clients` |
+//! | G4 | a replica of an origin log has no holes | `origins` |
+//! | G5 | a running node accepts batches, even if isolated | `gossip::clients` |
+//! | G6 | all nodes converge after faults stop | `gossip::converge` |
+//! | G7 | a reader gets each record once and in log order, even when it switches nodes | `origins`, `gossip` |
+//! | G8 | a running node accepts the first message of a new gossip topic, even if isolated | `new_topics` |
+//! | G9 | after faults stop, each name maps to one topic with every acked message once | `new_topics` |
+//! | A1 | a command takes effect only if the catalog that it changes authorizes the user | `access` |
 
 pub(super) const A1: &str = "A1";
 pub(super) const L1: &str = "L1";
@@ -41,7 +41,7 @@ pub(super) const G8: &str = "G8";
 pub(super) const G9: &str = "G9";
 pub(super) const V4: &str = "V4";
 pub(super) const V5: &str = "V5";
-/// Of the storage's invariants: a start finds everything that was acknowledged.
+/// The storage invariant that a restart recovers every acknowledged record.
 pub(super) const S2: &str = "S2";
-/// Not an invariant: the simulator itself cannot go on.
+/// Not an invariant: marks a failure of the simulator itself.
 pub(super) const HARNESS: &str = "X1";

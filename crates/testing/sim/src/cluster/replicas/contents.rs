@@ -1,4 +1,4 @@
-//! What the log on a disk holds, as the simulator knows it: every durable batch by its number.
+//! The simulator's model of the durable batches on each disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,60 +14,60 @@ use super::origins::Origins;
 use crate::batch::MARK;
 use crate::check::{Violation, ensure};
 
-/// The number that a batch of the workload carries.
+/// The unique id embedded in each workload batch.
 pub(super) type BatchNumber = u64;
 
 /// A durable batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stored {
     pub(super) base: Offset,
-    /// One past its last record.
+    /// Exclusive end offset.
     pub(super) end: Offset,
     pub(super) epoch: LeaderEpoch,
     pub(super) number: BatchNumber,
 }
 
-/// One copy of a partition.
+/// The contents of one replica.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Held {
     pub(super) start: Offset,
     pub(super) end: Offset,
-    /// By their first offsets.
+    /// Keyed by base offset.
     pub(super) batches: BTreeMap<Offset, Stored>,
-    /// Where each batch is, by its number.
+    /// The base offset of each batch.
     places: BTreeMap<BatchNumber, Offset>,
-    /// Grows whenever records at the end are given up.
+    /// Number of truncations so far.
     pub(super) cuts: u64,
-    /// What was given up since the last look.
+    /// Batches truncated since the last check.
     pub(super) given_up: Vec<Stored>,
 }
 
-/// What one disk holds.
+/// The replicas on one disk.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// Of the process that has it open.
+    /// Incremented each time the disk is opened or replaced.
     pub(super) number: u64,
     pub(super) copies: BTreeMap<PartitionId, Held>,
     pub(super) violation: Option<Violation>,
 }
 
-/// What every disk is compared with when a batch gets there.
+/// Cluster-wide records against which each newly durable batch is checked.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Witness {
-    /// Whose disk it is.
+    /// The machine that owns the disk.
     machine: Machine,
     epochs: Epochs,
     pub(super) origins: Origins,
 }
 
-/// Who wrote what: of one epoch and offset there is one batch, on whatever disk. Clones are the same.
+/// The batch written at each partition, leader epoch and offset, on any disk. Clones share state.
 #[derive(Debug, Clone, Default)]
 struct Epochs(Arc<Mutex<BTreeMap<Written, BatchNumber>>>);
 
 type Written = (PartitionId, LeaderEpoch, Offset);
 
 impl Stored {
-    /// `None` when the batch is not of the workload.
+    /// Returns `None` if the batch is not a workload batch.
     pub(super) fn of(batch: &Batch) -> Option<Self> {
         let header = batch.header();
         Some(Self {
@@ -79,7 +79,7 @@ impl Stored {
     }
 }
 
-/// The number in the first record of these bytes.
+/// Extracts the batch number from the first workload value in `bytes`.
 pub(super) fn number_in(bytes: &[u8]) -> Option<BatchNumber> {
     let at = bytes
         .windows(MARK.len())
@@ -89,7 +89,7 @@ pub(super) fn number_in(bytes: &[u8]) -> Option<BatchNumber> {
 }
 
 impl Contents {
-    /// A batch is durable.
+    /// Records and checks a batch that became durable.
     pub(super) fn add(&mut self, partition: PartitionId, batch: Stored, witness: &Witness) {
         let copy = self.copies.entry(partition).or_default();
         let noted = witness.note(partition, batch, copy);
@@ -100,7 +100,7 @@ impl Contents {
         }
     }
 
-    /// The partition ends here from now on.
+    /// Updates a replica's bounds after truncation or deletion.
     pub(super) fn moved(&mut self, partition: PartitionId, bounds: Bounds) {
         let copy = self.copies.entry(partition).or_default();
         copy.start = bounds.start;
@@ -143,7 +143,7 @@ impl Held {
 }
 
 impl Witness {
-    /// The same for the disk of one machine.
+    /// Returns a handle for one machine's disk.
     pub(super) fn on(&self, machine: Machine) -> Self {
         Self {
             machine,
@@ -151,7 +151,7 @@ impl Witness {
         }
     }
 
-    /// A batch is on the disk, whose copy was this before.
+    /// Checks a newly durable batch. `held` is the replica before the append.
     fn note(&self, partition: PartitionId, batch: Stored, held: &Held) -> Result<(), Violation> {
         self.epochs.note(partition, batch)?;
         self.origins.note(self.machine, partition, batch, held)

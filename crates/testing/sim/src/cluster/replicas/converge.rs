@@ -1,4 +1,4 @@
-//! What must be true a while after the last fault.
+//! Checks that replicas converge after faults stop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,11 @@ use super::publishers::Topic;
 use super::world::{State, World};
 use crate::check::{Violation, ensure};
 
-/// How long the cluster may take to be in order.
 const PATIENCE: Duration = Duration::from_secs(40);
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl World {
-    /// All copies are in sync and equal, and publishers get on.
+    /// Heals all faults, then waits until every replica is in sync and publishers make progress.
     pub(super) async fn converge_replicas(&self, topic: &Topic) -> Result<(), Violation> {
         self.heal();
         let acknowledged = self.lock().history.acknowledged;
@@ -37,7 +36,8 @@ impl World {
         }
     }
 
-    /// Clients have ended; everything that was ever told is read through every node.
+    /// Reads the topic through random nodes and checks that every committed record is there. Call after stopping the
+    /// clients.
     pub(super) async fn read_all(&self, topic: &Topic) -> Result<(), Violation> {
         self.wait_until_equal(topic).await?;
         let known: BTreeMap<PartitionId, Offset> = {
@@ -83,7 +83,7 @@ impl World {
 }
 
 impl State {
-    /// What is not in order yet.
+    /// Describes the first node that is not serving or partition that is under-replicated.
     fn disorder(&self, topic: &Topic) -> Option<String> {
         let catalog = Arc::clone(&self.agreement.newest);
         let left = || self.machines.iter().filter(|machine| !machine.is_removed);
@@ -105,8 +105,8 @@ impl State {
         None
     }
 
-    /// Where two copies differ, from where both begin: a deletion that nobody has confirmed may have reached
-    /// only one of them.
+    /// Describes the first difference between replicas. Compares from the highest start offset, because an
+    /// unacknowledged deletion may have reached only some replicas.
     fn difference(&self, topic: &Topic) -> Option<String> {
         let agreed = self.agreement.newest.topic_by_id(topic.id)?;
         for (index, state) in (0..).map(model::PartitionIndex).zip(&agreed.partitions) {

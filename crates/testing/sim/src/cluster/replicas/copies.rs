@@ -1,4 +1,4 @@
-//! What the copies of a partition have to do with each other.
+//! Checks in-sync replicas against the records that clients know to be committed.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::history::Known;
 use super::world::State;
 use crate::check::{Violation, ensure};
 
-/// Whatever fails next, one of them leads then, and everything that was told must be there.
+/// Checks L1 and L6. Any in-sync replica may become leader, so each must have every committed record.
 pub(super) fn l1_in_sync_replicas_have_what_was_committed(
     state: &mut State,
 ) -> Result<(), Violation> {
@@ -72,7 +72,7 @@ fn check(
     Ok(())
 }
 
-/// Whether a copy has the batch that is committed here, or has deleted it.
+/// Checks that a replica has the batch committed at `base`, unless that batch is below its start offset.
 fn has(
     id: PartitionId,
     node: NodeId,

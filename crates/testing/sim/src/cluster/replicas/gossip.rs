@@ -1,5 +1,5 @@
-//! A gossiped topic on whole brokers: every node takes batches through all faults, also one that starts while nobody
-//! answers it, and readers go from node to node. Then everything heals, and all nodes must have the same.
+//! Simulates a gossip topic. Every node must accept batches throughout the faults, even if it boots while isolated, and
+//! readers switch between nodes. After faults stop, all nodes must converge.
 
 mod clients;
 mod converge;
@@ -17,19 +17,18 @@ use super::{Report, Scenario, simulate, told};
 use crate::Violation;
 use crate::check::ensure;
 
-/// How long there are faults.
 const STORM: Duration = Duration::from_secs(30);
-/// How long a node may refuse to subscribe: it may not have started.
+/// Time allowed for a node to boot and accept the subscription.
 const SUBSCRIBED_WITHIN: Duration = Duration::from_secs(10);
-/// How long nodes publish on after the last fault.
+/// Duration of publishing after the last fault.
 const CALM: Duration = Duration::from_secs(2);
 
-/// One seed from beginning to end.
+/// Runs one seed.
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Gossiped, live).0
 }
 
-/// What happened to one seed, one event a line: the same for the same seed.
+/// Returns the events of one seed, one per line. The trace is deterministic.
 #[must_use]
 pub fn trace(seed: u64) -> String {
     told(simulate(seed, true, Scenario::Gossiped, live))
@@ -77,7 +76,7 @@ impl World {
         Ok(topic)
     }
 
-    /// All nodes are to keep the topic, also those that are none of its homes.
+    /// Subscribes every node to the topic, including nodes that are not assigned replicas.
     async fn subscribe_everybody(&self, topic: &Topic) -> Result<(), Violation> {
         let machines = self.lock().machines.len();
         for machine in 0..machines {
@@ -104,7 +103,7 @@ impl World {
         Ok(())
     }
 
-    /// One client at each node that sends every batch until it is taken, and one that sends it once.
+    /// Spawns two publishers per node: one with retries and one without.
     fn publishers(&self, topic: &Topic) -> Vec<JoinHandle<()>> {
         let machines = self.lock().machines.len();
         let publishers = (0..machines).flat_map(|machine| {

@@ -1,4 +1,4 @@
-//! Clients that read as a group, and one that only commits.
+//! Consumer group clients: members that read, and a client that only commits offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,6 @@ use super::publishers::Topic;
 use super::world::World;
 use crate::check::{Violation, ensure};
 
-/// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(12);
 /// The group whose members read.
 const READING: &str = "reading";
@@ -21,8 +20,8 @@ const READING: &str = "reading";
 const COMMITTING: &str = "committing";
 
 impl World {
-    /// Commits ever larger offsets, each once the one before was found. A coordinator that was replaced may show an
-    /// older one for a while; one that is lost stays lost, and is missed [at the end](Self::check_commits).
+    /// Commits increasing offsets, each only after the previous commit is visible. A deposed coordinator may briefly
+    /// report an older offset. A lost commit stalls this loop and is detected by [`Self::check_commits`].
     pub(super) async fn commit(self, topic: Topic) {
         loop {
             self.think(300).await;
@@ -58,7 +57,7 @@ impl World {
         }
     }
 
-    /// One member: what it has read it commits with the next request.
+    /// Runs one group member. Each poll commits the records of the previous poll.
     pub(super) async fn read_as_member(self, topic: Topic, number: u32) {
         let mut done = None;
         loop {
@@ -90,7 +89,7 @@ impl World {
                 Ok(Some(Err(error))) => {
                     let text = format_args!("member {number} through {machine}: {error}");
                     self.lock().detail(text);
-                    // It is not a member any more, and reads on from what was committed.
+                    // The member may have been evicted, so resume from the committed offsets.
                     done = None;
                 }
                 _ => {}
@@ -104,7 +103,7 @@ impl World {
         described.ok()??.ok()
     }
 
-    /// Nobody commits any more, and the last commit is still there.
+    /// Checks that the last commit survived. Call after stopping the clients.
     pub(super) async fn check_commits(&self) -> Result<(), Violation> {
         if self.lock().history.commit_acknowledged == 0 {
             return Ok(());
@@ -113,7 +112,7 @@ impl World {
         self.c3_the_last_commit_is_there(&group)
     }
 
-    /// The last commit that was acknowledged, or one of which nobody knows when it took effect.
+    /// Checks that the group shows either the last acknowledged commit or a commit with unknown outcome.
     fn c3_the_last_commit_is_there(&self, group: &GroupDescription) -> Result<(), Violation> {
         let found = group.commits.first();
         let found = found.map_or(0, |commit| commit.offset.get());
@@ -137,7 +136,7 @@ impl World {
         }
     }
 
-    /// Whatever is behind the commits of the group was given to one of its members.
+    /// Checks C4: every batch below the group's committed offsets was delivered to a member.
     pub(super) async fn check_deliveries(&self, topic: &Topic) -> Result<(), Violation> {
         let group = self.describe_surely(READING).await?;
         let commits: BTreeMap<_, _> = group

@@ -1,4 +1,4 @@
-//! What clients were told: which records are committed, and where.
+//! The history that clients observed: which records are committed, and at which offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,45 +8,44 @@ use super::check::{L2, L3};
 use super::contents::BatchNumber;
 use crate::check::{Violation, ensure};
 
-/// A batch that somebody knows to be committed.
+/// A batch that a client knows to be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Committed {
     pub(super) number: BatchNumber,
-    /// One past the last record that is known of it.
+    /// The offset after the batch's last observed record.
     pub(super) end: Offset,
 }
 
-/// What is known of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    /// By their first offsets.
+    /// Keyed by base offset.
     pub(super) committed: BTreeMap<Offset, Committed>,
-    /// Those that no copy was searched for yet, by their first offsets.
+    /// Base offsets that have not been checked against the replicas yet.
     pub(super) news: Vec<Offset>,
-    /// Copies that had everything else, as they were then.
+    /// Each replica's open count and truncation count when last checked. While these stay the same, only new batches
+    /// need checking.
     pub(super) checked: BTreeMap<NodeId, (u64, u64)>,
-    /// Records before this one may be deleted.
+    /// Records below this offset may be deleted.
     pub(super) deleted: Offset,
-    /// What members of the group were given.
+    /// Offsets delivered to group members.
     pub(super) delivered: BTreeSet<Offset>,
     places: BTreeMap<BatchNumber, Offset>,
 }
 
-/// What clients know.
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) partitions: BTreeMap<PartitionId, Known>,
     pub(super) acknowledged: u64,
-    /// The last offset that was to be committed, and the last one that was.
+    /// The last offset that the client tried to commit.
     pub(super) commit_tried: u64,
     pub(super) commit_acknowledged: u64,
-    /// Commits whose answer was lost: each may take effect late.
+    /// Commits with unknown outcome. Each may still take effect.
     pub(super) commits_open: BTreeSet<u64>,
     next_batch: BatchNumber,
 }
 
 impl History {
-    /// A number that no batch has.
+    /// Allocates a unique batch number.
     pub(super) const fn next_batch(&mut self) -> BatchNumber {
         self.next_batch += 1;
         self.next_batch
@@ -58,13 +57,13 @@ impl History {
 }
 
 impl Known {
-    /// One past the last record that is known to be committed.
+    /// Returns the offset after the last record known to be committed.
     pub(super) fn end(&self) -> Offset {
         let last = self.committed.values().next_back();
         last.map_or(Offset::ZERO, |last| last.end)
     }
 
-    /// A client was told that records of a batch, which begins at `base`, are committed up to `end`.
+    /// Records that a client saw batch `number` committed from `base` to `end`, and checks L2 and L3.
     pub(super) fn learn(
         &mut self,
         base: Offset,

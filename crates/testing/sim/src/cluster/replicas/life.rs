@@ -1,4 +1,4 @@
-//! Whether a process runs, is stopped for a while, or has ended.
+//! The run state of a simulated process: running, paused or exited.
 
 use std::future::Future;
 use std::pin::pin;
@@ -11,7 +11,7 @@ const RUNS: u8 = 0;
 const PAUSED: u8 = 1;
 const ENDED: u8 = 2;
 
-/// The life of one process. Clones are the same one.
+/// A handle to one process's run state. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Life(Arc<Shared>);
 
@@ -34,21 +34,20 @@ impl Life {
         self.set(ENDED);
     }
 
-    /// Nothing goes in or out until it goes on.
+    /// Pauses or resumes the process. A paused process neither sends nor receives.
     pub(super) fn pause(&self, is_paused: bool) {
         if !self.has_ended() {
             self.set(if is_paused { PAUSED } else { RUNS });
         }
     }
 
-    /// Waits until it gets time, or has ended. False when it has.
+    /// Waits while the process is paused. Returns false if it has exited.
     pub(super) async fn gets_time(&self) -> bool {
         self.until(|state| state != PAUSED).await;
         self.runs()
     }
 
-    /// What this work gives, unless the process ends first. What it gives while the process is paused is
-    /// given afterwards.
+    /// Runs `work`, or returns `None` if the process exits first. While the process is paused, the result is held back.
     pub(super) async fn lives_through<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let done = tokio::select! {
             biased;

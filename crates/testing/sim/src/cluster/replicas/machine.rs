@@ -1,4 +1,4 @@
-//! Machines: what outlives a process, and the process that runs there.
+//! Simulated machines and their processes.
 
 use std::fs;
 use std::io;
@@ -17,41 +17,39 @@ use super::life::Life;
 use super::store::SimStore;
 use super::view::View;
 
-/// A place where a process can run.
+/// A machine: the state that survives a restart, plus the current process.
 #[derive(Debug)]
 pub(super) struct SimMachine {
     pub(super) id: NodeId,
     pub(super) disk: SimDisk,
-    /// Where `hark.db` is: a real file, for SQLite reads and writes it itself.
+    /// The directory of `hark.db`. It is on the real file system, because SQLite does its own I/O.
     pub(super) files: Option<PathBuf>,
-    /// Where there is room for such files.
+    /// The parent directory of `files`.
     root: PathBuf,
     starts: usize,
     pub(super) storage: StorageId,
-    /// The last start that was registered, and those tried since.
+    /// The last registered boot, followed by the boots attempted since.
     pub(super) boots: Vec<BootId>,
     pub(super) incarnation: Incarnation,
-    /// The catalog as the last process knew it.
+    /// The previous process's last catalog.
     pub(super) known: Arc<Catalog>,
     pub(super) contents: Arc<Mutex<Contents>>,
     pub(super) process: Option<Process>,
-    /// It has left the cluster for good.
     pub(super) is_removed: bool,
-    /// How long a sync takes, in microseconds.
+    /// Mean sync latency.
     pub(super) sync_us: u64,
-    /// No controller hears it or is heard by it, though others may be.
+    /// Set while the machine is cut off from the controller. Broker traffic is unaffected.
     pub(super) is_cut_off: bool,
 }
 
-/// A process. Clones are the same one.
+/// A handle to a process.
 #[derive(Debug, Clone)]
 pub(super) struct Process {
     pub(super) life: Life,
     pub(super) view: View,
     pub(super) store: Arc<SimStore>,
-    /// Whether the cluster has registered this start.
     pub(super) is_registered: Arc<AtomicBool>,
-    /// Once it is open.
+    /// `None` until the broker has opened.
     pub(super) broker: Option<Broker>,
 }
 
@@ -75,8 +73,8 @@ impl SimMachine {
         }
     }
 
-    /// The directory for the next process, with what the one before has left at this moment. What that one
-    /// still writes goes to a place that nobody looks at.
+    /// Creates the next process's directory as a copy of the current one, so that late writes by a killed process have
+    /// no effect.
     pub(super) fn next_files(&mut self) -> io::Result<PathBuf> {
         self.starts += 1;
         let next = self.root.join(format!("{}-{}", self.id, self.starts));
@@ -92,7 +90,7 @@ impl SimMachine {
     }
 }
 
-/// Sixteen bytes that no other seed or purpose has.
+/// Returns an id that is unique to `seed` and `purpose`.
 pub(super) fn bytes(seed: u64, purpose: u64) -> [u8; 16] {
     let mut bytes = [0; 16];
     let (first, second) = bytes.split_at_mut(8);

@@ -1,4 +1,4 @@
-//! The cluster as one process sees it.
+//! Implements the broker's `Cluster` trait on the simulated network.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -19,12 +19,10 @@ use super::machine::Process;
 use super::view::View;
 use super::world::World;
 
-/// How long the controller is waited for.
 const PROPOSE_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a connection may take.
 const PROBE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The cluster as one process sees it.
+/// One process's handle to the simulated cluster.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
     world: World,
@@ -35,12 +33,12 @@ pub(super) struct Member {
     is_registered: Arc<AtomicBool>,
 }
 
-/// How far a request came.
+/// The outcome of a call to another node.
 enum Carried {
     Answered(Bytes),
-    /// Nobody listens there.
+    /// No broker is listening on the machine.
     Refused,
-    /// The process ended while the answer was awaited.
+    /// The callee exited before it responded.
     Broken,
 }
 
@@ -57,7 +55,7 @@ impl Member {
         }
     }
 
-    /// Asks the controller. The request goes on its way even if nobody waits for the answer any more.
+    /// Sends a command to the controller. The request stays in flight even if the caller gives up.
     async fn decide(&self, command: Option<Command>) -> Result<Outcome, ProposeError> {
         let (answer, answered) = oneshot::channel();
         let this = self.clone();
@@ -70,7 +68,7 @@ impl Member {
                 && this.life.gets_time().await
             {
                 this.view.hear(&catalog);
-                // Nobody may wait any more.
+                // The caller may have timed out.
                 let _ = answer.send(outcome);
             }
         }));
@@ -80,7 +78,7 @@ impl Member {
         }
     }
 
-    /// Carries a request to another node, and its answer back. Without one the process answers by itself.
+    /// Delivers a request to another node and returns the response. `None` is a ping that bypasses the broker.
     async fn carry(self, to: Machine, request: Option<Bytes>) -> Carried {
         if !self.life.gets_time().await {
             return pending().await;
@@ -186,7 +184,7 @@ impl Cluster for Member {
         Box::pin(async move {
             let unreachable = || CallError::Unreachable(format!("node {to} does not listen"));
             let machine = self.world.lock().machine_of(to).ok_or_else(unreachable)?;
-            // On its way it stays, even if nobody waits for the answer any more.
+            // The request stays in flight even if the caller gives up.
             let (arrived, answer) = oneshot::channel();
             let carried = self.clone().carry(machine, Some(request));
             drop(tokio::spawn(async move { arrived.send(carried.await) }));

@@ -1,5 +1,4 @@
-//! What a person does meanwhile: leaders are handed over, nodes leave for good or get another disk, and old
-//! records are deleted.
+//! Operator actions: leadership transfers, node removal, disk replacement and record deletion.
 
 use std::sync::Arc;
 
@@ -13,11 +12,11 @@ use super::machine::bytes;
 use super::publishers::Topic;
 use super::world::{State, World};
 
-/// Nodes that are always left.
+/// Nodes are never removed below this count.
 const NODES_MIN: usize = 3;
 
 impl State {
-    /// Another replica that is in sync leads from now on.
+    /// Transfers a random partition's leadership to a random in-sync replica.
     pub(super) fn hand_over(&mut self, rng: &mut Rng) {
         let newest = Arc::clone(&self.agreement.newest);
         let shared: Vec<(PartitionId, &Arc<PartitionState>)> = users(&newest)
@@ -37,7 +36,7 @@ impl State {
         }
     }
 
-    /// A node leaves for good, unless it alone has something.
+    /// Removes a node, unless that would lose data.
     pub(super) fn remove(&mut self, machine: Machine) {
         let left = self.machines.iter().filter(|machine| !machine.is_removed);
         let command = Command::RemoveNode {
@@ -54,7 +53,7 @@ impl State {
         }
     }
 
-    /// A node that is down gets an empty disk, unless it alone has something.
+    /// Gives a stopped node an empty disk, unless that would lose data.
     pub(super) fn replace_disk(&mut self, machine: Machine) {
         let id = self.id_of(machine);
         let known = self.agreement.newest.node(id);
@@ -92,7 +91,7 @@ impl State {
 }
 
 impl World {
-    /// Deletes old records now and then.
+    /// Periodically deletes a random prefix of a partition.
     pub(super) async fn delete_records(self, topic: Topic) {
         loop {
             self.think(4_000).await;
@@ -117,7 +116,7 @@ impl World {
     }
 }
 
-/// The partitions that are not Hark's own.
+/// Returns the partitions of all non-internal topics.
 fn users(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, &Arc<PartitionState>)> {
     let all = catalog.partitions();
     let users = all.filter(|(topic, _, _)| !topic.name.is_internal());

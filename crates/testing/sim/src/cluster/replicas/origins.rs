@@ -1,4 +1,4 @@
-//! The logs of a gossiped topic as their nodes have written them: no copy and no reader may have anything else.
+//! The reference contents of a gossip topic's origin logs. Replicas and readers are checked against them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::check::{G1, G2, G4, G7};
 use super::contents::{BatchNumber, Held, Stored};
 use crate::check::{Violation, ensure};
 
-/// Every batch of the topic that was ever on a disk. Clones are the same.
+/// Every batch of the topic that ever reached a disk. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Origins(Arc<Mutex<Written>>);
 
@@ -21,17 +21,17 @@ struct Written {
     topic: Option<TopicId>,
     logs: BTreeMap<PartitionId, BTreeMap<Offset, Stored>>,
     places: BTreeMap<BatchNumber, (PartitionId, Offset)>,
-    /// Whose disk had something first since the last look.
+    /// For each new batch since the last check, its log and the first machine that stored it.
     news: Vec<(PartitionId, Machine)>,
 }
 
 impl Origins {
-    /// The topic to look after.
+    /// Selects the topic to track.
     pub(super) fn watch(&self, topic: TopicId) {
         self.0.lock().topic = Some(topic);
     }
 
-    /// A batch is on the disk of a machine, whose copy was this before.
+    /// Records and checks a newly durable batch. `held` is the machine's replica before the append.
     pub(super) fn note(
         &self,
         machine: Machine,
@@ -64,7 +64,7 @@ impl Origins {
         })
     }
 
-    /// What is written is on the disk of the node that writes the log before anybody else has it.
+    /// Checks G2: each new batch reached its origin node's disk first.
     pub(super) fn check(
         &self,
         catalog: &Catalog,
@@ -79,12 +79,12 @@ impl Origins {
         Ok(())
     }
 
-    /// Where a batch is.
+    /// Returns a batch's log and base offset.
     pub(super) fn place_of(&self, batch: BatchNumber) -> Option<(PartitionId, Offset)> {
         self.0.lock().places.get(&batch).copied()
     }
 
-    /// The first record of a log at or behind an offset: where it is, and its batch.
+    /// Returns the offset and batch of the first record at or after `from`.
     pub(super) fn next_in(&self, log: PartitionId, from: Offset) -> Option<(Offset, Stored)> {
         let written = self.0.lock();
         let batches = written.logs.get(&log)?;
@@ -94,7 +94,7 @@ impl Origins {
         Some((from.max(batch.base), *batch))
     }
 
-    /// The logs in which something was written, with how many batches.
+    /// Returns the number of batches in each non-empty log.
     pub(super) fn counts(&self) -> BTreeMap<PartitionIndex, usize> {
         let written = self.0.lock();
         let logs = written.logs.iter();
@@ -102,7 +102,7 @@ impl Origins {
             .collect()
     }
 
-    /// Where a machine differs from what was written.
+    /// Describes the first log in which a machine's replicas differ from the reference.
     pub(super) fn difference(&self, copies: &BTreeMap<PartitionId, Held>) -> Option<String> {
         let written = self.0.lock();
         let differs = |(log, batches): (&PartitionId, &BTreeMap<Offset, Stored>)| {

@@ -1,4 +1,4 @@
-//! Clients that publish, through whichever node they find.
+//! Clients that publish through random nodes.
 
 use std::time::Duration;
 
@@ -17,7 +17,6 @@ use super::world::World;
 use crate::Violation;
 use crate::batch::MARK;
 
-/// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// The topic of the workload.
@@ -38,7 +37,7 @@ impl Topic {
 }
 
 impl World {
-    /// A node that serves, drawn again for each request.
+    /// Picks a random machine. Returns `None` if its broker is not serving.
     pub(super) fn any_broker(&self) -> Option<(Machine, Life, Broker)> {
         let mut state = self.lock();
         let machines = state.machines.len() as u64;
@@ -47,7 +46,7 @@ impl World {
         Some((machine, process.life.clone(), process.broker.clone()?))
     }
 
-    /// An idempotent producer: it sends each batch until it is taken, and then the next one.
+    /// Publishes idempotently, retrying each batch until it is acknowledged.
     pub(super) async fn publish_idempotently(self, topic: Topic) {
         let grant = self.grant().await;
         let mut sequences = vec![Sequence::ZERO; topic.partitions as usize];
@@ -74,7 +73,7 @@ impl World {
         }
     }
 
-    /// A producer of another kind: a batch whose answer is lost is never sent again.
+    /// Publishes without idempotence or retries.
     pub(super) async fn publish_plainly(self, topic: Topic) {
         loop {
             let (index, number) = {
@@ -100,7 +99,7 @@ impl World {
         }
     }
 
-    /// One try. True when the batch was acknowledged.
+    /// Makes one attempt. Returns whether the batch was acknowledged.
     async fn deliver(
         &self,
         topic: &Topic,
@@ -176,7 +175,7 @@ impl World {
         batch.unwrap_or_else(|| panic!("a workload batch has at least one record"))
     }
 
-    /// A client does something else for a while.
+    /// Sleeps for a random think time that averages `millis`.
     pub(super) async fn think(&self, millis: u64) {
         let time = self.lock().rng.below(2 * millis);
         sleep(Duration::from_millis(1 + time)).await;
@@ -190,7 +189,7 @@ fn value(number: BatchNumber, place: u32) -> Bytes {
     value.into()
 }
 
-/// The batch of a record, and where it begins.
+/// Returns the number and base offset of the batch that contains `record`.
 pub(super) fn batch_of(record: &Record, at: Offset) -> Option<(BatchNumber, Offset)> {
     let value = record.value.as_ref()?;
     let number = super::contents::number_in(value)?;

@@ -1,4 +1,4 @@
-//! Clients that read, from node to node with the cursor that the last one gave them.
+//! Clients that read through random nodes, carrying their cursor from one node to the next.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,11 +12,10 @@ use super::publishers::{Topic, batch_of};
 use super::world::World;
 use crate::check::{Violation, ensure};
 
-/// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 impl World {
-    /// Reads from the beginning, forever.
+    /// Reads the topic from the beginning, forever.
     pub(super) async fn read(self, topic: Topic) {
         let mut start = Start::Earliest;
         let mut next = BTreeMap::new();
@@ -48,7 +47,8 @@ impl World {
         polled.ok()
     }
 
-    /// What is shown was committed, comes in order, and stays.
+    /// Checks that polled records are in order, skip only deleted offsets and match the history. Records them as
+    /// committed.
     pub(super) fn seen(
         &self,
         topic: &Topic,

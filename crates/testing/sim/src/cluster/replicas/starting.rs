@@ -1,4 +1,4 @@
-//! Processes that start and end.
+//! Starts and kills broker processes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,14 +24,14 @@ use super::view::View;
 use super::world::{State, World};
 use crate::Violation;
 
-/// How long after a try that nobody answered a start is registered again.
+/// Delay before retrying a registration that got no response.
 const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A node that knows its cluster waits so long for it before it serves what it can alone.
+/// Time that an existing member waits for registration before it starts serving gossip topics anyway.
 const UNREGISTERED_AFTER: Duration = Duration::from_secs(1);
 
 impl World {
-    /// Starts a process on a machine that has none.
+    /// Starts a process, unless the machine already runs one or was removed.
     pub(super) fn start(&self, machine: Machine) {
         let started = self.judge(self.prepare(machine));
         let Some(Some((process, claim, seed))) = started else {
@@ -48,7 +48,7 @@ impl World {
         }));
     }
 
-    /// What comes before anybody else hears of the start.
+    /// Performs the local part of a boot: recovers the store and records the boot id.
     fn prepare(&self, machine: Machine) -> Result<Option<(Process, Claim, u64)>, Violation> {
         let broken = |error: &dyn std::fmt::Display| Violation::new(HARNESS, error);
         let mut state = self.lock();
@@ -114,7 +114,7 @@ impl World {
             Scenario::Gossiped | Scenario::NewTopics if is_known => UNREGISTERED_AFTER,
             _ => Duration::MAX,
         };
-        // It goes on when the node serves already.
+        // After the timeout, registration continues in the background.
         let _ = timeout(may_wait, tokio::spawn(registered)).await;
         let Some(files) = self.lock().machines[machine].files.clone() else {
             return Ok(());
@@ -141,7 +141,7 @@ impl World {
         Ok(())
     }
 
-    /// Asks until the cluster has registered the start.
+    /// Retries until the controller has registered this boot.
     async fn register(self, machine: Machine, process: Process, claim: Claim) {
         let registration = Registration {
             id: claim.id,
@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    /// The store's steps, each after the time that the disk takes.
+    /// Drives the store's commit steps, with simulated disk latency.
     async fn sync(self, machine: Machine, process: Process) {
         loop {
             process.store.work.notified().await;
@@ -204,8 +204,7 @@ impl World {
 }
 
 impl State {
-    /// The process ends where it stands. If the power failed too, the disk keeps what was synced, and of the
-    /// rest what `crash` says.
+    /// Kills a machine's process. With `crash`, also cuts the power, which may lose unsynced writes.
     pub(super) fn kill(&mut self, machine: Machine, crash: Option<Crash>) {
         let seed = self.rng.next();
         let place = &mut self.machines[machine];
@@ -214,7 +213,7 @@ impl State {
         };
         process.life.end();
         process.store.end();
-        // What is left of it may still write to the old ones.
+        // Leftover tasks of the killed process may still write to the old directory.
         if let Err(error) = place.next_files() {
             let violation = Violation::new(HARNESS, error);
             self.violation.get_or_insert(violation);
@@ -245,7 +244,6 @@ fn options(scenario: Scenario) -> BrokerOptions {
     }
 }
 
-/// Simulated time.
 #[derive(Debug)]
 struct SimClock(World);
 

@@ -1,4 +1,4 @@
-//! The store of a process: the shipped log on the disk of its machine, whose steps are taken after a time.
+//! The production log on a simulated disk. The simulator calls its steps instead of background threads.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,12 +18,12 @@ use wire::Batch;
 
 use super::contents::{Contents, Stored, Witness};
 
-/// The store of one process. It stops with the process, even if a task still holds it.
+/// One process's store. It stops when the process is killed, even if a task still holds a reference.
 pub(super) struct SimStore {
     log: Mutex<Option<Arc<Log>>>,
     contents: Arc<Mutex<Contents>>,
     witness: Witness,
-    /// Notified when something was queued.
+    /// Notified when an append is queued.
     pub(super) work: Notify,
 }
 
@@ -41,7 +41,6 @@ fn options() -> LogOptions {
 }
 
 impl SimStore {
-    /// Recovers what is on the disk.
     pub(super) fn open(
         disk: &SimDisk,
         contents: Arc<Mutex<Contents>>,
@@ -64,7 +63,7 @@ impl SimStore {
         Ok(store)
     }
 
-    /// What a start finds.
+    /// Reads all recovered batches.
     fn found(&self) -> Result<Contents, ReadError> {
         let mut contents = Contents::default();
         for partition in self.partitions() {
@@ -84,13 +83,13 @@ impl SimStore {
         Ok(contents)
     }
 
-    /// The process has ended: nothing reaches the disk any more.
+    /// Drops the log, so that no further writes reach the disk.
     pub(super) fn end(&self) {
         drop(self.log.lock().take());
         self.work.notify_one();
     }
 
-    /// One step of a commit, and what makes room for the next. `None` once the process has ended.
+    /// Runs one commit step and frees journal space if it was blocked. Returns `None` after the process has exited.
     pub(super) fn commit(&self) -> Option<Progress> {
         let log = self.log()?;
         let progress = log.commit_step();
@@ -102,7 +101,7 @@ impl SimStore {
         Some(progress)
     }
 
-    /// What the log does when there is nothing to commit.
+    /// Runs the log's idle work.
     pub(super) fn rest(&self) {
         if let Some(log) = self.log() {
             log.flush_step();

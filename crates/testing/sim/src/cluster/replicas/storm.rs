@@ -1,4 +1,4 @@
-//! What goes wrong.
+//! Fault injection for the broker scenarios.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::Scenario;
 use super::world::World;
 use crate::Violation;
 
-/// Which faults a seed knows, so that rare mixes are met, and when the next ones come.
+/// The fault kinds that a seed enables (swarm testing), and the timers that trigger them.
 pub(super) struct Storm {
     weather: bool,
     kills: bool,
@@ -49,7 +49,7 @@ impl Storm {
 }
 
 impl World {
-    /// Faults for a while.
+    /// Injects random faults for `time`.
     pub(super) async fn storm(&self, time: Duration) -> Result<(), Violation> {
         let mut storm = Storm::draw(self);
         let until = self.now().after(time);
@@ -102,7 +102,6 @@ impl World {
         }
     }
 
-    /// A process gets no time for a while.
     fn pause_a_while(&self, machine: Machine, rng: &mut Rng) {
         let process = self.lock().machines[machine].process.clone();
         let Some(process) = process else { return };
@@ -116,8 +115,8 @@ impl World {
         }));
     }
 
-    /// Some nodes miss what is agreed on, each for its own time, and still copy from those that led when they last
-    /// heard.
+    /// Cuts random nodes off from the controller, each for a random time. They keep replicating from the leaders in
+    /// their stale catalogs.
     fn cut_off_some(&self, machines: usize, rng: &mut Rng) {
         for machine in (0..machines).filter(|_| rng.chance(50)).collect::<Vec<_>>() {
             let time = Duration::from_millis(500 + rng.below(9_000));
@@ -133,7 +132,7 @@ impl World {
         }
     }
 
-    /// Everything works again, and every node runs.
+    /// Clears all faults and restarts all stopped nodes.
     pub(super) fn heal(&self) {
         let machines = {
             let mut state = self.lock();

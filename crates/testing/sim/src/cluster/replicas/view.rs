@@ -1,4 +1,4 @@
-//! The catalog as one node knows it.
+//! A node's local, possibly stale, catalog.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use catalog::Catalog;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// What a node has applied. Clones are the same one.
+/// The catalog that a node has applied. Clones share state.
 #[derive(Debug, Clone)]
 pub(super) struct View(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     newest: Mutex<Arc<Catalog>>,
-    /// One channel for each that listens: one channel for several wakes them in random order.
+    /// One channel per listener, because a shared `watch` channel wakes its receivers in nondeterministic order.
     listeners: Mutex<Vec<watch::Sender<Arc<Catalog>>>>,
 }
 
@@ -35,7 +35,7 @@ impl View {
         receiver
     }
 
-    /// The node hears of this catalog. An older one than it has says nothing new.
+    /// Installs `catalog` if it is newer than the current one.
     pub(super) fn hear(&self, catalog: &Arc<Catalog>) {
         {
             let mut newest = self.0.newest.lock();

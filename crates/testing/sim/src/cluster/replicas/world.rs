@@ -1,4 +1,4 @@
-//! The world: machines with their disks, the links between them, and what the cluster agrees on.
+//! The simulation state: machines, network and committed catalog.
 
 use std::fmt::{self, Write as _};
 use std::path::Path;
@@ -17,11 +17,11 @@ use super::machine::SimMachine;
 use super::{Report, Scenario, copies};
 use crate::Violation;
 
-/// How often every invariant is checked.
+/// Interval between invariant checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
-/// Everything there is. Clones are the same world. It is locked for moments only, never across an await.
+/// A shared handle to the simulation state. Never hold its lock across an await.
 #[derive(Debug, Clone)]
 pub(super) struct World(Arc<Shared>);
 
@@ -48,7 +48,7 @@ pub(super) struct State {
 }
 
 impl World {
-    /// Machines with empty disks, and no process.
+    /// Creates stopped machines with empty disks.
     pub(super) fn new(seed: u64, is_verbose: bool, files: &Path, scenario: Scenario) -> Self {
         let mut rng = Rng::new(seed);
         let machines = *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3);
@@ -88,7 +88,7 @@ impl World {
         Timestamp::from_millis(EPOCH_MS + elapsed).unwrap_or_default()
     }
 
-    /// Lets time go by. Every invariant is checked meanwhile.
+    /// Advances simulated time, checking the invariants periodically.
     pub(super) async fn pass(&self, time: Duration) -> Result<(), Violation> {
         let until = self.now().after(time);
         while self.now() < until {
@@ -98,7 +98,7 @@ impl World {
         Ok(())
     }
 
-    /// Something broke an invariant; the next look tells of it.
+    /// Returns the value, or stores the violation for the next check to report.
     pub(super) fn judge<T>(&self, judged: Result<T, Violation>) -> Option<T> {
         match judged {
             Ok(value) => Some(value),
@@ -115,12 +115,12 @@ impl World {
 }
 
 impl State {
-    /// One line of the trace.
+    /// Appends a line to the trace.
     pub(super) fn note(&mut self, event: fmt::Arguments<'_>) {
         let _ = writeln!(self.trace, "{:?} {event}", self.origin.elapsed());
     }
 
-    /// The same, if everything is to be told.
+    /// Appends a line to the trace in verbose mode only.
     pub(super) fn detail(&mut self, event: fmt::Arguments<'_>) {
         if self.is_verbose {
             self.note(event);
@@ -131,8 +131,8 @@ impl State {
         self.machines.iter().position(|machine| machine.id == node)
     }
 
-    /// Looks at the copies at this moment: a client was told something, or the in-sync replicas have changed. What
-    /// one of them lacks now it may have at the next look.
+    /// Checks the in-sync replicas immediately. Called after each client response and ISR change, because a lagging
+    /// replica could catch up before the next periodic check.
     pub(super) fn look_at_copies(&mut self) {
         if let Err(violation) = copies::l1_in_sync_replicas_have_what_was_committed(self) {
             self.violation.get_or_insert(violation);

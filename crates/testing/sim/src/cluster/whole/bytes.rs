@@ -1,13 +1,13 @@
-//! The few bytes of control's messages and records that checkers look at, as `control` documents them.
+//! Decodes the parts of `control`'s messages and stored records that the checkers need.
 
 use wire::codec::Format;
 
-/// A vote: the term, the node, and whether a quorum has given it.
+/// A vote: term, candidate, and whether a quorum granted it.
 pub(super) type Vote = (u64, u64, bool);
-/// Where an entry comes from: the term and the node that led.
+/// The term and node of a leader.
 pub(super) type Origin = (u64, u64);
 
-/// What an entry of the log says.
+/// The payload of a Raft entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Payload {
     Blank,
@@ -15,11 +15,11 @@ pub(super) enum Payload {
         proposal: [u8; 16],
         command: Vec<u8>,
     },
-    /// Voters, one list for each half of a change.
+    /// The voter set, or both sets during joint consensus.
     Voters(Vec<Vec<u64>>),
 }
 
-/// Read here without the types of `control`, so that a checker does not share their mistakes.
+/// Decoded without `control`'s types, so that the checkers do not share their bugs.
 struct Observed;
 
 impl Format for Observed {
@@ -39,10 +39,10 @@ fn read_voters(r: &mut Reader<'_>) -> Option<Vec<Vec<u64>>> {
         .collect()
 }
 
-/// A request, as far as anybody looks at it.
+/// The fields of a Raft request that the checkers use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Asked {
-    /// Entries up to this index, if there is any in the log.
+    /// `last` is the last index that the request covers, or `None` for an empty log.
     Append {
         vote: Vote,
         last: Option<u64>,
@@ -80,7 +80,7 @@ fn read_asked(request: &[u8]) -> Option<Asked> {
     })
 }
 
-/// Whether an answer says yes to a vote, or that all entries are taken.
+/// Returns whether a response grants a vote or accepts all entries.
 pub(super) fn says_yes(answer: &[u8]) -> bool {
     match answer {
         [1, taken, ..] => *taken == 0,
@@ -89,7 +89,7 @@ pub(super) fn says_yes(answer: &[u8]) -> bool {
     }
 }
 
-/// An entry as stored.
+/// Decodes a stored log entry.
 pub(super) fn entry(bytes: &[u8]) -> Option<(Origin, Payload)> {
     let mut r = Reader::new(bytes);
     let (origin, _) = r.get::<Position>().ok()?;
@@ -105,17 +105,17 @@ pub(super) fn entry(bytes: &[u8]) -> Option<(Origin, Payload)> {
     Some((origin, payload))
 }
 
-/// A vote as stored.
+/// Decodes a stored vote.
 pub(super) fn vote(bytes: &[u8]) -> Option<Vote> {
     read_vote(&mut Reader::new(bytes))
 }
 
-/// Up to where a snapshot goes, as stored.
+/// Decodes the last index that a stored snapshot covers.
 pub(super) fn snapshot_end(bytes: &[u8]) -> Option<u64> {
     Some(Reader::new(bytes).get::<Option<Position>>().ok()??.1)
 }
 
-/// Up to where the log was purged, as stored.
+/// Decodes the stored index of the last purged entry.
 pub(super) fn purged(bytes: &[u8]) -> Option<u64> {
     Some(Reader::new(bytes).get::<Position>().ok()?.1)
 }

@@ -1,4 +1,4 @@
-//! After the faults: a majority alone works at once, all together are in order in the end.
+//! Liveness checks after faults stop: a healthy majority must be available, and the full cluster must converge.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,21 +14,21 @@ use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Until a proposal must succeed, and one controller be known to all.
+/// Time within which a proposal must succeed and all nodes must agree on the controller.
 const AVAILABLE: Duration = Duration::from_secs(10);
-/// For so long a leader may take one that fell silent for one that answers, and act on it.
+/// Time for which a leader may still treat an unreachable node as responsive.
 const ANSWERED: Duration = Duration::from_secs(2);
-/// From then on leaders change by transfer only.
+/// Delay after which the leader may change only by transfer.
 const CALM_BEGINS: Duration = Duration::from_secs(15);
-/// Detection, fencing and voters one by one; then twice what a transfer waits for.
+/// Time for failure detection, fencing and voter changes, plus two transfer delays.
 const CALM: Duration = Duration::from_secs(115);
-/// Who is told that leadership is handed over to it leads within this time, or not at all.
+/// Time within which the target of a successful transfer becomes leader.
 const FOLLOWED: Duration = Duration::from_secs(2);
-/// Without any change at the end.
+/// The final period, in which the leader must not change.
 const QUIET: Duration = Duration::from_secs(30);
 
 impl World {
-    /// Some voters that are a majority get well; all others stay as they are, or are cut off.
+    /// Heals a majority of the voters (the core), isolates all other machines, and checks availability.
     pub(super) async fn converge_core(&self) -> Result<(), Violation> {
         let core = self.lock().draw_core();
         self.lock().heal_core(&core);
@@ -41,8 +41,8 @@ impl World {
         self.check_available(&core).await
     }
 
-    /// Just before the others fell silent a leader may have begun to let some of them vote. Then nothing is
-    /// agreed on without a majority of those too, so as many of them get well.
+    /// Heals more machines if needed. The leader may have just started a voter change, and joint consensus also needs a
+    /// majority of the new voters.
     fn widen_core(&self, mut core: Vec<Machine>) -> Vec<Machine> {
         let added = self.lock().lacking(&core);
         if !added.is_empty() {
@@ -56,7 +56,7 @@ impl World {
         core
     }
 
-    /// Everything gets well.
+    /// Heals all machines and checks that the cluster converges.
     pub(super) async fn converge_all(&self) -> Result<(), Violation> {
         let machines: Vec<Machine> = (0..self.lock().machines.len()).collect();
         self.lock().heal_core(&machines);
@@ -74,7 +74,7 @@ impl World {
         let state = self.lock();
         state.check_end()?;
         let elections = state.watch.terms() - begins;
-        // One that handed over just before is followed just after.
+        // Also count a transfer that began just before the period and completed within it.
         let since = since.since(Instant::ZERO).saturating_sub(FOLLOWED);
         let transfers = state.watch.transfers_since(Instant::ZERO.after(since));
         ensure(elections <= transfers, V2, || {
@@ -86,7 +86,7 @@ impl World {
         })
     }
 
-    /// V1 and the first part of V2.
+    /// Checks V1 and the first part of V2.
     async fn check_available(&self, machines: &[Machine]) -> Result<(), Violation> {
         let until = self.now().after(AVAILABLE);
         let mut left = AVAILABLE;
@@ -98,7 +98,7 @@ impl World {
             left = until.since(self.now());
             ensure(!left.is_zero(), V1, || "no proposal succeeds".to_owned())?;
         }
-        // One may be about to hand over just at the end, so any moment will do.
+        // A transfer may be under way at the deadline, so agreement at any earlier moment is enough.
         loop {
             let known = self.lock().v2_one_controller(machines);
             if known.is_ok() || self.now() >= until {
@@ -124,7 +124,7 @@ impl World {
         let asking = self.ask(process, &control, command);
         let mut asking = std::pin::pin!(asking);
         let until = self.now().after(patience);
-        // What happens meanwhile is checked too.
+        // Keep checking invariants while the proposal is pending.
         while self.now() < until {
             let moment = Duration::from_millis(20);
             if let Ok(done) = tokio::time::timeout(moment, &mut asking).await {
@@ -134,7 +134,7 @@ impl World {
                 self.lock().hold(Err(violation));
                 return false;
             }
-            // One that was given up must end, and nobody waits for it.
+            // Stop waiting if the process has exited, for example because its node was removed.
             if self.lock().machine_of(process).is_none() {
                 return false;
             }
@@ -144,8 +144,8 @@ impl World {
 }
 
 impl State {
-    /// A majority of the voters, by their machines; if there is none without those that may not come back,
-    /// all machines.
+    /// Picks random machines that form a majority of every voter set. Returns all machines if that is impossible
+    /// without retired ones.
     fn draw_core(&mut self) -> Vec<Machine> {
         let voters = self.voter_sets();
         let is_whole = |machine: &Machine| {
@@ -172,8 +172,7 @@ impl State {
         core
     }
 
-    /// What has to be added to these machines so that they hold a majority of all sets of voters; all, if
-    /// that is not possible.
+    /// Returns the machines to add to `core` for a majority of every voter set, or all other machines if none suffice.
     fn lacking(&self, core: &[Machine]) -> Vec<Machine> {
         let voters = self.voter_sets();
         let mut others: Vec<Machine> = (0..self.machines.len())
@@ -202,7 +201,7 @@ impl State {
         named.filter(|id| of.contains(id)).count() * 2 > of.len()
     }
 
-    /// These machines are joined with each other, and well; from the others nothing comes.
+    /// Heals the links and disks of `core` and isolates all other machines.
     fn heal_core(&mut self, core: &[Machine]) {
         self.links.heal();
         let others = (0..self.machines.len()).filter(|machine| !core.contains(machine));
@@ -226,7 +225,7 @@ impl State {
             .collect()
     }
 
-    /// V2: every registered process knows the same controller.
+    /// Checks V2: all registered processes agree on the controller.
     fn v2_one_controller(&self, machines: &[Machine]) -> Result<(), Violation> {
         let serving = self.registered_on(machines);
         let known: BTreeSet<Option<RaftId>> = serving
@@ -238,7 +237,7 @@ impl State {
         })
     }
 
-    /// How often there was a new leader, and who it is.
+    /// Returns the number of leaders so far and the current leader.
     fn leadership(&self) -> (usize, Option<RaftId>) {
         let leaders = self.serving().map(|(_, _, control)| control.status());
         let leader = leaders
@@ -284,7 +283,7 @@ impl State {
         Ok(())
     }
 
-    /// V3, and E6 for the end: all that was agreed on was seen.
+    /// Checks V3, and E6: the checker has seen every entry that any node holds.
     fn v3_nobody_stays_behind(&self) -> Result<(), Violation> {
         for (id, _, control) in self.serving() {
             let status = control.status();
@@ -337,7 +336,7 @@ impl State {
         })
     }
 
-    /// The nodes that may vote.
+    /// Returns the nodes that are eligible to vote.
     fn fit(&self) -> BTreeSet<NodeId> {
         let catalog = self.watch.ledger.catalog();
         let is_active = |id: &NodeId| {

@@ -1,4 +1,4 @@
-//! Disks of control, with a record of what is on them.
+//! Simulated control plane disks, with a decoded mirror of their contents for the checkers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,31 +12,30 @@ use tokio::time::Instant;
 
 use super::bytes::{self, Origin, Payload, Vote};
 
-/// A disk, and every start on it.
 #[derive(Debug, Clone)]
 pub(super) struct WholeDisk {
     pub(super) disk: MemoryDisk,
     pub(super) record: Arc<Mutex<Record>>,
-    /// Every start on this disk, or on the one that it is a copy of.
+    /// Every boot on this disk or on the disk that it was copied from.
     pub(super) ancestors: Vec<BootId>,
 }
 
-/// What is on a disk, as checkers look at it.
+/// The decoded durable contents of a disk.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) vote: Option<Vote>,
     pub(super) log: BTreeMap<u64, (Origin, Payload)>,
-    /// Up to where the log is gone, or covered by a snapshot.
+    /// The last index that was purged or is covered by a snapshot.
     pub(super) covered: Option<u64>,
-    /// What was agreed on and is gone from the log: between two looks much can come and go.
+    /// Committed entries that were purged. Kept because an entry can be appended and purged between two checks.
     gone: BTreeMap<u64, (Origin, Payload)>,
-    /// When the entry at an index was last taken back, for that of a later leader.
+    /// The last time that each index was truncated because of a conflict with a newer leader.
     taken_back: BTreeMap<u64, Instant>,
     identity: Vec<u8>,
 }
 
 impl WholeDisk {
-    /// An empty disk that takes this long to sync.
+    /// Creates an empty disk with the given sync latency.
     pub(super) fn new(sync: Duration) -> Self {
         let disk = MemoryDisk::new();
         disk.set_sync_time(sync);
@@ -47,7 +46,7 @@ impl WholeDisk {
         }
     }
 
-    /// The store of a process that starts now.
+    /// Opens the store for a new process.
     pub(super) fn open(&self) -> Arc<dyn Store> {
         let inner = self.disk.open();
         self.read_again();
@@ -57,7 +56,7 @@ impl WholeDisk {
         })
     }
 
-    /// The power fails.
+    /// Simulates a power cut.
     pub(super) fn crash(&self, keep_pending: bool) {
         self.disk.crash(keep_pending);
         self.read_again();
@@ -72,7 +71,7 @@ impl WholeDisk {
         };
     }
 
-    /// Another disk with the same on it.
+    /// Returns an independent disk with the same contents.
     pub(super) fn copy(&self, sync: Duration) -> Self {
         let disk = self.disk.copy();
         disk.set_sync_time(sync);
@@ -127,8 +126,8 @@ impl Record {
         }
     }
 
-    /// Where the log does not reach so far, a snapshot of somebody else takes its place, and what was in the
-    /// log need not have been agreed on.
+    /// Purges entries up to `index`. If the log ends before `index`, a leader's snapshot is replacing it, so the purged
+    /// entries may be uncommitted and are not kept.
     fn purge(&mut self, index: u64) {
         let rest = self.log.split_off(&(index + 1));
         let purged = std::mem::replace(&mut self.log, rest);
@@ -137,25 +136,25 @@ impl Record {
         }
     }
 
-    /// What was written at this index, if it may be told: it is there, or was when it was agreed on.
+    /// Returns the entry at `index`, including committed entries that were purged.
     pub(super) fn entry(&self, index: u64) -> Option<&(Origin, Payload)> {
         self.log.get(&index).or_else(|| self.gone.get(&index))
     }
 
-    /// Whether this start is written down, as tried or as confirmed.
+    /// Returns whether the stored identity lists `boot` as attempted or confirmed.
     pub(super) fn knows(&self, boot: BootId) -> bool {
         self.identity
             .windows(16)
             .any(|bytes| bytes == boot.as_bytes())
     }
 
-    /// Whether everything up to this index is on the disk, or was at some time since `since`.
+    /// Returns whether the disk covers `index` now or did so at any time after `since`.
     pub(super) fn has_reached(&self, index: u64, since: Instant) -> bool {
         let taken_back = self.taken_back.get(&index);
         self.reaches(index) || taken_back.is_some_and(|at| *at >= since)
     }
 
-    /// Whether everything up to this index is on the disk, in one form or the other.
+    /// Returns whether the log or a snapshot covers `index`.
     pub(super) fn reaches(&self, index: u64) -> bool {
         self.covered.is_some_and(|covered| covered >= index) || self.log.contains_key(&index)
     }

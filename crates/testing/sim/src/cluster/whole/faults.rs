@@ -1,73 +1,66 @@
-//! What went wrong in a run, counted, so that a summary shows that it did.
+//! Counts injected faults, so that tests can assert that every kind occurred.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::super::links::{Machine, Weather};
 
-/// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// A process was killed.
     Killed,
-    /// The power failed everywhere at once.
+    /// All machines lost power at once.
     PowerCut,
-    /// A process was stopped in good order.
+    /// A process shut down gracefully.
     Stopped,
-    /// A process got no time for a while.
     Paused,
-    /// The controller got none for so long that another must be elected.
+    /// The controller was paused long enough to force an election.
     ControllerPaused,
-    /// A request waited for a process that got no time.
+    /// A request was queued for a paused process.
     ArrivedLate,
-    /// One found no room to wait.
+    /// A request was dropped because a paused process's queue was full.
     NoSpaceToWait,
-    /// Syncs took another time.
+    /// A disk's sync latency changed.
     SlowDisk,
-    /// Writes failed.
+    /// A disk's writes failed.
     FailedDisk,
-    /// A disk was lost.
     LostDisk,
-    /// An old directory was put back.
+    /// A data directory was restored from an old backup.
     OldDisk,
     /// A machine with an empty disk joined.
     Joined,
-    /// One wanted the id of another that is there.
+    /// A joining machine requested the id of a live node.
     TakenId,
-    /// A node was removed.
     Removed,
-    /// A node was drained.
     Drained,
-    /// The disk of a node was given up.
+    /// A node's disk was retired with `ForgetDisk`.
     GivenUp,
-    /// The machines fell into two halves.
+    /// The network was partitioned into two sides.
     Halves,
-    /// One machine was alone.
+    /// A machine was isolated.
     Alone,
-    /// That of the controller was.
+    /// The controller was isolated.
     ControllerAlone,
-    /// One could not hear.
+    /// A machine could not receive.
     Deaf,
-    /// One could not speak.
+    /// A machine could not send.
     Mute,
-    /// One did not reach another one.
+    /// One direction of a link was cut.
     OneWay,
-    /// Only one saw both sides.
+    /// The network was partitioned, with one machine connected to both sides.
     Bridge,
-    /// Each saw its two neighbours only.
+    /// Each machine reached only its two neighbours.
     Ring,
-    /// Links were slow, lost datagrams, or doubled them.
+    /// Links delayed, lost or duplicated datagrams.
     BadLinks,
-    /// A process began with a monotonic clock that is fast or slow.
+    /// A process started with a drifting monotonic clock.
     OffPace,
-    /// A monotonic clock leapt ahead.
+    /// A monotonic clock jumped forward.
     Leap,
-    /// A civil clock jumped.
+    /// A wall clock jumped.
     CivilJump,
 }
 
 impl Fault {
-    /// All of them.
     pub const ALL: [Self; 28] = [
         Self::Killed,
         Self::PowerCut,
@@ -99,7 +92,7 @@ impl Fault {
         Self::CivilJump,
     ];
 
-    /// What this weather is, when the controller is on that machine.
+    /// Classifies a network fault, given the controller's machine.
     pub(super) fn of_weather(weather: &Weather, controller: Option<Machine>) -> Option<Self> {
         Some(match weather {
             Weather::Halves(_) => Self::Halves,
@@ -116,23 +109,21 @@ impl Fault {
     }
 }
 
-/// How often each fault happened.
+/// The number of occurrences of each fault.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Faults(BTreeMap<Fault, u64>);
 
 impl Faults {
-    /// How often this one happened.
     #[must_use]
     pub fn count(&self, fault: Fault) -> u64 {
         self.0.get(&fault).copied().unwrap_or_default()
     }
 
-    /// Counts one more.
     pub(super) fn note(&mut self, fault: Fault) {
         *self.0.entry(fault).or_default() += 1;
     }
 
-    /// Counts those of another run as well.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         for (fault, count) in &other.0 {
             *self.0.entry(*fault).or_default() += count;

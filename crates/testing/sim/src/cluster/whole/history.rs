@@ -1,4 +1,4 @@
-//! What clients asked and were told, and what must follow from it.
+//! Runs clients and checks their responses against the committed log.
 
 use std::time::Duration;
 
@@ -11,13 +11,12 @@ use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
 
-/// The longest that anything may take before a client gives up and knows nothing.
 const PATIENCE: Duration = Duration::from_secs(25);
 
-/// What was acknowledged.
+/// The responses that clients received.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// Commands, with the position at which the process had them when it said so.
+    /// Acknowledged commands not yet checked, each with the node's applied index at the time of the response.
     pending: Vec<(Vec<u8>, u64)>,
     acknowledged: u64,
     unknown: u64,
@@ -30,7 +29,7 @@ impl History {
 }
 
 impl World {
-    /// A client, forever: some process, some command or a look, and again.
+    /// Sends random commands and fresh reads to random processes, forever.
     pub(super) async fn run_client(self, number: u64) {
         loop {
             let pause = 20 + self.lock().rng.below(400);
@@ -56,7 +55,7 @@ impl World {
         }
     }
 
-    /// Asks a process for something; whether it was agreed on.
+    /// Proposes a command through a process. Returns whether it was committed, even if the catalog refused it.
     pub(super) async fn ask(&self, process: Process, control: &Control, command: Command) -> bool {
         let bytes = command.encode();
         let answer = control.propose(command.clone()).await;
@@ -115,7 +114,7 @@ impl State {
         }
     }
 
-    /// E6: everything that was acknowledged was agreed on.
+    /// Checks E6: every acknowledged command is in the committed log.
     pub(super) fn check_history(&mut self) -> Result<(), Violation> {
         let known = self.watch.agreed.len() as u64;
         let (due, pending) = std::mem::take(&mut self.history.pending)

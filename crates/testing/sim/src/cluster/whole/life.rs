@@ -1,5 +1,4 @@
-//! The life of a process: it opens what its disk holds, enters the cluster as the assembly of a node does,
-//! and serves.
+//! The lifecycle of a process: open the store, join or register as a real node does, then serve.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +18,13 @@ use super::senses::Senses;
 use super::wire::{Wire, way};
 use super::world::{State, World};
 
-/// Until one who asks for a place asks the next.
+/// Time that a joining process waits for one member before trying the next.
 const JOIN_PATIENCE: Duration = Duration::from_secs(3);
-/// Between two questions of a member whether it is wanted, until it serves.
+/// Interval at which a starting member checks whether its peers still admit it.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 impl World {
-    /// Starts a process on a machine. The founder begins a cluster on an empty disk, others join one.
+    /// Starts a process. On an empty disk it bootstraps a cluster if `founds` is set, and joins one otherwise.
     pub(super) fn start(&self, machine: Machine, founds: bool) -> Process {
         let process = {
             let mut state = self.lock();
@@ -81,7 +80,7 @@ async fn live(world: World, process: Process, machine: Machine, founds: bool) {
     }
 }
 
-/// Enters the cluster, for as long as that takes, and waits until the catalog that is here knows this start.
+/// Retries until the process is registered, then waits for the local catalog to include this boot.
 async fn arrive(
     world: &World,
     process: Process,
@@ -107,8 +106,7 @@ async fn arrive(
     Ok(entered)
 }
 
-/// A member that is not there yet asks all others whether they want it, again and again. Ends only when one
-/// does not.
+/// Periodically presents a starting member's identity to its reachable peers. Returns only if a peer rejects it.
 async fn ask_around(world: &World, process: Process, control: &Control) -> End {
     loop {
         sleep(ASK_EVERY).await;
@@ -209,7 +207,7 @@ async fn enter(
     Ok(outcome)
 }
 
-/// Asks one process after the other to be registered.
+/// Sends a join request to each serving process in turn.
 async fn join(
     world: &World,
     process: Process,
@@ -279,7 +277,7 @@ fn serve(world: &World, process: Process, machine: Machine, me: MemberId) {
     world.notify();
 }
 
-/// Tells the membership of the process who is in the catalog, and ends when its own node is not.
+/// Feeds catalog changes to the membership, and stops the process once the catalog rejects it.
 async fn follow(world: &World, process: Process, control: &Control) {
     let mut views = control.watch();
     loop {
@@ -304,7 +302,7 @@ async fn follow(world: &World, process: Process, control: &Control) {
 }
 
 impl State {
-    /// By how many thousandths the clock of the next process is fast.
+    /// Draws the clock drift for the next process, in thousandths.
     fn draw_pace(&mut self) -> i64 {
         if !self.are_clocks_off || self.rng.chance(30) {
             return 0;

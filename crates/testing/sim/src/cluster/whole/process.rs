@@ -1,4 +1,4 @@
-//! Machines, and the processes that run on them.
+//! Simulated machines and processes.
 
 use std::time::Duration;
 
@@ -11,50 +11,47 @@ use super::super::clocks::Clocks;
 use super::super::links::Machine;
 use super::disk::WholeDisk;
 
-/// A place where a process can run.
 #[derive(Debug)]
 pub(super) struct WholeMachine {
     pub(super) disk: WholeDisk,
-    /// The disk as it was once.
     pub(super) backup: Option<WholeDisk>,
-    /// The id that its processes ask for.
+    /// The node id to request when joining.
     pub(super) wanted: Option<NodeId>,
-    /// Nobody starts anything here any more, because the last process was told not to come back.
+    /// Set if the machine is unused or the cluster rejected its last process. Such a machine is not restarted.
     pub(super) retired: bool,
     pub(super) clocks: Clocks,
 }
 
-/// A process that runs, or is stopped for a while.
+/// A running or paused process.
 #[derive(Debug)]
 pub(super) struct WholeProcess {
     pub(super) machine: Machine,
     pub(super) started: Instant,
-    /// Once it is open.
+    /// `None` until the store has opened.
     pub(super) control: Option<Control>,
-    /// As whom it is registered.
+    /// The registered identity, or `None` before registration.
     pub(super) serves: Option<(NodeId, Incarnation)>,
-    /// Whether it is being stopped in good order.
+    /// Set during a graceful shutdown.
     pub(super) stops: bool,
-    /// Why it ends, once that is so.
+    /// Set once the process must exit.
     pub(super) ends: Option<End>,
-    /// What stops what is done for others in its name; control has its own.
+    /// Pauses the tasks that the simulator runs for this process. `Control` has a separate pause switch.
     pub(super) pause: Pause,
-    /// Requests that wait while it is stopped.
+    /// Number of requests queued while the process is paused.
     pub(super) waiting: usize,
     tasks: Vec<AbortHandle>,
 }
 
-/// Why a process ends.
 #[derive(Debug, Clone)]
 pub(super) enum End {
-    /// Something failed; another start may do better.
+    /// A failure that a restart may fix.
     Failed(String),
-    /// It was told not to come back like this.
+    /// The cluster rejected the process, so it must not be restarted.
     Refused(String),
 }
 
 impl WholeMachine {
-    /// One with an empty disk, and clocks that are right.
+    /// Creates a machine with an empty disk and accurate clocks.
     pub(super) fn new(number: usize, sync: Duration) -> Self {
         Self {
             disk: WholeDisk::new(sync),
@@ -81,7 +78,6 @@ impl WholeProcess {
         }
     }
 
-    /// Gets no time any more.
     pub(super) fn pause(&self) {
         self.pause.begin();
         if let Some(control) = &self.control {
@@ -89,7 +85,6 @@ impl WholeProcess {
         }
     }
 
-    /// Goes on where it was stopped.
     pub(super) fn resume(&self) {
         self.pause.end();
         if let Some(control) = &self.control {
@@ -97,7 +92,7 @@ impl WholeProcess {
         }
     }
 
-    /// Ends where it stands, whether it is stopped or not.
+    /// Kills the process, even if it is paused.
     pub(super) fn end(&self) {
         self.tasks.iter().for_each(AbortHandle::abort);
         if let Some(control) = &self.control {

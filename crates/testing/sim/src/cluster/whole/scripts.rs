@@ -1,4 +1,4 @@
-//! Named situations, played on several seeds: what others have met, or what a rule is there for.
+//! Scripted leader failures, each run with several seeds.
 
 use std::time::Duration;
 
@@ -11,27 +11,24 @@ use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
 
-/// How long a cluster may be without a leader who can do anything.
+/// Time within which an impaired leader must be replaced.
 const REPLACED: Duration = Duration::from_secs(10);
 
-/// How long one who gets time again may believe what is not so any more.
+/// Time within which a deposed leader must step down after it resumes.
 const STEPS_DOWN: Duration = Duration::from_secs(2);
 
-/// After so long a command is under way and hardly agreed on.
+/// A delay after which a proposal is in flight but unlikely to be committed.
 const UNDER_WAY: Duration = Duration::from_millis(2);
 
-/// A situation.
+/// A scenario in which the leader fails.
 #[derive(Debug, Clone, Copy)]
 pub struct Script {
-    /// Its name.
     pub name: &'static str,
-    /// How many nodes there are.
     pub(super) nodes: usize,
-    /// What happens to the leader.
+    /// Injects the fault, given the leader's machine.
     happens: fn(&mut State, Machine),
 }
 
-/// All of them.
 pub const SCRIPTS: &[Script] = &[
     Script {
         name: "a leader that can send and cannot hear",
@@ -69,9 +66,8 @@ pub const SCRIPTS: &[Script] = &[
 ];
 
 impl Script {
-    /// The nodes form a cluster, answers get lost, the leader is asked for something and then cannot lead; somebody
-    /// else leads in time, and then for good, and the leader of before does not; all is well again, and everything
-    /// is in order.
+    /// Forms a cluster, loses some responses, then impairs the leader with a proposal in flight. Checks that a stable
+    /// new leader takes over in time and that the healed cluster converges.
     pub(super) async fn play(&self, world: &World) -> Result<(), Violation> {
         for machine in 0..self.nodes {
             world.start(machine, machine == 0);
@@ -97,8 +93,7 @@ impl Script {
 }
 
 impl World {
-    /// A command whose answer is lost on its way back, so that it is asked again: E6 and M1 tell whether it
-    /// takes effect twice.
+    /// Forces a retry by dropping the leader's response. E6 and M1 detect a command that is applied twice.
     async fn ask_again(&self, leader: Machine, other: Machine) -> Result<(), Violation> {
         self.lock().links.cut(leader, other);
         self.ask_once(other);
@@ -107,7 +102,7 @@ impl World {
         self.pass(Duration::from_secs(3)).await
     }
 
-    /// Asks for something, and does not wait for the answer.
+    /// Proposes a command without awaiting the response.
     fn ask_once(&self, machine: Machine) {
         let asker = self.lock().serving_on(&[machine]).first().cloned();
         if let Some((process, control)) = asker {
@@ -118,7 +113,7 @@ impl World {
         }
     }
 
-    /// B2.
+    /// Checks B2.
     async fn replaced(&self, old: Machine, others: &[Machine]) -> Result<(), Violation> {
         self.pass(REPLACED).await?;
         let new = self.lock().leading_among(others);
@@ -159,13 +154,13 @@ impl State {
             .any(|(_, control)| control.status().role == Role::Leader)
     }
 
-    /// Where the controller is.
+    /// Returns the controller's machine.
     pub(super) fn leading_machine(&self) -> Option<Machine> {
         let all: Vec<Machine> = (0..self.machines.len()).collect();
         self.leading_among(&all)
     }
 
-    /// Who of these leads, and has heard a quorum lately.
+    /// Returns the leader among `machines`, provided that it recently heard from a quorum.
     fn leading_among(&self, machines: &[Machine]) -> Option<Machine> {
         let leads = |control: &Control| {
             let status = control.status();

@@ -1,4 +1,4 @@
-//! What a process takes from the world beside the network: clocks, chance, and who is alive.
+//! Implements `control`'s `Clock`, `Entropy` and `Liveness` traits for a simulated process.
 
 use control::{Clock, Entropy, Liveliness, Liveness};
 use model::{Instant, NodeId, Rng, Timestamp};
@@ -39,7 +39,7 @@ impl Entropy for Senses {
 }
 
 impl Liveness for Senses {
-    /// As in the assembly of a node.
+    /// Converts the membership view as a real node does.
     fn members(&self) -> Vec<(NodeId, Liveliness)> {
         let rows = self.world.lock().gossips.rows(self.process);
         let heard = rows

@@ -1,4 +1,4 @@
-//! What goes wrong, and what the operator does meanwhile.
+//! Fault injection and operator actions.
 
 mod disks;
 mod time;
@@ -16,10 +16,10 @@ use super::faults::Fault;
 use super::world::{State, World};
 use crate::Violation;
 
-/// How long a process that stops waits for another one to lead.
+/// Time that a stopping process waits for its leadership transfer.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Which faults a seed knows, so that rare mixes are met, and when the next ones come.
+/// The fault kinds that a seed enables (swarm testing), and the timers that trigger them.
 pub(super) struct Storm {
     weather: bool,
     kills: bool,
@@ -55,7 +55,7 @@ impl Storm {
 }
 
 impl World {
-    /// Faults for a while.
+    /// Injects random faults for `time`.
     pub(super) async fn storm(&self, time: Duration) -> Result<(), Violation> {
         let mut storm = Storm::draw(self);
         if storm.copies {
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// The power fails everywhere at once, and is back.
+    /// Crashes all machines and restarts those that were running.
     fn power_cut(&self, rng: &mut Rng) {
         let machines = self.lock().machines.len();
         {
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// A process is stopped in good order, as a person does before an upgrade, and starts again.
+    /// Restarts a process gracefully, as in a rolling upgrade.
     fn stop(&self, machine: Machine) {
         let Some((process, control)) = self.lock().begin_stop(machine) else {
             return;
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// What a person does: nodes leave, are drained, or get another disk.
+    /// Performs a random operator action: remove, drain or reactivate a node, or retire its disk.
     fn operate(&self, machine: Machine, rng: &mut Rng) {
         let command = self.lock().order(machine, rng);
         let who = self
@@ -163,7 +163,7 @@ impl World {
 }
 
 impl State {
-    /// A machine; often that of the leader, and more often one in use than not.
+    /// Picks a machine, biased towards the leader and towards machines in use.
     fn victim(&self, rng: &mut Rng) -> Machine {
         let leader = self.leading_machine();
         let used: Vec<Machine> = self.processes.values().map(|it| it.machine).collect();
@@ -250,14 +250,14 @@ impl State {
         self.given_up.extend(self.given_up_by(order));
     }
 
-    /// An order was refused, and never has an effect.
+    /// Records that a removal was refused, so the node counts towards the quorum again.
     pub(super) fn note_refused(&mut self, order: &Command) {
         if let Some(node) = self.given_up_by(order) {
             self.given_up.remove(&node);
         }
     }
 
-    /// Whose vote is lost by this order.
+    /// Returns the Raft member that `order` would remove.
     fn given_up_by(&self, order: &Command) -> Option<RaftId> {
         let (Command::RemoveNode { id, .. } | Command::ForgetDisk { id, .. }) = order else {
             return None;

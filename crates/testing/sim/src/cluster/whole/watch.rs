@@ -1,4 +1,4 @@
-//! What is seen of the agreement from outside: every process at every look, and every disk.
+//! Observes Raft from outside, by sampling every process's status and disk.
 
 mod agreement;
 mod leadership;
@@ -15,98 +15,96 @@ use super::bytes::{Origin, Payload};
 use super::world::State;
 use crate::Violation;
 
-/// All that was agreed on, and who led.
+/// The committed log and leadership history, as observed so far.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     now: Instant,
     pub(super) ledger: Ledger,
-    /// What was agreed on, by index, and the fingerprint of the catalog after it.
+    /// The committed entries, by index.
     pub(super) agreed: Vec<Agreed>,
-    /// Proposals that have had their effect.
+    /// Ids of applied proposals, for deduplication.
     proposals: BTreeSet<[u8; 16]>,
-    /// Commands that were agreed on, as bytes.
+    /// The encoded committed commands.
     pub(super) commands: BTreeSet<Vec<u8>>,
-    /// Voters, as agreed on last: one set, or both halves of a change.
+    /// The last committed voter set, or both sets during joint consensus.
     pub(super) voters: Vec<BTreeSet<RaftId>>,
-    /// Leaders that took their own vote away, so that another one follows, and when.
+    /// Leaders that removed themselves from the voter set, with the time of the change.
     farewells: BTreeMap<Origin, Instant>,
     /// The process behind each leader of a term.
     leaders: BTreeMap<Origin, Process>,
     seen: BTreeMap<Process, Seen>,
-    /// The newest revision that anybody showed.
+    /// The highest catalog revision observed on any node.
     pub(super) newest_revision: u64,
-    /// Of each leader that handed over.
+    /// Leadership transfers, keyed by the outgoing leader.
     transfers: BTreeMap<Origin, Transfer>,
-    /// What each process has been told by those who took its entries.
+    /// Replication progress, keyed by leader process and follower.
     taken: BTreeMap<(Process, RaftId), Taken>,
 }
 
-/// One index of the log.
+/// A committed entry, with the fingerprint of the catalog after applying it.
 #[derive(Debug)]
 pub(super) struct Agreed {
     pub(super) origin: Origin,
-    /// The term of the process that first knew it to be agreed on: it was agreed on in that one or before.
+    /// The term of the first process seen to know of the commit: an upper bound on the term in which the entry was
+    /// committed.
     pub(super) by_term: u64,
     pub(super) payload: Payload,
     pub(super) fingerprint: u64,
 }
 
-/// A leader has handed over.
 #[derive(Debug)]
 struct Transfer {
     at: Instant,
-    /// It had to: its node is drained or gone.
+    /// Set if the transfer was forced by a shutdown, drain or removal.
     leaves: bool,
-    /// Who has been told, and may come to lead and to wish the same.
+    /// The processes that know of the transfer. The rate limit applies to them if they become leader.
     known_to: BTreeSet<Process>,
 }
 
-/// A leader knows that another node has its entries.
+/// A follower's replication progress, as acknowledged to a leader.
 #[derive(Debug)]
 struct Taken {
-    /// As which it led.
     leader: Origin,
-    /// Up to which index.
+    /// The highest acknowledged index.
     upto: Option<u64>,
-    /// When it asked what was answered last.
+    /// Send time of the latest acknowledged request.
     asked: Instant,
 }
 
-/// A process as it was seen last.
+/// The last observed state of a process.
 #[derive(Debug, Default)]
 struct Seen {
     term: u64,
     committed: Option<u64>,
     applied: Option<u64>,
-    /// Up to where its disk was compared with what was agreed on.
+    /// The next index to compare with the committed log.
     compared: u64,
-    /// Since when its disk has another entry than was agreed on.
+    /// The time since which the disk has differed from the committed log.
     differs_since: Option<Instant>,
-    /// Since when it has applied more than it says that its log holds.
+    /// The time since which the applied index has exceeded the reported last index.
     ahead_since: Option<Instant>,
-    /// A revision of its catalog, and the fingerprint of that.
+    /// A cached catalog revision and its fingerprint.
     fingerprint: Option<(u64, u64)>,
 }
 
 impl Watch {
-    /// A process has started.
     pub(super) fn note_start(&mut self, boot: BootId, ancestors: Vec<BootId>) {
         self.ledger.note_start(boot, Start { ancestors });
     }
 
-    /// A process gets time again. What its disk and its log lack counts from now on.
+    /// Restarts the grace periods of a process that resumes after a pause.
     pub(super) fn note_resumed(&mut self, process: Process) {
         if let Some(seen) = self.seen.get_mut(&process) {
             (seen.differs_since, seen.ahead_since) = (None, None);
         }
     }
 
-    /// The index of the last entry that is known to be agreed on.
+    /// Returns the highest index known to be committed.
     pub(super) fn last(&self) -> Option<u64> {
         (self.agreed.len() as u64).checked_sub(1)
     }
 
-    /// How often leadership was handed over since then, in the one way or the other, or in both.
+    /// Counts the leaders that transferred leadership or gave up their vote since `begin`.
     pub(super) fn transfers_since(&self, begin: Instant) -> usize {
         let told = self.transfers.iter().map(|(leader, it)| (leader, it.at));
         let gave = self.farewells.iter().map(|(leader, at)| (leader, *at));
@@ -115,14 +113,14 @@ impl Watch {
         leaders.len()
     }
 
-    /// The highest term in which anybody was seen to lead.
+    /// Returns the number of distinct leaders seen, by term and node.
     pub(super) fn terms(&self) -> usize {
         self.leaders.len()
     }
 }
 
 impl State {
-    /// Looks at every process.
+    /// Samples every process and checks the safety invariants.
     pub(super) fn look(&mut self) -> Result<(), Violation> {
         let statuses: Vec<(Process, Status)> = self
             .processes

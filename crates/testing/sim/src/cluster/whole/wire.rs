@@ -1,4 +1,4 @@
-//! The way of control's messages from process to process, and what must hold when they are answered.
+//! Implements `control`'s `Network` trait on the simulated links, and checks each response (M5, M6).
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,10 +20,9 @@ use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Requests that the system keeps for a process that gets no time.
+/// Number of requests buffered for a paused process.
 const WAITING_MAX: usize = 32;
 
-/// A process's way to the others.
 #[derive(Debug)]
 pub(super) struct Wire {
     pub(super) world: World,
@@ -40,7 +39,7 @@ impl Network for Wire {
         let (world, from) = (self.world.clone(), self.process);
         Box::pin(async move {
             world.lock().on_send(from, &request);
-            // What was sent is on its way, whatever becomes of the sender meanwhile.
+            // Spawned so that the request stays in flight if the sender is paused or killed.
             let call = tokio::spawn(timeout(deadline, carry(world, from, to, request)));
             match call.await {
                 Ok(Ok(answer)) => answer,
@@ -50,14 +49,13 @@ impl Network for Wire {
     }
 }
 
-/// Where a call goes: a process that is there and may be talked to.
+/// The two ends of a call after a successful handshake.
 struct Route {
     machine: Machine,
     process: Process,
     control: Control,
-    /// The one who calls, as the consensus knows it.
     caller: RaftId,
-    /// The start of it that calls.
+    /// The caller's boot id.
     boot: BootId,
 }
 
@@ -75,7 +73,7 @@ async fn carry(
     let asked = world.now();
     let mut failure = Some(unreachable("its address is not known"));
     for machine in machines {
-        // A way that is cut costs the whole time, so it is taken when there is no other.
+        // A cut link would use up the whole timeout, so try the other addresses first.
         let Some(delay) = way(&world, here, machine) else {
             failure = None;
             continue;
@@ -84,7 +82,7 @@ async fn carry(
         if !world.lock().has_room(machine) {
             return lost().await;
         }
-        // What has arrived is worked on even if nobody waits for the answer any more.
+        // Spawned so that the request is handled even if the caller gives up.
         let arrived = tokio::spawn(arrive(world.clone(), from, machine, to, request.clone()));
         match arrived.await.map_err(|_| NetworkError::TimedOut)? {
             Ok(answer) => {
@@ -104,7 +102,7 @@ async fn carry(
     }
 }
 
-/// The process on a machine takes a request, as soon as it gets time, and answers.
+/// Handles a request on the machine's process, waiting first if that process is paused.
 async fn arrive(
     world: World,
     from: Process,
@@ -131,7 +129,7 @@ async fn arrive(
             .on_answer(&route, (to, arrived), &request, &answer);
         answer
     });
-    // It ends with the process.
+    // The task is aborted if the process exits.
     handling.await.map_err(|_| NetworkError::TimedOut)
 }
 
@@ -148,7 +146,7 @@ async fn bring_back(
     Ok(answer)
 }
 
-/// How long a message takes, if there is a way.
+/// Returns a message's one-way delay, or `None` if the link is cut.
 pub(super) fn way(world: &World, from: Machine, to: Machine) -> Option<Duration> {
     if from == to {
         return Some(Duration::ZERO);
@@ -165,7 +163,7 @@ fn unreachable(why: impl ToString) -> NetworkError {
 }
 
 impl World {
-    /// Waits until a process gets time.
+    /// Waits while a process is paused.
     async fn wait_for(&self, process: Process) {
         let pause = self.lock().pause_of(process);
         if pause.is_on() {
@@ -177,7 +175,7 @@ impl World {
 }
 
 impl State {
-    /// Whether a request that arrives finds room to wait.
+    /// Returns whether the machine's process can queue another request.
     fn has_room(&mut self, machine: Machine) -> bool {
         let process = self.process_on(machine);
         let process = process.and_then(|id| self.processes.get(&id));
@@ -197,8 +195,8 @@ impl State {
         }
     }
 
-    /// Where the process of a node may be, as in the assembly of a node: first where the catalog of the
-    /// caller has it, then where one that says so has started last.
+    /// Returns the machines to try for node `to`, in a real node's order: the address in the caller's catalog, then the
+    /// latest process that claims the node id.
     fn machines_of(&self, from: Process, to: RaftId) -> Vec<Machine> {
         let is_named = |control: &Control| control.identity().node() == Some(to.node());
         let hint = self
@@ -219,7 +217,7 @@ impl State {
         machines
     }
 
-    /// The handshake: each side asks its catalog, and who answers must be who was asked.
+    /// Simulates the handshake: each side's catalog must admit the other, and the callee must have the Raft id `to`.
     fn route(
         &mut self,
         from: Process,
@@ -316,8 +314,8 @@ impl State {
     }
 }
 
-/// M5: what was promised is on the disk. Entries may be gone again, for those of a later leader that were
-/// taken between the promise and its answer.
+/// Checks M5: a granted vote or accepted entries are durable before the response. Entries that a newer leader truncated
+/// after the request arrived still count.
 fn m5_kept_before_answered(
     record: &Record,
     arrived: tokio::time::Instant,

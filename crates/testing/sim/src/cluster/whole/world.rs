@@ -1,4 +1,4 @@
-//! The world: machines, the processes on them, and all that is known about both.
+//! The simulation state: machines, processes, network and checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -25,10 +25,9 @@ use super::process::{End, WholeMachine, WholeProcess};
 use super::watch::Watch;
 use crate::Violation;
 
-/// Machines in all, at most.
 const MACHINES: u64 = 7;
 
-/// Everything there is. Clones are the same world. It is locked for moments only, never across an await.
+/// A shared handle to the simulation state. Never hold its lock across an await.
 #[derive(Debug, Clone)]
 pub(super) struct World(Arc<Shared>);
 
@@ -36,7 +35,7 @@ pub(super) struct World(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     origin: tokio::time::Instant,
-    /// Notified when memberships have something new to do.
+    /// Notified when a gossip event is queued.
     gossip: Notify,
 }
 
@@ -51,23 +50,23 @@ pub(super) struct State {
     pub(super) whims: Whims,
     pub(super) watch: Watch,
     pub(super) history: History,
-    /// Nodes that the operator has given up, whether that has taken effect yet or not.
+    /// Members whose removal the operator has requested, whether or not it is committed yet.
     pub(super) given_up: BTreeSet<RaftId>,
     pub(super) timings: Timings,
     pub(super) snapshot_after: u64,
-    /// How long a disk that is well takes to sync.
+    /// Sync latency of a healthy disk.
     pub(super) sync: Duration,
-    /// Whether some monotonic clocks are fast or slow.
+    /// Enables clock drift.
     pub(super) are_clocks_off: bool,
     pub(super) report: WholeReport,
     pub(super) trace: String,
-    /// Whether every message is written to the trace.
+    /// Enables tracing of every message.
     pub(super) is_verbose: bool,
     violation: Option<Violation>,
 }
 
 impl World {
-    /// A world of at least this many machines, and no process.
+    /// Creates at least `least` stopped machines.
     pub(super) fn new(seed: u64, least: usize, is_verbose: bool) -> Self {
         let mut rng = Rng::new(seed);
         let machines = least.max(3 + rng.below(MACHINES - 2) as usize);
@@ -110,7 +109,7 @@ impl World {
         instant(self.0.origin)
     }
 
-    /// Starts a task of a process. It stops and ends with the process.
+    /// Spawns a task that is paused and killed together with `process`.
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         process: Process,
@@ -125,7 +124,7 @@ impl World {
         handle
     }
 
-    /// Lets the memberships run, forever.
+    /// Drives the membership state machines forever.
     pub(super) async fn run_gossip(self) {
         loop {
             let next = {
@@ -135,17 +134,17 @@ impl World {
             };
             let wait = next.map_or(Duration::from_secs(1), |next| next.since(self.now()));
             let notified = self.0.gossip.notified();
-            // Whichever comes first; a notification that came early counts too.
+            // `Notify` stores a permit, so an earlier notification is not lost.
             let _ = tokio::time::timeout(wait, notified).await;
         }
     }
 
-    /// Something was put into the memberships' queue.
+    /// Wakes the gossip task after an event was queued.
     pub(super) fn notify(&self) {
         self.0.gossip.notify_one();
     }
 
-    /// Waits, checking everything every 20 ms.
+    /// Advances simulated time, checking the invariants every 20 ms.
     pub(super) async fn pass(&self, time: Duration) -> Result<(), Violation> {
         let until = self.now().after(time);
         while self.now() < until {
@@ -155,7 +154,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks everything that can be checked at any time.
+    /// Reaps exiting processes and checks the safety invariants.
     pub(super) fn look(&self) -> Result<(), Violation> {
         let mut state = self.lock();
         state.reap();
@@ -172,8 +171,7 @@ impl State {
         instant(self.origin)
     }
 
-    /// Lets the memberships do what is due. Their calls take the same connections as those of control, and
-    /// who is not admitted must end.
+    /// Processes due gossip events. Gossip calls use the same handshake as Raft calls, so a rejected caller must exit.
     fn run_gossip(&mut self) {
         let now = self.now();
         let (processes, mut refused) = (&self.processes, Vec::new());
@@ -193,21 +191,21 @@ impl State {
         }
     }
 
-    /// Keeps a violation until somebody looks.
+    /// Stores the first violation for the next check to report.
     pub(super) fn hold(&mut self, checked: Result<(), Violation>) {
         if let Err(violation) = checked {
             self.violation.get_or_insert(violation);
         }
     }
 
-    /// A process ends at the next look.
+    /// Schedules a process to exit at the next check.
     pub(super) fn end_soon(&mut self, process: Process, end: End) {
         if let Some(process) = self.processes.get_mut(&process) {
             process.ends.get_or_insert(end);
         }
     }
 
-    /// Ends the processes that are to end.
+    /// Kills the processes that are scheduled to exit and are not paused.
     fn reap(&mut self) {
         let awake = self.processes.iter();
         let awake = awake.filter(|(_, process)| !process.pause.is_on());
@@ -234,7 +232,7 @@ impl State {
         }
     }
 
-    /// A process ends where it stands. The transaction that is on its way to the disk gets there, or not.
+    /// Kills a process. `keep_pending` decides whether its in-flight disk transaction survives.
     pub(super) fn kill(&mut self, id: Process, keep_pending: bool) {
         self.gossips.stop(id);
         let Some(process) = self.processes.remove(&id) else {
@@ -251,7 +249,7 @@ impl State {
         Some(self.processes.get(&process)?.machine)
     }
 
-    /// What stops a process; nothing if there is none.
+    /// Returns a process's pause switch, or an inert one if the process has exited.
     pub(super) fn pause_of(&self, process: Process) -> Pause {
         let process = self.processes.get(&process);
         process
@@ -259,29 +257,27 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// The clocks that a process reads.
     pub(super) fn clocks_of(&self, process: Process) -> Clocks {
         let machine = self.machine_of(process);
         let machine = machine.and_then(|machine| self.machines.get(machine));
         machine.map(|machine| machine.clocks).unwrap_or_default()
     }
 
-    /// The process that runs on a machine.
     pub(super) fn process_on(&self, machine: Machine) -> Option<Process> {
         let mut processes = self.processes.iter();
         let found = processes.find(|(_, process)| process.machine == machine);
         found.map(|(id, _)| *id)
     }
 
-    /// The processes that are registered, with their controls.
+    /// Returns the processes that have completed registration.
     pub(super) fn serving(&self) -> impl Iterator<Item = (Process, NodeId, &Control)> {
         self.processes
             .iter()
             .filter_map(|(id, process)| Some((*id, process.serves?.0, process.control.as_ref()?)))
     }
 
-    /// The processes on these machines that are who the cluster means by their nodes, as far as is agreed
-    /// on. Others serve on until they are told that they were removed or replaced.
+    /// Returns the processes on `machines` whose boot is current in the committed catalog. This excludes processes that
+    /// do not know yet that they were removed or replaced.
     pub(super) fn registered_on(&self, machines: &[Machine]) -> Vec<(Process, Control)> {
         let catalog = self.watch.ledger.catalog();
         let mut serving = self.serving_on(machines);
@@ -292,7 +288,7 @@ impl State {
         serving
     }
 
-    /// Who starts where, for the ledger: what came before on that disk.
+    /// Records a boot and its disk's earlier boots in the ledger.
     pub(super) fn note_boot(&mut self, machine: Machine, boot: BootId) {
         let Some(machine) = self.machines.get_mut(machine) else {
             return;
@@ -307,7 +303,7 @@ impl State {
         let _ = writeln!(self.trace, "{at} {what}");
     }
 
-    /// One message, by its kind, its length and a hash of its bytes.
+    /// Counts a message and, in verbose mode, traces its kind, length and hash.
     pub(super) fn note_message(&mut self, from: Process, to: Process, bytes: &[u8]) {
         self.report.messages += 1;
         if self.is_verbose {

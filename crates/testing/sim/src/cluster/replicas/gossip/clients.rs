@@ -1,4 +1,4 @@
-//! Clients of a gossiped topic: publishers that keep to one node each, and readers that go from node to node.
+//! Clients of a gossip topic. Each publisher uses one node, and readers switch between nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,18 +17,18 @@ use super::super::world::World;
 use crate::check::{Violation, ensure};
 use crate::cluster::replicas::publishers::append;
 
-/// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(12);
-/// The same of one that is in a hurry, and asks again before it can know.
+/// A timeout so short that the client retries while its first attempt is still in flight.
 const HASTE: Duration = Duration::from_micros(300);
-/// A node may refuse for so long: it may not have heard of the topic, or its disk may be slow.
+/// The longest time that a node may reject batches, for example because it does not know the topic yet or its disk is
+/// slow.
 const REFUSING_MAX: Duration = Duration::from_secs(8);
 
-/// Since when a node that runs has taken nothing.
+/// The time since which a running node has rejected every batch.
 type Refusing = Option<Instant>;
 
 impl World {
-    /// Sends each batch until it is taken, and then the next one.
+    /// Publishes idempotently, retrying each batch until it is acknowledged.
     pub(super) async fn publish_surely(self, topic: Topic, machine: Machine) {
         let grant = self.grant().await;
         let (mut next, mut refusing) = (Sequence::ZERO, None);
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// A batch whose answer is lost is never sent again.
+    /// Publishes without retries.
     pub(super) async fn publish_once(self, topic: Topic, machine: Machine) {
         let mut refusing = None;
         loop {
@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    /// One try. True when the batch was acknowledged.
+    /// Makes one attempt. Returns whether the batch was acknowledged.
     async fn publish_at(
         &self,
         topic: &Topic,
@@ -104,7 +104,7 @@ impl World {
                 }));
                 false
             }
-            // It was killed, or got no time.
+            // The request timed out, or the node was killed or paused.
             _ => {
                 *refusing = None;
                 false
@@ -127,7 +127,7 @@ impl World {
         )
     }
 
-    /// Reads from the beginning, forever.
+    /// Reads the topic from the beginning, forever.
     pub(super) async fn follow(self, topic: Topic) {
         let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
         loop {
@@ -139,7 +139,7 @@ impl World {
         }
     }
 
-    /// What a reader is given of a log is what comes next there.
+    /// Checks that each delivered record is the next record of its origin log.
     pub(super) fn g7_each_record_once_and_in_order(
         &self,
         topic: &Topic,

@@ -1,4 +1,4 @@
-//! What must be true a while after the last fault.
+//! Checks that a gossip topic converges after faults stop.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,12 +10,11 @@ use super::super::publishers::Topic;
 use super::super::world::{State, World};
 use crate::check::{Violation, ensure};
 
-/// How long nodes may take to have the same.
 const PATIENCE: Duration = Duration::from_secs(30);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl World {
-    /// Nobody publishes any more: soon all nodes have everything.
+    /// Waits until every node has every batch. Call after stopping the publishers.
     pub(super) async fn converge(&self) -> Result<(), Violation> {
         let began = self.now();
         loop {
@@ -31,7 +30,7 @@ impl World {
         }
     }
 
-    /// Somebody who starts over finds everything on each node.
+    /// Reads the topic from the beginning on each node and checks that nothing is missing.
     pub(super) async fn read_everywhere(&self, topic: &Topic) -> Result<(), Violation> {
         let processes: Vec<_> = {
             let state = self.lock();
@@ -72,7 +71,7 @@ impl World {
         Ok(())
     }
 
-    /// One node gets an empty disk. What it has written before is on the others.
+    /// Restarts a random node with an empty disk. Its earlier records survive on the other nodes.
     pub(super) async fn empty_a_disk(&self) -> Result<(), Violation> {
         let machine = {
             let mut state = self.lock();
@@ -80,7 +79,7 @@ impl World {
             state.rng.below(machines) as usize
         };
         self.lock().kill(machine, None);
-        // Not before the controller believes that it is down.
+        // The disk can be replaced only after the controller has fenced the node.
         self.within_patience("a disk cannot be replaced", |state| {
             state.replace_disk(machine);
             state.report.replaced > 0
@@ -111,7 +110,7 @@ impl State {
         process.is_some_and(|process| process.broker.is_some())
     }
 
-    /// What some node does not have yet.
+    /// Describes the first node that is not serving or lacks batches.
     fn g6_lacks(&self) -> Option<String> {
         let lacks = |(number, machine): (usize, &super::super::machine::SimMachine)| {
             if !self.serves(number) {

@@ -1,4 +1,4 @@
-//! Disks that are lost, repaired or put back, and how many the cluster can do without.
+//! Disk faults: failure, loss and restore from backup. Data loss is limited so that a quorum always survives.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::super::faults::Fault;
 use super::super::world::{State, World};
 
 impl World {
-    /// Writes fail, the machine is restarted, and the disk works again.
+    /// Fails a disk's writes, then repairs the disk and restarts the machine three seconds later.
     pub(super) fn fail_disk(&self, machine: Machine) {
         let mut state = self.lock();
         let Some(place) = state.machines.get_mut(machine) else {
@@ -32,8 +32,7 @@ impl World {
         });
     }
 
-    /// A data directory is saved; or one is put back as it was then, whose node has been started since, and
-    /// all know that.
+    /// Backs up a data directory, or restores a backup that every other node can recognise as stale.
     pub(super) fn back_up_or_restore(&self, machine: Machine, rng: &mut Rng) {
         let old = self.lock().old_backup().filter(|_| rng.chance(60));
         let Some((machine, backup)) = old else {
@@ -45,7 +44,7 @@ impl World {
         }
     }
 
-    /// A machine that nobody uses gets a new disk and joins.
+    /// Gives an unused machine an empty disk and joins it to the cluster.
     pub(super) fn join_as_new(&self, rng: &mut Rng) {
         let unused = self.lock().unused();
         let Some(machine) = rng.pick(&unused).copied() else {
@@ -57,7 +56,7 @@ impl World {
 }
 
 impl State {
-    /// The disk keeps what it has and works again.
+    /// Clears a disk's failure and keeps its contents.
     fn repair_disk(&mut self, machine: Machine) {
         self.kill_on(machine, false);
         let sync = self.sync;
@@ -66,7 +65,7 @@ impl State {
         }
     }
 
-    /// A disk is lost, and the next process finds an empty one. Never so many that no majority is left.
+    /// Replaces a machine's disk with an empty one, unless that would destroy the quorum.
     pub(super) fn lose_disk(&mut self, machine: Machine) {
         let Some(place) = self.machines.get(machine) else {
             return;
@@ -84,7 +83,7 @@ impl State {
         self.note(format_args!("the disk of machine {machine} is lost"));
     }
 
-    /// A backup that is known to be old, and whose machine can be done without.
+    /// Finds a backup that is recognisably stale and whose machine is not needed for the quorum.
     fn old_backup(&self) -> Option<(Machine, WholeDisk)> {
         let machines = self.machines.iter().enumerate();
         let mut backups = machines.filter_map(|(machine, it)| Some((machine, it.backup.as_ref()?)));
@@ -119,7 +118,7 @@ impl State {
         true
     }
 
-    /// Machines that have no node, or one that does not come back.
+    /// Returns the idle machines that have no node or are retired.
     fn unused(&self) -> Vec<Machine> {
         let machines = self.machines.iter().enumerate();
         let unused = machines.filter(|(machine, place)| {
@@ -129,7 +128,7 @@ impl State {
         unused.map(|(machine, _)| machine).collect()
     }
 
-    /// A machine gets an empty disk, and wants some id, or that of somebody else, or none.
+    /// Gives a machine an empty disk and a node id to request: none, a random id or a live node's id.
     fn empty(&mut self, machine: Machine, rng: &mut Rng) {
         let sync = self.sync;
         let wanted = match rng.below(3) {
@@ -152,9 +151,9 @@ impl State {
         }
     }
 
-    /// Whether the node of every other machine is up and knows of a start of the node that is not on this
-    /// disk, and one of them can tell it. Before that nobody could tell an old disk from one that was
-    /// switched off.
+    /// Returns whether a process started on `backup` would be rejected: every other node is up and knows a later boot,
+    /// and the leader is reachable. Until then a restored backup is indistinguishable from a node that was switched
+    /// off.
     fn is_known_to_be_old(&self, machine: Machine, backup: &WholeDisk) -> bool {
         let is_other = |control: &Control| {
             let catalog = control.view();
@@ -173,7 +172,7 @@ impl State {
         !backup.ancestors.is_empty() && all_know && is_told && !self.agrees_alone(backup)
     }
 
-    /// Whether the node of a disk was the only voter: alone it agrees on what it likes, and asks nobody.
+    /// Returns whether the disk's last voter set has a single voter, which can commit without contacting any peer.
     fn agrees_alone(&self, disk: &WholeDisk) -> bool {
         let record = disk.record.lock();
         let held = record.log.values().rev().map(|(_, payload)| payload);
@@ -187,7 +186,7 @@ impl State {
         last.is_none_or(|sets| sets.iter().any(|set| set.len() == 1))
     }
 
-    /// The disk on a machine, as the consensus knows it: by the process that ran there last.
+    /// Returns the Raft id that the catalog associates with a machine's disk.
     pub(in super::super) fn node_on(&self, machine: Machine) -> Option<RaftId> {
         let disk = &self.machines.get(machine)?.disk;
         let catalog = self.watch.ledger.catalog();
@@ -199,7 +198,7 @@ impl State {
         )
     }
 
-    /// Whether the voters on the disks of all other machines are a majority, of all who vote or may soon.
+    /// Returns whether the other machines hold a majority of every current and pending voter set.
     pub(in super::super) fn can_do_without(&self, machine: Machine) -> bool {
         let machines = (0..self.machines.len()).filter(|other| *other != machine);
         let is_whole = |other: &Machine| {
@@ -219,8 +218,8 @@ impl State {
         })
     }
 
-    /// Whether these are one voter that is drained: any moment it gives its vote to another node, which may
-    /// have died right then. With that one's disk the only vote would be lost.
+    /// Returns whether `voters` is a single draining node. Its vote can move to any other node at any time, so losing
+    /// any disk could lose the only voter.
     fn is_given_away(&self, voters: &BTreeSet<RaftId>) -> bool {
         let catalog = self.watch.ledger.catalog();
         let is_drained = |voter: &RaftId| {
@@ -230,8 +229,8 @@ impl State {
         voters.len() == 1 && voters.iter().all(is_drained)
     }
 
-    /// The voters that were agreed on last, and those of every log that goes on from there: a leader
-    /// needs a majority of each set that it has, agreed on or not.
+    /// Returns the committed voter sets and all uncommitted ones on any disk. A Raft membership change takes effect
+    /// when it is appended, not when it is committed.
     pub(in super::super) fn voter_sets(&self) -> BTreeSet<BTreeSet<RaftId>> {
         let mut sets: BTreeSet<BTreeSet<RaftId>> = self.watch.voters.iter().cloned().collect();
         let agreed = self.watch.agreed.len() as u64;

@@ -1,4 +1,4 @@
-//! Processes that get no time for a while, and clocks that jump.
+//! Time faults: process pauses and clock jumps.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use super::super::super::links::Machine;
 use super::super::faults::Fault;
 use super::super::world::{State, World};
 
-/// Without a sign of life for so long a controller is replaced.
+/// A pause at least this long forces a controller election.
 const REPLACED: Duration = Duration::from_secs(3);
 
 impl World {
-    /// A process gets no time for 0.1 to 30 seconds; seldom for so long.
+    /// Pauses a process for 0.1 to 30 seconds, biased towards short pauses.
     pub(super) fn pause_a_while(&self, machine: Machine, rng: &mut Rng) {
         let most = *rng.pick(&[500, 2_000, 8_000, 30_000]).unwrap_or(&500);
         let time = Duration::from_millis(100 + rng.below(most - 100));
@@ -27,7 +27,7 @@ impl World {
         });
     }
 
-    /// A process goes on where it was stopped, and reads what has waited for it.
+    /// Resumes a paused process and delivers its queued messages.
     pub(in super::super) fn resume(&self, process: Process) {
         self.lock().resume(process);
         self.notify();
@@ -40,7 +40,7 @@ impl World {
         }
     }
 
-    /// One of the two clocks of a machine is another one at once.
+    /// Jumps either the wall clock or the monotonic clock of a machine.
     pub(super) fn jump(&self, machine: Machine, rng: &mut Rng) {
         if rng.chance(50) {
             self.lock().jump_civil(machine, rng);
@@ -52,7 +52,7 @@ impl World {
 }
 
 impl State {
-    /// Stops the process on a machine, until somebody lets it go on.
+    /// Pauses a machine's process until `resume` is called. `time` is only used for reporting.
     pub(in super::super) fn pause(&mut self, machine: Machine, time: Duration) -> Option<Process> {
         let leads = self.leading_machine() == Some(machine);
         let id = self.process_on(machine)?;

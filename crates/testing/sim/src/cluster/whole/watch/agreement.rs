@@ -1,4 +1,4 @@
-//! E1 to E5 and M1: the consensus, from what each process says and each disk holds.
+//! Checks Raft safety (E1 to E5) and M1 against each process's status and disk.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use super::{Agreed, Watch};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Several syncs of a slow disk.
+/// Time allowed for a disk to catch up with the reported status: several syncs of a slow disk.
 const DISK_PATIENCE: Duration = Duration::from_secs(15);
 
 impl State {
-    /// Takes what a process knows to be agreed on from its disk.
+    /// Extends the observed committed log from a process's disk, up to its commit index.
     pub(super) fn feed(&mut self, id: Process, status: &Status) -> Result<(), Violation> {
         let (Some(committed), Some(machine)) = (status.committed, self.machine_of(id)) else {
             return Ok(());
@@ -42,7 +42,7 @@ impl State {
         Ok(())
     }
 
-    /// M5: a node that asks to be registered has written down that it did.
+    /// Checks M5: a node persists its boot id before it registers.
     fn m5_a_start_is_written_down_first(&self, boot: BootId) -> Result<(), Violation> {
         let mut disks = self.machines.iter().map(|machine| &machine.disk);
         let disk = disks.find(|disk| disk.ancestors.last() == Some(&boot));
@@ -78,7 +78,7 @@ impl State {
 }
 
 impl Watch {
-    /// The next thing that was agreed on; if it is a registration, of which start.
+    /// Records the next committed entry. Returns the boot id if the entry is a registration.
     fn agree(
         &mut self,
         origin: Origin,
@@ -128,8 +128,8 @@ impl Watch {
         })
     }
 
-    /// E4: what counts is when an entry was agreed on, not when it was written. One that its own leader did
-    /// not get agreed on may be missing in the next term, and be agreed on in a later one.
+    /// Checks E4 (Leader Completeness), using the term in which an entry was committed. An entry written in one term
+    /// may be missing from the next leader and still be committed later.
     fn e4_a_leader_has_everything(
         &self,
         status: &Status,
@@ -175,8 +175,8 @@ impl Watch {
         Ok(())
     }
 
-    /// E5: what is applied is in the log. The engine says how far its log goes after a write that it waits
-    /// for, and applies meanwhile, so a difference counts when it stays.
+    /// Checks E5: applied ≤ last. The Raft engine can apply entries while it waits for the write that advances `last`,
+    /// so only a lasting difference is a violation.
     fn e5_applied_is_in_the_log(&mut self, id: Process, status: &Status) -> Result<(), Violation> {
         let seen = self.seen.entry(id).or_default();
         if status.applied <= status.last {
@@ -189,8 +189,8 @@ impl Watch {
         })
     }
 
-    /// E3, and by that E2 for all that was agreed on. A process that has just taken a snapshot knows what was
-    /// agreed on before its disk has been brought up to it, so a difference counts when it stays.
+    /// Checks E3 and E2 for committed entries. After a snapshot is installed, the commit index can be briefly ahead of
+    /// the disk, so only a lasting difference is a violation.
     fn e3_agreed_is_agreed(
         &mut self,
         id: Process,
@@ -209,7 +209,7 @@ impl Watch {
                 if record.reaches(index) {
                     continue;
                 }
-                // Agreed on by others, and on its way to this disk.
+                // The entry is committed but has not reached this disk yet.
                 return Ok(());
             };
             let same = compare(index, agreed, entry);
@@ -235,7 +235,7 @@ impl Watch {
     ) -> Result<(), Violation> {
         let seen = self.seen.entry(id).or_default();
         let known = seen.fingerprint.filter(|(at, _)| *at == catalog.revision());
-        // It costs a walk over everything.
+        // Cached, because a fingerprint hashes the whole catalog.
         let (_, fingerprint) = known.unwrap_or_else(|| (catalog.revision(), catalog.fingerprint()));
         seen.fingerprint = Some((catalog.revision(), fingerprint));
         let Some(agreed) = status

@@ -1,4 +1,4 @@
-//! B1: leadership is handed over seldom, and to somebody who can take it.
+//! Checks B1: leadership transfers are rare and go to a suitable node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::{Taken, Transfer, Watch};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Entries that may come between the decision and its message.
+/// Number of entries that may be appended between deciding on a transfer and sending it.
 const LAG_MAX: u64 = 8;
 
-/// A node that has answered what was asked so lately counts as one that answers, by all clocks.
+/// A follower that acknowledged a request this recent counts as responsive, even with clock drift.
 const ANSWERED: Duration = Duration::from_millis(600);
 
 impl State {
-    /// A leader tells others that it hands over.
+    /// Records and checks a leadership transfer when the leader first announces it.
     pub(in super::super) fn on_transfer(&mut self, from: Process, vote: Vote, to: RaftId) {
         let leader = (vote.0, vote.1);
         if self.watch.transfers.contains_key(&leader) {
@@ -34,7 +34,7 @@ impl State {
             .get(&from)
             .is_none_or(|process| process.stops);
         let leaves = stops || self.leaves(from, RaftId(vote.1));
-        // One that got no time, and was replaced meanwhile, moves nobody any more.
+        // A leader that was deposed while paused can no longer transfer anything.
         let is_replaced = self.watch.leaders.keys().any(|other| *other > leader);
         let checked = match (is_replaced, stops, leaves) {
             (true, _, _) => Ok(()),
@@ -54,9 +54,8 @@ impl State {
         self.hold(checked);
     }
 
-    /// Whether a leader must not lead any more, so that it hands over at once to any node that can take it: its
-    /// node is drained or gone, as its own catalog says, or it has lost its vote, as its own log says. Both
-    /// may be a moment ahead of what was seen of it.
+    /// Returns whether a leader must transfer immediately, because its node is draining, removed or no longer a voter.
+    /// Reads the leader's own catalog and log, which may be ahead of the checker's.
     fn leaves(&self, process: Process, leader: RaftId) -> bool {
         let control = self
             .processes
@@ -71,7 +70,7 @@ impl State {
     }
 
     fn b1_to_who_lacks_nothing(&self, to: RaftId) -> Result<(), Violation> {
-        // Its process may have ended this moment.
+        // The target may have just exited.
         let Some((_, control)) = self.process_of(to) else {
             return Ok(());
         };
@@ -82,7 +81,7 @@ impl State {
         })
     }
 
-    /// One that is stopped must go in any case: it takes the best of those that answer it.
+    /// Checks that a leader that is shutting down picks its most up-to-date responsive voter.
     fn b1_to_the_best_of_those_that_answer(
         &self,
         from: Process,
@@ -107,7 +106,8 @@ impl State {
         })
     }
 
-    /// Counts the transfers that the leader knows of and that no drain asked for, by the leader's clock.
+    /// Checks the transfer rate limit and the target's uptime, on the leader's clock. Only voluntary transfers that the
+    /// leader knows of count.
     fn b1_quiet_and_to_the_steady(&self, leader: Process, to: RaftId) -> Result<(), Violation> {
         let (now, clocks) = (self.now(), self.clocks_of(leader));
         let transfers = self.watch.transfers.values();
@@ -136,7 +136,7 @@ impl State {
 }
 
 impl Watch {
-    /// A leader hears that another node has its entries up to `upto`, having asked at `asked`.
+    /// Records that a follower acknowledged entries up to `upto`, for a request sent at `asked`.
     pub(in super::super) fn note_taken(
         &mut self,
         (from, to): (Process, RaftId),
@@ -156,7 +156,7 @@ impl Watch {
         self.taken.insert((from, to), taken);
     }
 
-    /// A process has heard that a leader hands over.
+    /// Records that process `by` received a transfer request.
     pub(in super::super) fn note_transfer_heard(&mut self, vote: Vote, by: Process) {
         if let Some(transfer) = self.transfers.get_mut(&(vote.0, vote.1)) {
             transfer.known_to.insert(by);
