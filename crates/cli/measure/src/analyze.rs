@@ -1,4 +1,4 @@
-//! `hark analyze`: makes a report of the logs of `hark load` and `hark verify`.
+//! `hark analyze`: builds a report from the logs of `hark load` and `hark verify`.
 
 use std::fs::File;
 use std::io::{BufReader, Read, stdin};
@@ -13,22 +13,20 @@ use terminal::text::escaped;
 
 use crate::traffic::progress::Bar;
 
-/// Rows of a table for a terminal; JSON has all.
+/// Maximum rows per table in text output. JSON output is complete.
 const ROWS_MAX: usize = 40;
 
-/// Options of `hark analyze`.
 #[derive(Debug, Args)]
 pub struct AnalyzeArgs {
-    /// Files that `hark load` and `hark verify` have written with --log, on one machine or on
-    /// several; `-` is standard input.
+    /// Log files from `hark load --log` or `hark verify --log`, from any number of machines; `-` is standard input.
     #[arg(required = true, value_name = "LOG")]
     logs: Vec<PathBuf>,
-    /// Also write the report with plots to this file, which needs no other one.
+    /// Also write the report, with plots, to this self-contained HTML file.
     #[arg(long, env = "HARK_ANALYZE_HTML", value_name = "FILE")]
     html: Option<PathBuf>,
 }
 
-/// Reads and reports. The exit code is 1 if a message went wrong.
+/// Runs the command. The exit code is 1 if the report finds an error.
 pub fn run(args: &AnalyzeArgs, format: Format) -> Outcome {
     if args.html.as_deref().is_some_and(is_log) {
         return Err(Failure::usage("--html names a log, and would overwrite it"));
@@ -80,7 +78,7 @@ fn open(log: &Path) -> Outcome<Box<dyn Read>> {
     })
 }
 
-/// For a person the main figures come last, where a terminal shows them.
+/// Prints the report. In text output the summary comes last, so that it stays on screen.
 pub(crate) fn show(report: &Report, out: &mut Out) -> Outcome {
     if out.format == Format::Json {
         out.json(report)?;
@@ -105,7 +103,7 @@ pub(crate) fn show(report: &Report, out: &mut Out) -> Outcome {
     out.flush()
 }
 
-/// Fails if a message went wrong. The report has said how.
+/// Converts the verdict to an exit status. The failure has no message, because the report has the details.
 pub(crate) fn judge(report: &Report) -> Outcome {
     match report.verdict {
         Verdict::Wrong => Err(Failure::failed("")),

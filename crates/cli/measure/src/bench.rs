@@ -1,7 +1,7 @@
-//! `hark bench`: Hark beside the limits of this machine, measured in the same run.
+//! `hark bench`: benchmarks Hark against this machine's hardware limits.
 //!
-//! Every run first measures what disk and memory can do, and prints each result beside that. Data
-//! goes into a fresh directory that is removed at the end.
+//! Every run first measures disk and memory speed as a baseline for its results. Data goes into a temporary directory
+//! that is removed at the end.
 
 mod cluster;
 mod connection;
@@ -39,7 +39,6 @@ use self::report::Report;
 pub(crate) use self::report::Times;
 use self::scratch::Scratch;
 
-/// Options of every measurement.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
     /// Directory on the disk to measure; the data is deleted at the end.
@@ -54,7 +53,7 @@ pub struct BenchArgs {
     /// Write the results to this file too, as JSON.
     #[arg(long, global = true, env = "HARK_BENCH_JSON", value_name = "FILE")]
     json: Option<PathBuf>,
-    /// How long each limit of the machine is measured.
+    /// Duration of each baseline measurement of the machine.
     #[arg(
         long,
         global = true,
@@ -64,22 +63,20 @@ pub struct BenchArgs {
         value_parser = some_time
     )]
     limits_for: Span,
-    /// What to measure.
     #[command(subcommand)]
     what: What,
 }
 
-/// The measurements.
 #[derive(Debug, Subcommand)]
 enum What {
-    /// This machine: synced writes of 1 MiB and 4 KiB, and a plain memory copy.
+    /// Measure only the baseline: synced writes of 1 MiB and 4 KiB, and a memory copy.
     Disk,
     /// Produce in process: 1 KB records in 64 KB batches, many in flight, each synced before its
     /// acknowledgement.
     Produce(produce::ProduceArgs),
     /// Publish NDJSON over HTTP.
     Http(http::HttpArgs),
-    /// Read old records, and new ones as they are written.
+    /// Read flushed records and the tail of the log, in process.
     Consume(consume::ConsumeArgs),
     /// Publish single messages over one HTTP connection, each on disk before the next.
     Latency(latency::LatencyArgs),
@@ -89,7 +86,7 @@ enum What {
     Idle(idle::IdleArgs),
     /// Start a node on a large log, after a clean stop and after a kill.
     Start(start::StartArgs),
-    /// Start clusters on this machine, make topics, kill nodes, and measure idle nodes.
+    /// Start local clusters and measure startup, topic creation, failure detection and idle cost.
     Cluster(cluster::ClusterArgs),
     /// Publish while the leader of a partition is killed, paused or stopped.
     Failover(failover::FailoverArgs),
@@ -99,17 +96,16 @@ enum What {
     All,
 }
 
-/// What every measurement works with.
+/// State shared by all benchmarks of one run.
 #[derive(Debug)]
 struct Session {
     dir: PathBuf,
     limits: Limits,
     report: Report,
-    /// The server named on the command line, for those measurements that can use one.
+    /// The `--server` argument, for benchmarks that can target an existing server.
     server: Option<UrlText>,
 }
 
-/// Measures and reports.
 pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     if cfg!(debug_assertions) {
         note("warning: this is a debug build; its numbers mean nothing (use --release)");
@@ -117,14 +113,14 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     if let Some(path) = &args.json {
         check_place(path)?;
     }
-    // Made before the runtime and so removed after it, when nothing writes any more.
+    // Declared before the runtime so that it is dropped after it, when no task can write to it any more.
     let scratch = Scratch::outer(&args.dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .while_doing("start the runtime")?;
     let report = runtime.block_on(async {
-        // Its nodes and their data go with it, whichever signal ends it.
+        // Handle signals here, so that dropping the benchmark kills its nodes and deletes their data.
         let mut stop = StopSignal::new()?;
         tokio::select! {
             report = measure(&args, scratch.path(), settings) => report,
@@ -141,7 +137,7 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     Ok(())
 }
 
-/// Refuses a file for the results whose directory does not exist, before anything is measured.
+/// Fails early if the results file's directory does not exist.
 fn check_place(file: &Path) -> Outcome {
     match file.parent() {
         Some(parent) if parent != Path::new("") && !parent.is_dir() => Err(Failure::config(
@@ -189,7 +185,7 @@ async fn all(session: &mut Session) -> Outcome {
     grow::run(session, &defaults()?).await
 }
 
-/// The arguments of a measurement as they are when none is given.
+/// Returns a benchmark's default arguments.
 fn defaults<A: Args>() -> Outcome<A> {
     let command = A::augment_args(clap::Command::new("defaults").no_binary_name(true));
     let matches = command.try_get_matches_from(std::iter::empty::<&str>());
@@ -198,7 +194,6 @@ fn defaults<A: Args>() -> Outcome<A> {
         .while_doing("read the defaults")
 }
 
-/// Reads a count of things that there must be.
 fn at_least_one<T>() -> RangedU64ValueParser<T>
 where
     T: TryFrom<u64> + Clone + Send + Sync + 'static,
@@ -206,7 +201,6 @@ where
     RangedU64ValueParser::new().range(1..)
 }
 
-/// Reads a size that is not zero.
 fn some_bytes(text: &str) -> Result<Size, String> {
     match text.parse()? {
         Size(0) => Err("there is nothing to measure in 0 bytes".to_owned()),
@@ -214,7 +208,6 @@ fn some_bytes(text: &str) -> Result<Size, String> {
     }
 }
 
-/// Reads a time that is not zero.
 fn some_time(text: &str) -> Result<Span, String> {
     match text.parse()? {
         Span(Duration::ZERO) => Err("nothing can be measured in no time".to_owned()),
@@ -222,18 +215,17 @@ fn some_time(text: &str) -> Result<Span, String> {
     }
 }
 
-/// Bytes per second, as people read them.
+/// Formats a rate with a unit.
 fn rate(bytes_per_second: f64) -> String {
     format!("{}/s", Size(bytes_per_second as u64))
 }
 
-/// A bar over bytes, drawn only for a person.
+/// Creates a progress bar that counts bytes. It is drawn only on a terminal.
 fn byte_bar(what: &str, bytes: u64) -> indicatif::ProgressBar {
     let template = "{msg:12} {wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
     bar(template, what, bytes)
 }
 
-/// A bar over things.
 fn count_bar(what: &str, count: u64) -> indicatif::ProgressBar {
     bar("{msg:12} {wide_bar} {pos}/{len} {eta}", what, count)
 }

@@ -1,9 +1,9 @@
-//! `hark load`: sends numbered messages to a topic from several senders, receives them, and tells how that went.
+//! `hark load`: publishes numbered messages from several senders, reads them back and reports the results.
 //!
 //! ```text
 //! senders ─► topic ─► receivers
 //!    └────► events ◄──────┘
-//!              └─► the log, and the same report as `hark analyze` makes of it
+//!              └─► the log, and the same report as `hark analyze`
 //! ```
 
 mod options;
@@ -33,10 +33,9 @@ use crate::traffic::nodes::{self, Node};
 use crate::traffic::progress::Bar;
 use crate::traffic::{Traffic, random, sender};
 
-/// How long the cluster has to create the topic.
+/// Time allowed for creating the topic.
 const START_PATIENCE: Duration = Duration::from_secs(15);
 
-/// One run.
 #[derive(Debug)]
 struct Run {
     args: LoadArgs,
@@ -46,11 +45,10 @@ struct Run {
     /// One past the last acknowledged number of each series.
     ends: RefCell<BTreeMap<Series, u64>>,
     acknowledged: Cell<u64>,
-    /// By all receivers together.
+    /// Total over all receivers.
     received: Cell<u64>,
 }
 
-/// Sends, receives and reports.
 pub fn run(args: LoadArgs, settings: &Settings) -> Outcome {
     args.check()?;
     with_client(settings, |context| load(args, context))
@@ -87,7 +85,7 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     }
 }
 
-/// Where messages go in and come out. A user who may not see the nodes uses the server that is named.
+/// Returns the nodes to send and receive through. Falls back to `--server` if the user may not list the nodes.
 async fn routes(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
     let named = nodes::named(client);
     if named.len() > 1 || no_spread {
@@ -136,7 +134,8 @@ impl Run {
         Ok(run)
     }
 
-    /// Receivers take their places first, at the other end of the list of nodes. They also check a run whose senders fail.
+    /// Fixes the receivers' start positions, then runs senders and receivers. Receivers are assigned nodes from the end
+    /// of the list, and still finish their checks if a sender fails.
     async fn send_and_receive(&self, nodes: &[Node]) -> Outcome {
         let turn = |id: u32| {
             nodes

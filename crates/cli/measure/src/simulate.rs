@@ -1,5 +1,5 @@
-//! `hark simulate`: how messages of a gossiped topic spread over many nodes, with the machine that nodes run, on a
-//! network that is not there.
+//! `hark simulate`: runs the production gossip state machine on a simulated network, to show how messages spread over
+//! many nodes.
 
 mod picture;
 
@@ -20,10 +20,10 @@ use terminal::units::Span;
 /// A million simulated nodes take about 7 GB of memory. A real cluster has at most 65,536 nodes.
 const NODES_MAX: u32 = 1_000_000;
 const MESSAGES_MAX: u32 = 10_000;
-/// A message that is not everywhere by then is not waited for.
+/// Simulated time allowed for a message to reach all nodes.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What the columns say.
+/// The legend appended to `--help`.
 const COLUMNS: &str = "\
 Each line is one message:
   REACHED        live nodes that got the message
@@ -33,7 +33,6 @@ Each line is one message:
   BUSIEST SENT   most copies sent by one node
   OTHER PACKETS  acknowledgements, signs of life and comparisons";
 
-/// Options of `hark simulate`.
 #[derive(Debug, Args)]
 #[command(after_help = COLUMNS)]
 pub struct SimulateArgs {
@@ -46,7 +45,7 @@ pub struct SimulateArgs {
         default_value_t = 1_000
     )]
     nodes: u32,
-    /// Number of messages, one after the other, each from another node.
+    /// Number of messages, published sequentially from random nodes.
     #[arg(
         long,
         env = "HARK_SIMULATE_MESSAGES",
@@ -70,7 +69,7 @@ pub struct SimulateArgs {
         default_value_t = 0.0
     )]
     kill: f64,
-    /// Shortest time that a packet takes.
+    /// Minimum packet latency.
     #[arg(
         long,
         env = "HARK_SIMULATE_LATENCY",
@@ -78,7 +77,7 @@ pub struct SimulateArgs {
         default_value = "10ms"
     )]
     latency: Span,
-    /// Longest time that a packet takes.
+    /// Maximum packet latency.
     #[arg(
         long,
         env = "HARK_SIMULATE_LATENCY_MAX",
@@ -86,7 +85,7 @@ pub struct SimulateArgs {
         default_value = "50ms"
     )]
     latency_max: Span,
-    /// How long a node waits for an acknowledgement before it sends the message to another node.
+    /// Acknowledgement timeout, after which a node sends the message to another node.
     #[arg(
         long,
         env = "HARK_SIMULATE_PATIENCE",
@@ -102,35 +101,33 @@ pub struct SimulateArgs {
     picture: Option<PathBuf>,
 }
 
-/// What is shown.
 #[derive(Debug, Serialize)]
 struct Report {
     nodes: u32,
-    /// Those that did not die.
+    /// Number of nodes that were not killed.
     alive: u64,
     seed: u64,
     messages: Vec<Message>,
 }
 
-/// What became of one message.
+/// Statistics for one message.
 #[derive(Debug, Serialize)]
 struct Message {
     from: u32,
-    /// Nodes that got it, of those that live.
+    /// Number of other live nodes that received the message.
     reached: u64,
-    /// When the last of them had it.
+    /// Time until the last node received it.
     last_ms: u64,
-    /// Over how many nodes the farthest got it.
+    /// Length of the longest path.
     hops: u32,
-    /// How often it was sent for each node that got it, less one.
+    /// Transmissions per delivery, minus one.
     redundancy: f64,
-    /// How often the busiest node sent it.
+    /// Highest number of transmissions by one node.
     busiest: u64,
-    /// Other packets: acknowledgements, signs of life, comparisons.
+    /// Acknowledgements, heartbeats and anti-entropy packets.
     other_packets: u64,
 }
 
-/// Runs it, and tells.
 pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     args.check()?;
     let seed = args.seed.unwrap_or_else(super::verify::any_seed);
@@ -241,10 +238,10 @@ impl SimulateArgs {
         }
     }
 
-    /// Who publishes a message, if it lives. Another seed begins elsewhere.
+    /// Picks a pseudo-random publisher for message `number`. The node may be dead.
     fn origin(&self, seed: u64, number: u32) -> u32 {
         let mixed = (seed ^ u64::from(number)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        // Below `nodes`.
+        // The result is below `nodes`, so the cast is lossless.
         ((mixed >> 32) % u64::from(self.nodes)) as u32
     }
 

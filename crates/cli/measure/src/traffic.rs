@@ -1,4 +1,5 @@
-//! Numbered messages, as `hark load` and `hark verify` send, receive and log them. All of a run are tasks of one thread.
+//! Sending, receiving and logging of numbered messages, shared by `hark load` and `hark verify`. All tasks of a run
+//! share one thread.
 
 pub(crate) mod log;
 pub(crate) mod message;
@@ -21,32 +22,29 @@ use tokio::time::Instant;
 
 use self::message::Shape;
 
-/// Senders of one run.
 pub(crate) const SENDERS_MAX: u32 = 1_000;
-/// A run without an end has this one.
+/// The duration of an unlimited run.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// What the senders and receivers of one run share.
+/// State shared by the senders and receivers of one run.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     pub topic: TopicName,
     pub shape: Rc<Shape>,
     pub acks: Option<Acks>,
-    /// Between two messages of one sender; zero for as many as the cluster takes.
+    /// Interval between one sender's messages. Zero means no rate limit.
     pub interval: Duration,
     pub began: Instant,
-    /// The same in microseconds since 1970.
+    /// `began` in microseconds since the Unix epoch.
     began_at: u64,
-    /// When the senders stop. An interrupt brings it forward.
+    /// The senders' deadline. An interrupt moves it to the current time.
     pub ends: Cell<Instant>,
-    /// Whether an interrupt did.
     pub is_interrupted: Cell<bool>,
-    /// When all senders had finished.
+    /// The time at which the last sender finished.
     pub written_at: Cell<Option<Instant>>,
 }
 
 impl Traffic {
-    /// Begins now.
     pub(crate) fn new(
         topic: TopicName,
         shape: Shape,
@@ -68,17 +66,17 @@ impl Traffic {
         }
     }
 
-    /// Microseconds since 1970. A clock that is set during the run changes nothing.
+    /// Returns microseconds since the Unix epoch. Monotonic, so wall-clock changes during the run have no effect.
     pub(crate) fn now(&self) -> u64 {
         self.began_at + micros(self.began.elapsed())
     }
 
-    /// How long after the beginning such a time is.
+    /// Converts a timestamp from [`Self::now`] to an offset from the start of the run.
     pub(crate) const fn after(&self, time: u64) -> Duration {
         Duration::from_micros(time.saturating_sub(self.began_at))
     }
 
-    /// The first event of its log.
+    /// Returns the first event of the run's log.
     pub(crate) fn start(&self, command: &str, setup: String) -> Event {
         Event::Start(Start {
             format: FORMAT,
@@ -90,7 +88,7 @@ impl Traffic {
         })
     }
 
-    /// The first signal ends the sending, and what was sent is still checked. Returns at the next one.
+    /// Stops the senders on the first signal, so that the run can still be checked. Returns on the second signal.
     pub(crate) async fn interrupts(&self, stop: &mut StopSignal) {
         stop.next().await;
         self.ends.set(self.ends.get().min(Instant::now()));
@@ -100,7 +98,6 @@ impl Traffic {
     }
 }
 
-/// A number that no other run has.
 pub(crate) fn random() -> u32 {
     let mut bytes = [0; 4];
     OsEntropy.fill(&mut bytes);

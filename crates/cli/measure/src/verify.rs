@@ -1,12 +1,11 @@
-//! `hark verify`: writes messages, reads them back, and tells what became of each.
+//! `hark verify`: writes messages, reads them back and checks every one.
 //!
 //! ```text
-//! writers ─► topic ─► readers that follow, one through each node, and a group ─► check
-//!               └───► at the end everything once more, through each node ─► check
+//! writers ─► topic ─► live readers, one per node, and a consumer group ─► check
+//!               └───► a final full read through each node ─► check
 //! ```
 //!
-//! What was acknowledged must be there once, in order and in the partition of its key, whatever happens
-//! to the nodes meanwhile.
+//! Every acknowledged message must appear exactly once, in order and in its key's partition, despite node failures.
 
 mod check;
 mod faults;
@@ -43,7 +42,6 @@ use crate::traffic::nodes::{self, Node};
 use crate::traffic::progress::Bar;
 use crate::traffic::{Traffic, random, sender};
 
-/// Writes, reads and reports.
 pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
     args.check()?;
     let seed = args.seed.unwrap_or_else(any_seed);
@@ -59,12 +57,12 @@ pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
     with_client(&settings, |context| verify(args, plan, context))
 }
 
-/// For a person who chose none; short enough to type.
+/// Returns a random seed that is short enough to type.
 pub(crate) fn any_seed() -> u64 {
     random().into()
 }
 
-/// Makes the topic, lets all happen, and removes it again.
+/// Creates the topic, runs the test, prints the report and cleans up.
 async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> Outcome {
     let nodes = nodes::find(&context.client).await?;
     let log = Log::create(args.log.as_deref())?;
@@ -95,7 +93,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     context.out.flush()?;
     logged?;
     match report.ok {
-        // The report has told it.
+        // The report already says that the run was interrupted.
         true if report.interrupted => Err(Failure::new(Exit::Interrupted, "")),
         true => Ok(()),
         false => Err(Failure::failed(report.verdict())),
@@ -126,7 +124,7 @@ fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
     Ok(run)
 }
 
-/// Closes the log. It also gets what only this command can find.
+/// Closes the log, adding the run's own verdict for problems that `hark analyze` cannot detect.
 fn end(run: Run, outcome: &Outcome<Report>) -> Outcome {
     let problem = match outcome {
         Ok(report) => (!report.ok).then(|| format!("the run itself found {}", report.verdict())),
@@ -164,7 +162,7 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
         partitions: args.partitions_to_choose(),
         is_gossiped: args.is_gossiped(),
         replication_factor: match args.is_gossiped() {
-            // Every node keeps it.
+            // Every node is a reader, and so holds a replica.
             true => u16::try_from(nodes.len()).unwrap_or(u16::MAX),
             false => topic.replication_factor,
         },
@@ -246,7 +244,7 @@ async fn write(run: &Run, id: u32, nodes: &[Node]) -> Outcome {
     .await
 }
 
-/// One for each of the readers with these names.
+/// Creates a checker for each named reader and logs the reader.
 fn checks(
     run: &Run,
     reading: Reading,

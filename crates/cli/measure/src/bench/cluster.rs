@@ -1,5 +1,4 @@
-//! Clusters of processes of this machine: how fast they form, decide and notice, and what they cost
-//! when nothing happens.
+//! Benchmarks local clusters: startup, topic creation, failure detection, elections and idle cost.
 
 mod usage;
 
@@ -19,15 +18,14 @@ use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
-/// Requests for new topics that are under way together.
+/// Number of concurrent topic creations.
 const AT_ONCE: u32 = 16;
-/// The smallest cluster that decides when one of its nodes is dead.
+/// The smallest cluster that tolerates one failure.
 const NODES_TO_KILL_ONE: u16 = 3;
 
-/// Options of `hark bench cluster`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ClusterArgs {
-    /// How many nodes; each number is a cluster of its own.
+    /// Cluster sizes; each is measured separately.
     #[arg(
         long,
         env = "HARK_BENCH_CLUSTER_NODES",
@@ -37,7 +35,7 @@ pub(super) struct ClusterArgs {
         value_parser = clap::value_parser!(u16).range(1..=64)
     )]
     nodes: Vec<u16>,
-    /// How many topics are made, one after the other and as many again 16 at a time.
+    /// Number of topics to create, first sequentially and then 16 at a time.
     #[arg(
         long,
         env = "HARK_BENCH_CLUSTER_TOPICS",
@@ -46,7 +44,7 @@ pub(super) struct ClusterArgs {
         value_parser = at_least_one::<u32>()
     )]
     topics: u32,
-    /// How often each cluster is formed, and how often a node of it is killed.
+    /// Number of startup and failure rounds for each cluster.
     #[arg(
         long,
         env = "HARK_BENCH_CLUSTER_ROUNDS",
@@ -55,7 +53,7 @@ pub(super) struct ClusterArgs {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     rounds: u32,
-    /// How long each cluster is left alone.
+    /// Duration of the idle measurement.
     #[arg(
         long,
         env = "HARK_BENCH_CLUSTER_IDLE",
@@ -65,7 +63,6 @@ pub(super) struct ClusterArgs {
     idle: Span,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &ClusterArgs) -> Outcome {
     for count in &args.nodes {
         for _ in 1..args.rounds {
@@ -83,7 +80,7 @@ pub(super) async fn run(session: &mut Session, args: &ClusterArgs) -> Outcome {
     Ok(())
 }
 
-/// From the first process to a topic in a cluster where everyone sees everyone.
+/// Starts a cluster and measures the time until it has formed and created a topic.
 async fn form(session: &mut Session, scratch: &Scratch, count: u16) -> Outcome<Cluster> {
     let started = Instant::now();
     let mut cluster = nodes::cluster(scratch.path(), count)?;
@@ -95,7 +92,7 @@ async fn form(session: &mut Session, scratch: &Scratch, count: u16) -> Outcome<C
     Ok(cluster)
 }
 
-/// What the nodes cost while nothing happens.
+/// Measures the CPU time, network traffic and memory of idle nodes.
 async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> Outcome {
     cluster.formed().await?;
     let before = Usage::of(cluster)?;
@@ -118,7 +115,8 @@ async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> O
     Ok(())
 }
 
-/// Makes topics of one partition, on a node that must ask the controller where there is another one.
+/// Measures the creation of single-partition topics: sequentially through a node other than the controller, then
+/// concurrently through all nodes.
 async fn topics(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> Outcome {
     let count = cluster.nodes.len();
     let asked = cluster.nth(cluster.agreed().await? + 1)?.http;
@@ -169,7 +167,7 @@ pub(super) async fn make_topics(
     Ok(())
 }
 
-/// Kills a node that is not the controller, then the controller, again and again.
+/// Measures failure detection and controller failover. Each round kills a follower, then the controller.
 async fn deaths(session: &mut Session, args: &ClusterArgs, cluster: &mut Cluster) -> Outcome {
     let count = cluster.nodes.len();
     let (mut noticed, mut elected, mut decided) = (Times::new(), Times::new(), Times::new());

@@ -1,4 +1,4 @@
-//! One HTTP/1.1 connection with nothing around it, so that the client costs little.
+//! A minimal HTTP/1.1 client, to keep client overhead out of the results.
 
 use std::net::SocketAddr;
 
@@ -7,10 +7,9 @@ use terminal::exit::{Failure, Outcome, While as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// The largest answer taken.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// A kept-alive connection, used for one request after the other.
+/// A keep-alive connection without pipelining.
 #[derive(Debug)]
 pub(super) struct Connection {
     stream: TcpStream,
@@ -18,7 +17,6 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Connects.
     pub(super) async fn open(address: SocketAddr) -> Outcome<Self> {
         let stream = TcpStream::connect(address).await.while_doing("connect")?;
         stream
@@ -30,7 +28,7 @@ impl Connection {
         })
     }
 
-    /// Sends a request; the body of its answer, which must be a success.
+    /// Sends a request and returns the response body. Fails unless the status is 2xx.
     pub(super) async fn exchange(&mut self, request: &[u8]) -> Outcome<Bytes> {
         self.stream
             .write_all(request)
@@ -50,7 +48,7 @@ impl Connection {
         )))
     }
 
-    /// Status and length of the body, once the whole head is there.
+    /// Reads the response head and returns the status and content length.
     async fn head(&mut self) -> Outcome<(u16, usize)> {
         loop {
             let end = self
@@ -82,7 +80,7 @@ impl Connection {
     }
 }
 
-/// A request as bytes.
+/// Serializes an HTTP/1.1 request.
 pub(super) fn request(method: &str, target: &str, content_type: &str, body: &[u8]) -> Bytes {
     let length = body.len();
     let head = format!(

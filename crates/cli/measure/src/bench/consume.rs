@@ -1,4 +1,4 @@
-//! Reading in process: flushed segments, and the tail.
+//! Benchmarks in-process reads of flushed segments and of the log tail.
 
 mod files;
 
@@ -16,13 +16,12 @@ use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, some_bytes};
 
 const FETCH_BYTES: usize = 4 << 20;
-/// One burst of the tail: small enough to be in memory still when it is read.
+/// Batches per burst at the tail. A burst must still be in memory when it is read.
 const BURST_BATCHES: u64 = 256;
 
-/// Options of `hark bench consume`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ConsumeArgs {
-    /// How much to write and read again.
+    /// Amount of data to write and read back.
     #[arg(
         long,
         env = "HARK_BENCH_CONSUME_BYTES",
@@ -31,7 +30,7 @@ pub(super) struct ConsumeArgs {
         value_parser = some_bytes
     )]
     bytes: Size,
-    /// How many bursts to write and read at the tail.
+    /// Number of bursts to write and read at the tail.
     #[arg(
         long,
         env = "HARK_BENCH_CONSUME_BURSTS",
@@ -49,7 +48,6 @@ struct Reader<'a> {
     at: Offset,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let broker = node::standalone_broker(scratch.path()).await?;
@@ -64,7 +62,7 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
         in_flight: 256,
     };
     produce(&broker, load.clone(), "write").await?;
-    // After a close and an open everything lies in segments. The lock goes with the last handle.
+    // Reopen so that all data is in segment files. Dropping the last handle releases the directory lock.
     broker.close().await;
     drop(broker);
     let broker = node::standalone_broker(scratch.path()).await?;
@@ -90,7 +88,7 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     Ok(())
 }
 
-/// What reading the flushed data took.
+/// Read throughput through the broker and from plain files.
 struct Flushed {
     hark: Pace,
     files: Pace,
@@ -114,8 +112,8 @@ impl Pace {
     }
 }
 
-/// Reads every other segment through the broker, and the ones between as plain files. So both meet
-/// the disk in the same state, and neither finds what the other has left in some cache below.
+/// Reads even segments through the broker and odd segments as plain files. Alternating exposes both to the same disk
+/// conditions, and neither benefits from data that the other has cached.
 async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flushed> {
     let bar = byte_bar("read", load.batches * load.batch.bytes().len() as u64);
     let (mut hark, mut files) = (Pace::default(), Pace::default());
@@ -169,7 +167,7 @@ async fn read_tail(broker: &Broker, load: &Load, end: Offset, bursts: u32) -> Ou
 }
 
 impl Reader<'_> {
-    /// The bytes of the next fetch.
+    /// Fetches the next batches and returns their size in bytes.
     async fn step(&mut self) -> Outcome<u64> {
         let positions = Positions::Exact(vec![(PartitionIndex(0), self.at)]);
         let request = ReadRequest {

@@ -1,4 +1,4 @@
-//! Waiting until the copies of a topic are in sync.
+//! Waits until a topic's replicas are in sync.
 
 use std::time::{Duration, Instant};
 
@@ -9,21 +9,18 @@ use tokio::time::sleep;
 
 use super::connection::{Connection, request};
 
-/// How long the copies may take.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Copies of a topic that does not set their number, where there are as many nodes.
+/// The default replication factor, given enough nodes.
 const COPIES_MAX: usize = 3;
 
-/// A partition and its leader.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Led {
     pub partition: u32,
     pub leader: usize,
 }
 
-/// The partitions of a topic, once all copies that a cluster of this size can hold are in sync.
+/// Waits until every partition has a leader and a full ISR for a cluster of `nodes`. Returns the leaders.
 pub(super) async fn whole(node: &Node, topic: &str, nodes: usize) -> Outcome<Vec<Led>> {
     let started = Instant::now();
     let copies = nodes.min(COPIES_MAX);

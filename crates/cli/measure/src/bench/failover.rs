@@ -1,4 +1,4 @@
-//! How long publishers wait when the leader of a partition is gone.
+//! Benchmarks the publish outage after a partition leader fails.
 
 use std::time::Instant;
 
@@ -15,10 +15,9 @@ use super::{Session, count_bar};
 
 const TOPIC: &str = "failover";
 
-/// Options of `hark bench failover`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct FailoverArgs {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(
         long,
         env = "HARK_BENCH_FAILOVER_NODES",
@@ -46,19 +45,18 @@ pub(super) struct FailoverArgs {
     by: By,
 }
 
-/// How a leader goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum By {
     /// Its process is killed.
     Kill,
-    /// Its process is paused, but its machine answers.
+    /// Its process is paused with SIGSTOP; its machine stays reachable.
     Pause,
     /// It is stopped with SIGTERM.
     Stop,
 }
 
-/// Measures from the moment at which the leader of a partition goes to the acknowledgement of a message that is sent
-/// then to another node. In every second round that leader is the controller too, if it leads any partition.
+/// Measures the time from a leader's failure until a publish through another node is acknowledged. Even rounds prefer a
+/// leader that is also the controller.
 pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
@@ -113,13 +111,13 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     Ok(())
 }
 
-/// How long publishers waited.
+/// Outage durations.
 #[derive(Debug)]
 struct Waits {
     all: Times,
-    /// Those in which the leader was the controller too.
+    /// The rounds in which the leader was also the controller.
     of_controller: Times,
-    /// Messages that were not taken meanwhile.
+    /// Number of publishes that failed during outages.
     refused: u32,
 }
 

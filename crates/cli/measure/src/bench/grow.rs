@@ -1,4 +1,4 @@
-//! One node becomes a cluster, and its topics gain their copies.
+//! Benchmarks growing one node into a cluster, which replicates its existing topics.
 
 use std::time::Instant;
 
@@ -16,14 +16,13 @@ use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, count_bar, some_bytes};
 
-/// Over which topics are made.
+/// Number of connections used to create topics.
 const CONNECTIONS: usize = 16;
 const TOPICS: &str = "grow";
 
-/// Options of `hark bench grow`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct GrowArgs {
-    /// How many nodes there are in the end.
+    /// Final number of nodes.
     #[arg(
         long,
         env = "HARK_BENCH_GROW_NODES",
@@ -32,7 +31,7 @@ pub(super) struct GrowArgs {
         value_parser = clap::value_parser!(u16).range(2..=64)
     )]
     nodes: u16,
-    /// How many topics the first node holds.
+    /// Number of topics on the first node.
     #[arg(
         long,
         env = "HARK_BENCH_GROW_TOPICS",
@@ -41,7 +40,7 @@ pub(super) struct GrowArgs {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     topics: u32,
-    /// How much is in them, all together.
+    /// Total size of the topics.
     #[arg(
         long,
         env = "HARK_BENCH_GROW_BYTES",
@@ -52,8 +51,7 @@ pub(super) struct GrowArgs {
     bytes: Size,
 }
 
-/// Measures from the start of the other nodes until every topic has all its copies in sync, while messages are
-/// published to the first node.
+/// Measures the time from starting the new nodes until all replicas are in sync, while publishing to the first node.
 pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
@@ -105,7 +103,7 @@ async fn all_whole(cluster: &Cluster, topics: u32) -> Outcome {
     Ok(())
 }
 
-/// One message after the other.
+/// Results of the publishes during replication.
 #[derive(Debug)]
 struct Writes {
     times: Times,
@@ -113,7 +111,7 @@ struct Writes {
 }
 
 impl Writes {
-    /// To the topics in turn, without end.
+    /// Publishes one message at a time, round-robin over the topics, forever.
     async fn go_on(&mut self, address: std::net::SocketAddr, topics: u32) -> Outcome {
         let mut connection = Connection::open(address).await?;
         for topic in (0..topics).cycle() {
@@ -130,7 +128,7 @@ impl Writes {
     }
 }
 
-/// Of the topic with this number, as [`make_topics`] names it.
+/// Returns the name that [`make_topics`] gives to this topic number.
 fn name(topic: u32) -> String {
     format!("{TOPICS}-{topic}")
 }

@@ -1,4 +1,4 @@
-//! NDJSON over HTTP.
+//! Benchmarks publishing NDJSON over HTTP.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,13 +19,12 @@ use super::produce::{Load, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, some_bytes};
 
-/// Messages of one request.
+/// Messages per request.
 const LINES: usize = 1024;
 
-/// Options of `hark bench http`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct HttpArgs {
-    /// How many bytes of messages, of 1 KB each.
+    /// Total size of the 1 KB messages to publish.
     #[arg(
         long,
         env = "HARK_BENCH_HTTP_BYTES",
@@ -34,7 +33,7 @@ pub(super) struct HttpArgs {
         value_parser = some_bytes
     )]
     bytes: Size,
-    /// Connections at once.
+    /// Number of concurrent connections.
     #[arg(
         long,
         env = "HARK_BENCH_HTTP_CONNECTIONS",
@@ -54,17 +53,16 @@ pub(super) struct HttpArgs {
     partitions: u32,
 }
 
-/// What is published, and how.
+/// Parameters of a bulk publish.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Flood<'a> {
     pub topic: &'a str,
-    /// Of messages, of 1 KB each.
+    /// Total size of the 1 KB messages.
     pub bytes: u64,
-    /// At once.
     pub connections: u32,
 }
 
-/// Measures: against the server that was named, or a node started for it.
+/// Runs against `--server` if given, or else against a new node.
 pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let in_process = in_process(session, args).await?;
@@ -92,7 +90,7 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
     Ok(())
 }
 
-/// The same amount without HTTP, to compare with.
+/// Measures the same volume without HTTP, as a baseline.
 async fn in_process(session: &Session, args: &HttpArgs) -> Outcome<f64> {
     let scratch = Scratch::new(&session.dir)?;
     let broker = node::standalone_broker(scratch.path()).await?;
@@ -111,7 +109,7 @@ async fn in_process(session: &Session, args: &HttpArgs) -> Outcome<f64> {
     Ok(rates.mean)
 }
 
-/// Publishes; bytes of messages per second.
+/// Publishes the messages and returns the payload rate in bytes per second.
 pub(super) async fn publish(address: std::net::SocketAddr, flood: Flood<'_>) -> Outcome<f64> {
     let publish = batch(flood.topic, LINES);
     let per_request = (LINES * RECORD_BYTES) as u64;
@@ -135,7 +133,7 @@ pub(super) async fn publish(address: std::net::SocketAddr, flood: Flood<'_>) -> 
     Ok((requests * per_request) as f64 / started.elapsed().as_secs_f64())
 }
 
-/// A request with this number of 1 KB messages, as NDJSON.
+/// Builds an NDJSON request with this number of 1 KB messages.
 pub(super) fn batch(topic: &str, messages: usize) -> Bytes {
     let line = format!("{{\"message\":\"{}\"}}\n", "m".repeat(RECORD_BYTES));
     let target = format!("/topics/{topic}/records");
@@ -143,7 +141,7 @@ pub(super) fn batch(topic: &str, messages: usize) -> Bytes {
     request("POST", &target, "application/x-ndjson", body.as_bytes())
 }
 
-/// One connection; how many requests it sent.
+/// Sends requests on one connection until `left` is zero. Returns the number sent.
 async fn publisher(
     address: std::net::SocketAddr,
     publish: Bytes,
@@ -173,7 +171,7 @@ async fn address_of(server: &UrlText) -> Outcome<std::net::SocketAddr> {
         .trim_matches(['[', ']'])
         .to_owned();
     let port = url.port_or_known_default().ok_or_else(wrong)?;
-    // Of the addresses of a name, the node may listen on only one.
+    // Connect to find the right address: the name may resolve to several, and the node may listen on only one.
     let connected = tokio::net::TcpStream::connect((host, port)).await;
     let address = connected.and_then(|stream| stream.peer_addr());
     address.while_doing(format!("connect to {server}"))

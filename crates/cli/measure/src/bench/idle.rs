@@ -1,4 +1,4 @@
-//! Many idle long polls on one node, and one publish that wakes them all.
+//! Benchmarks many idle long polls on one node, and waking them all with one publish.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -14,15 +14,14 @@ use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
-/// Polls that connect at the same time, so that the node's accept queue is not overrun.
+/// Limit on concurrent connection attempts, so that the node's accept queue does not overflow.
 const CONNECTING_AT_ONCE: usize = 200;
-/// How long until all polls wait.
+/// Time allowed for all polls to start waiting, and for each to wake.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Options of `hark bench idle`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct IdleArgs {
-    /// How many long polls.
+    /// Number of long polls.
     #[arg(
         long,
         env = "HARK_BENCH_IDLE_COUNT",
@@ -31,7 +30,7 @@ pub(super) struct IdleArgs {
         value_parser = at_least_one::<u32>()
     )]
     count: u32,
-    /// How many publishes, each to all of them.
+    /// Number of publishes; each wakes all polls.
     #[arg(
         long,
         env = "HARK_BENCH_IDLE_ROUNDS",
@@ -42,13 +41,12 @@ pub(super) struct IdleArgs {
     rounds: u32,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     check_files(args.count)?;
     let scratch = Scratch::new(&session.dir)?;
     let node = nodes::single(scratch.path()).await?;
     nodes::create_topic(&node, "idle", 1).await?;
-    // One poll and one publish, so that what is made on first use is there before it is counted.
+    // Publish once first, so that lazily allocated memory is not attributed to the polls.
     let mut publisher = Connection::open(node.http).await?;
     wake(&mut publisher).await?;
     let before = nodes::resident_bytes(&node)?;
@@ -75,7 +73,7 @@ pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
                 .ok_or_else(|| Failure::failed("a poll failed"))?;
             times.note(at.saturating_duration_since(started));
         }
-        // The pollers hold `rounds`, so somebody listens.
+        // Cannot fail: the pollers hold receivers.
         let _ = round.send(());
     }
     pollers.iter().for_each(tokio::task::JoinHandle::abort);
@@ -118,8 +116,8 @@ async fn connect_all(
     Ok(pollers)
 }
 
-/// Polls once a round. The next poll begins when all have their answer: else the polls of those who
-/// were served first would compete with the answers of those who were not, on the same processors.
+/// Polls once per round. The next round starts only after all pollers have a response, so that new polls do not compete
+/// for CPU with pending responses.
 async fn poll_rounds(
     connection: &mut Connection,
     arrived: &mpsc::UnboundedSender<Instant>,
@@ -154,7 +152,7 @@ async fn wait_until_all_wait(node: &Node, count: u32) -> Outcome {
     Ok(())
 }
 
-/// Both this process and the node, which inherits the limit, need a file for every poll.
+/// Raises the open file limit, which the node inherits. Both processes need one descriptor per poll.
 fn check_files(count: u32) -> Outcome {
     let wanted = u64::from(count) + 256;
     if node::open_files::raise_limit() >= wanted {

@@ -1,4 +1,4 @@
-//! Single publishes over one connection, alone or beside another client.
+//! Benchmarks single-message publish latency on one connection, optionally with background load.
 
 mod delivery;
 mod disk;
@@ -30,19 +30,18 @@ use super::report::{Report, Times};
 use super::scratch::Scratch;
 use super::{Session, at_least_one};
 
-/// Not measured, beside those that are: the first ones find everything cold.
+/// Extra, unmeasured messages that warm up caches, as a percentage of `--count`.
 const WARM_UP_PERCENT: u32 = 10;
-/// Between two messages beside another client, unless set.
+/// Default interval between messages with `--beside`.
 const EVERY_BESIDE: Duration = Duration::from_millis(5);
-/// A client below this part of its rate is another load than was asked for.
+/// A client that achieves less than this fraction of its target rate triggers a warning.
 const RATE_MIN: f64 = 0.95;
 const TOPIC: &str = "latency";
 const OTHER_TOPIC: &str = "beside";
 
-/// Options of `hark bench latency`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct LatencyArgs {
-    /// How many messages of 1 KB.
+    /// Number of 1 KB messages.
     #[arg(
         long,
         env = "HARK_BENCH_LATENCY_COUNT",
@@ -55,7 +54,7 @@ pub(super) struct LatencyArgs {
     /// an earlier one waits is timed from when it was due.
     #[arg(long, env = "HARK_BENCH_LATENCY_EVERY", value_name = "DURATION")]
     every: Option<Span>,
-    /// Bytes per second that another client publishes to another topic meanwhile, such as 20MB.
+    /// Background load in bytes per second, such as 20MB, published to another topic.
     #[arg(
         long,
         env = "HARK_BENCH_LATENCY_BESIDE",
@@ -88,12 +87,11 @@ pub(super) struct LatencyArgs {
         default_value = "log"
     )]
     store: Engine,
-    /// Also measure how long each message takes to a reader.
+    /// Also measure the latency from publish to delivery.
     #[arg(long, env = "HARK_BENCH_LATENCY_DELIVERY", value_parser = clap::builder::BoolishValueParser::new())]
     delivery: bool,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let cluster = start(scratch.path(), args).await?;
@@ -144,7 +142,6 @@ impl LatencyArgs {
     }
 }
 
-/// Starts the cluster, or the one node.
 async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Cluster> {
     let store = format!("--store={}", args.store.name());
     let mut cluster = nodes::cluster(dir, args.nodes)?;
@@ -155,7 +152,7 @@ async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Cluster> {
     Ok(cluster)
 }
 
-/// Makes a topic; where to publish to it. That is its leader, if it has one.
+/// Creates a topic and returns the address to publish to: its leader, or any node for a gossip topic.
 async fn make_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<SocketAddr> {
     let node = cluster.any()?;
     if mode == ModeArg::Gossip {
@@ -169,7 +166,7 @@ async fn make_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<Soc
     Ok(cluster.nth(leader)?.http)
 }
 
-/// What the other client did meanwhile, and whether that was the load that was asked for.
+/// Reports the background client's rate, and warns if it missed its target.
 fn tell_rate(report: &mut Report, rate: f64, wanted: Size) {
     let share = rate / wanted.0 as f64;
     let mut beside = format!("{:.0} % of {}", 100.0 * share, super::rate(wanted.0 as f64));

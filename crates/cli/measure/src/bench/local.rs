@@ -1,4 +1,4 @@
-//! A broker in this process, on the log engine, as `hark serve` puts it together.
+//! Creates topics and batches for the in-process benchmarks.
 
 use broker::{Broker, NewTopic};
 use bytes::Bytes;
@@ -8,10 +8,9 @@ use wire::{Batch, BatchBuilder};
 
 use super::machine::noise;
 
-/// Bytes of one record's value.
+/// Size of each record's value.
 pub(super) const RECORD_BYTES: usize = 1024;
 
-/// Makes a topic.
 pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outcome<TopicName> {
     let name: TopicName = name.parse().while_doing("name a topic")?;
     let topic = NewTopic {
@@ -25,7 +24,7 @@ pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outco
     Ok(name)
 }
 
-/// A batch of this many records of 1 KB.
+/// Builds a batch of 1 KB records.
 pub(super) fn batch(records: usize) -> Outcome<Batch> {
     let value = Bytes::from(noise(RECORD_BYTES));
     let record = Record {

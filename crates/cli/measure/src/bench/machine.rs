@@ -1,4 +1,4 @@
-//! What this machine can do at most: the measure for all else.
+//! Measures the machine's disk and memory speed, as a baseline for the other benchmarks.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -13,11 +13,10 @@ use super::scratch::Scratch;
 
 const LARGE: usize = 1 << 20;
 const SMALL: usize = 4096;
-/// Written once before it is measured, so that the measured writes change no file's size.
+/// Size of the test file. It is written once in advance, so that measured writes do not grow it.
 const FILE_BYTES: usize = 64 << 20;
 const COPY_BYTES: usize = 64 << 20;
 
-/// The limits.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     /// Bytes per second of 1 MiB writes, each followed by `fdatasync`.
@@ -28,7 +27,7 @@ pub(super) struct Limits {
     pub memory_copy: f64,
 }
 
-/// Measures each for this long, in a fresh file in `dir`. Can be dropped between any two samples.
+/// Measures the baseline in a temporary file under `dir`. Yields between samples, so it can be cancelled.
 pub(super) async fn measure(dir: &Path, time: Duration) -> Outcome<Limits> {
     let scratch = Scratch::new(dir)?;
     let file = prewritten(scratch.path(), FILE_BYTES).while_doing("measure the disk")?;
@@ -41,8 +40,8 @@ pub(super) async fn measure(dir: &Path, time: Duration) -> Outcome<Limits> {
     })
 }
 
-/// Small synced writes taken one by one, at the same time as what is compared with them: disks change
-/// their mind within seconds.
+/// A source of 4 KiB fsync samples. Disk latency varies from second to second, so samples must be taken during the
+/// benchmark that they are compared with.
 #[derive(Debug)]
 pub(super) struct SmallWrites {
     file: File,
@@ -54,7 +53,7 @@ pub(super) struct SmallWrites {
 impl SmallWrites {
     const BYTES: usize = 16 << 20;
 
-    /// A fresh file in `dir`.
+    /// Creates a temporary file under `dir`.
     pub(super) fn new(dir: &Path) -> Outcome<Self> {
         let scratch = Scratch::new(dir)?;
         let file = prewritten(scratch.path(), Self::BYTES).while_doing("measure the disk")?;
@@ -66,7 +65,7 @@ impl SmallWrites {
         })
     }
 
-    /// How long the next one takes.
+    /// Times one write and its sync.
     pub(super) fn sample(&mut self) -> Outcome<Duration> {
         let time = small_write(&self.file, &self.block, self.at % Self::BYTES);
         self.at += SMALL;
@@ -126,7 +125,7 @@ fn small_write(file: &File, block: &[u8], at: usize) -> std::io::Result<Duration
 async fn memory(time: Duration) -> f64 {
     let from = vec![0x5a; COPY_BYTES];
     let mut to = vec![0; COPY_BYTES];
-    // The first copy only brings the pages in.
+    // Fault the pages in before timing.
     to.copy_from_slice(&from);
     let started = Instant::now();
     let mut copied = 0_usize;
@@ -139,7 +138,7 @@ async fn memory(time: Duration) -> f64 {
     copied as f64 / started.elapsed().as_secs_f64()
 }
 
-/// Bytes that no disk compresses: xorshift from a fixed seed.
+/// Returns incompressible bytes, from xorshift with a fixed seed.
 pub(super) fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = || {

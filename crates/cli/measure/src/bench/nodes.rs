@@ -1,4 +1,4 @@
-//! Nodes in processes of their own, as a user runs them.
+//! Runs benchmark nodes as child processes.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use terminal::exit::{Failure, Outcome};
 
 use super::connection::{Connection, request};
 
-/// A cluster that does not run yet.
+/// Configures a cluster without starting it.
 pub(super) fn cluster(dir: &Path, count: u16) -> Outcome<Cluster> {
     let addresses = free_addresses(2 * usize::from(count))?;
     let mut cluster = Cluster { nodes: Vec::new() };
@@ -21,14 +21,14 @@ pub(super) fn cluster(dir: &Path, count: u16) -> Outcome<Cluster> {
     Ok(cluster)
 }
 
-/// A single node that is ready.
+/// Starts a single node and waits until it is ready.
 pub(super) async fn single(dir: &Path) -> Outcome<Node> {
     let mut node = cluster(dir, 1)?.nodes.remove(0);
     node.up().await?;
     Ok(node)
 }
 
-/// Creates a topic, however long that takes.
+/// Creates a topic, with no timeout.
 pub(super) async fn create_topic(node: &Node, name: &str, partitions: u32) -> Outcome {
     let target = format!("/admin/topics?name={name}&partitions={partitions}");
     let create = request("POST", &target, "application/json", b"");
@@ -36,7 +36,6 @@ pub(super) async fn create_topic(node: &Node, name: &str, partitions: u32) -> Ou
     connection.exchange(&create).await.map(drop)
 }
 
-/// The memory of a node in bytes.
 pub(super) fn resident_bytes(node: &Node) -> Outcome<u64> {
     let memory = system::os::NATIVE.process_memory(node.process()?.0.id());
     let memory = memory.ok_or_else(|| Failure::failed("cannot read the node's memory use"))?;

@@ -1,4 +1,4 @@
-//! The same small batches to one partition and evenly to many.
+//! Compares the throughput of small batches on one partition and on many.
 
 use clap::Args;
 use terminal::exit::Outcome;
@@ -8,14 +8,12 @@ use super::produce::{Load, Rates, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, local, some_bytes};
 
-/// Written before the clock starts, so that the journal's ring has grown to its size: what is asked is
-/// the rate that lasts.
+/// Unmeasured writes that grow the journal ring to full size, so that the result is the steady-state rate.
 const WARM_UP_BYTES: u64 = 1 << 30;
 
-/// Options of `hark bench partitions`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct PartitionsArgs {
-    /// How much to write, to one and then to many.
+    /// Amount of data to write in each of the two runs.
     #[arg(
         long,
         env = "HARK_BENCH_PARTITIONS_BYTES",
@@ -53,7 +51,6 @@ pub(super) struct PartitionsArgs {
     in_flight: usize,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &PartitionsArgs) -> Outcome {
     let one = write_to(session, args, 1).await?;
     let many = write_to(session, args, args.many).await?;
@@ -77,11 +74,11 @@ async fn write_to(session: &Session, args: &PartitionsArgs, partitions: u32) -> 
         batches,
         in_flight: args.in_flight,
     };
-    // Every partition's first batch makes a directory and a file, which is not what is asked; a
-    // close waits until they are made.
+    // Each partition's first batch creates a directory and a file. Keep that out of the measurement: `close` waits for
+    // it.
     produce(&broker, load(u64::from(partitions)), "make the files").await?;
     broker.close().await;
-    // It holds the directory until it is gone.
+    // Releases the directory lock.
     drop(broker);
     let broker = node::standalone_broker(scratch.path()).await?;
     produce(&broker, load(WARM_UP_BYTES.div_ceil(size)), "warm up").await?;

@@ -1,4 +1,4 @@
-//! Produce in process.
+//! Benchmarks in-process produce throughput.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,13 +18,12 @@ use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, some_bytes};
 
-/// The parts of a run whose slowest is told: a rate that is not held shows there.
+/// A run is split into this many parts. The slowest part shows whether the rate was sustained.
 const PARTS: u64 = 10;
 
-/// Options of `hark bench produce`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ProduceArgs {
-    /// How much to write.
+    /// Amount of data to write.
     #[arg(
         long,
         env = "HARK_BENCH_PRODUCE_BYTES",
@@ -53,7 +52,6 @@ pub(super) struct ProduceArgs {
     in_flight: usize,
 }
 
-/// What to write, and how.
 #[derive(Debug, Clone)]
 pub(super) struct Load {
     pub topic: TopicName,
@@ -63,18 +61,17 @@ pub(super) struct Load {
     pub in_flight: usize,
 }
 
-/// How fast it went.
+/// The results of a produce run.
 #[derive(Debug)]
 pub(super) struct Rates {
-    /// Bytes per second over all.
+    /// Bytes per second over the whole run.
     pub mean: f64,
-    /// Of the slowest tenth.
+    /// Bytes per second in the slowest tenth of the run.
     pub slowest: f64,
-    /// How long each batch waited for its acknowledgement.
+    /// Acknowledgement latency per batch.
     pub times: Times,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let broker = node::standalone_broker(scratch.path()).await?;
@@ -128,7 +125,7 @@ fn all_together(wait: &Wait) -> String {
     format!("{count} waits, together {:.2} s", total.as_secs_f64())
 }
 
-/// Appends the batches, from one task per core, each waiting for nothing but its own.
+/// Appends the batches from one task per core. Each task has its own share of the in-flight limit.
 pub(super) async fn produce(broker: &Broker, load: Load, what: &str) -> Outcome<Rates> {
     let bytes = load.batches * load.batch.bytes().len() as u64;
     let bar = byte_bar(what, bytes);
@@ -188,7 +185,7 @@ async fn work(
     Ok(times)
 }
 
-/// When each tenth was done.
+/// Completion times of each tenth of a run.
 #[derive(Debug)]
 struct Pace {
     started: Instant,

@@ -1,4 +1,4 @@
-//! What was measured, as a table and as JSON.
+//! Benchmark results, as a table or as JSON.
 
 use std::time::Duration;
 
@@ -9,30 +9,27 @@ use terminal::output::Table;
 use super::machine::Limits;
 use crate::traffic::micros;
 
-/// The results of one run.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     version: &'static str,
-    /// Numbers of a debug build mean nothing.
+    /// Results from a debug build are meaningless.
     debug_build: bool,
     cores: usize,
     results: Vec<Row>,
 }
 
-/// One result.
 #[derive(Debug, Serialize)]
 struct Row {
     name: String,
-    /// In `unit`.
     value: f64,
     unit: &'static str,
-    /// For people.
+    /// The value formatted for display.
     shown: String,
-    /// What it is to be seen beside.
+    /// A comparison or note.
     beside: String,
 }
 
-/// Microseconds, three digits exact, up to an hour.
+/// A latency histogram in microseconds, with three significant digits and a maximum of one hour.
 #[derive(Debug)]
 pub(crate) struct Times(Histogram<u64>);
 
@@ -54,13 +51,13 @@ impl Report {
         report
     }
 
-    /// A rate in bytes per second.
+    /// Adds a row with a rate.
     pub(super) fn rate(&mut self, name: &str, bytes_per_second: f64, beside: impl Into<String>) {
         let shown = super::rate(bytes_per_second);
         self.push(name, bytes_per_second, "bytes/s", shown, beside);
     }
 
-    /// A time.
+    /// Adds a row with a duration.
     pub(super) fn millis(&mut self, name: &str, millis: f64, beside: impl Into<String>) {
         let shown = if millis < 10.0 {
             format!("{millis:.3} ms")
@@ -70,18 +67,17 @@ impl Report {
         self.push(name, millis, "ms", shown, beside);
     }
 
-    /// A size.
+    /// Adds a row with a size.
     pub(super) fn bytes(&mut self, name: &str, bytes: f64, beside: impl Into<String>) {
         let shown = terminal::units::Size(bytes as u64).to_string();
         self.push(name, bytes, "bytes", shown, beside);
     }
 
-    /// How many there were.
+    /// Adds a row with a count.
     pub(super) fn count(&mut self, name: &str, count: u64) {
         self.push(name, count as f64, "", count.to_string(), "");
     }
 
-    /// The results, aligned.
     pub(super) fn table(&self) -> Table {
         let mut table = Table::new(&["WHAT", "RESULT", "BESIDE"]);
         for row in &self.results {
@@ -110,7 +106,6 @@ impl Report {
 }
 
 impl Times {
-    /// No times yet.
     pub(crate) fn new() -> Self {
         #[expect(
             clippy::unwrap_used,
@@ -119,30 +114,28 @@ impl Times {
         Self(Histogram::new_with_bounds(1, 3_600_000_000, 3).unwrap())
     }
 
-    /// Notes one.
     pub(crate) fn note(&mut self, time: Duration) {
         self.0.saturating_record(micros(time));
     }
 
-    /// Notes one of those that are due at this pace, and those that had to wait for it.
+    /// Records a sample from a fixed-rate schedule, correcting for coordinated omission.
     pub(crate) fn note_paced(&mut self, time: Duration, every: Duration) {
         let time = micros(time).min(self.0.high());
-        // Only a longer time than that could not be noted.
+        // Cannot fail: the value is clamped to the histogram's range.
         let _ = self.0.record_correct(time, micros(every));
     }
 
-    /// Adds those that were noted elsewhere.
+    /// Merges another histogram into this one.
     pub(crate) fn add(&mut self, other: &Self) {
-        // Both have the same bounds, so none is out of range.
+        // Cannot fail: both have the same bounds.
         let _same_bounds = self.0.add(&other.0);
     }
 
-    /// How many were noted.
     pub(crate) fn len(&self) -> u64 {
         self.0.len()
     }
 
-    /// The time that this part of all (0 to 1) does not exceed, in milliseconds.
+    /// Returns a quantile (0 to 1) in milliseconds.
     pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
         self.0.value_at_quantile(quantile) as f64 / 1000.0
     }

@@ -1,4 +1,4 @@
-//! A directory for one measurement.
+//! Temporary directories for benchmarks.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,21 +7,21 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use terminal::exit::{Outcome, While as _};
 use terminal::output::note;
 
-/// A fresh directory, removed with all it holds when dropped.
+/// A directory that is deleted with its contents on drop.
 #[derive(Debug)]
 pub(super) struct Scratch {
     path: PathBuf,
-    /// It is in another one, which is removed once nothing writes any more.
+    /// Set for a nested directory. Failing to delete it is harmless, because the outer one is deleted later.
     is_inner: bool,
 }
 
 impl Scratch {
-    /// The directory for all measurements, in `parent`.
+    /// Creates the top-level directory of a run.
     pub(super) fn outer(parent: &Path) -> Outcome<Self> {
         Self::make(parent, false)
     }
 
-    /// A directory for one measurement, in that for all.
+    /// Creates a directory for one benchmark inside `outer`.
     pub(super) fn new(outer: &Path) -> Outcome<Self> {
         Self::make(outer, true)
     }
@@ -36,7 +36,6 @@ impl Scratch {
         Ok(Self { path, is_inner })
     }
 
-    /// Where it is.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -45,7 +44,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         match fs::remove_dir_all(&self.path) {
-            // A measurement that was interrupted may still write.
+            // An interrupted benchmark may still be writing to an inner directory, so only the outer one warns.
             Err(error) if !self.is_inner => note(&format!(
                 "hark: cannot remove {}: {error}",
                 self.path.display()

@@ -1,4 +1,4 @@
-//! Starting on a large log.
+//! Benchmarks startup time with a large log.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +14,12 @@ use super::nodes;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, some_bytes};
 
-/// How long a node stands idle before its memory is read.
+/// Idle time before a node's memory is sampled.
 const IDLE: Duration = Duration::from_secs(2);
 const TOPIC: &str = "start";
-/// Over which the log is filled.
+/// Number of connections used to fill the log.
 const CONNECTIONS: u32 = 4;
 
-/// Options of `hark bench start`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct StartArgs {
     /// Size of the log.
@@ -41,7 +40,7 @@ pub(super) struct StartArgs {
         value_parser = at_least_one::<u32>()
     )]
     partitions: u32,
-    /// How much to publish before the kill, so that the journal holds something to recover.
+    /// Amount of data to publish before the kill, so that there is a journal to recover.
     #[arg(
         long,
         alias = "unsettled",
@@ -52,7 +51,6 @@ pub(super) struct StartArgs {
     unflushed: Size,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &StartArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let flood = |bytes: &Size| Flood {
@@ -80,7 +78,7 @@ pub(super) async fn run(session: &mut Session, args: &StartArgs) -> Outcome {
     Ok(())
 }
 
-/// Starts a node; how many milliseconds it took until it had handed out a record.
+/// Starts a node and returns the milliseconds until it served its first record.
 async fn start(node: &mut Node) -> Outcome<f64> {
     let started = Instant::now();
     node.up().await?;

@@ -17,47 +17,46 @@ use crate::traffic::message::{checked_size, size_min};
 const COUNT_DEFAULT: u64 = 10_000;
 const RECEIVERS_MAX: i64 = 100;
 
-/// Options of `hark load`.
 #[derive(Debug, Args)]
 pub struct LoadArgs {
-    /// The topic; it is created if it does not exist, and keeps the messages.
+    /// The topic; it is created if needed, and is not deleted afterwards.
     #[arg(default_value = "hark-load")]
     pub(super) topic: TopicName,
-    /// Messages of all senders together; without senders, messages that each receiver waits for
-    /// [default: 10000 for senders without --duration].
+    /// Total number of messages to send; without senders, the number that each receiver waits for [default: 10000 for
+    /// senders without --duration].
     #[arg(long, short = 'n', env = "HARK_LOAD_COUNT", value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// Stop after this time.
     #[arg(long, short, env = "HARK_LOAD_DURATION", value_name = "DURATION")]
     pub(super) duration: Option<Span>,
-    /// Senders at once. The first uses the first server of --server; the others are spread over the
-    /// rest, or over all nodes if it names one. With 0 the command only receives.
+    /// Number of senders. The first uses the first server of --server; the others are spread over the rest, or over all
+    /// nodes if it names one. With 0 the command only receives.
     #[arg(long, short, env = "HARK_LOAD_SENDERS", value_name = "N", default_value_t = 1,
           value_parser = value_parser!(u32).range(..=i64::from(SENDERS_MAX)))]
     pub(super) senders: u32,
-    /// Let all senders and receivers use the server of --server, also if it names only one.
+    /// Connect only to the servers of --server, even if it names just one.
     #[arg(long, env = "HARK_LOAD_NO_SPREAD", value_parser = BoolishValueParser::new())]
     pub(super) no_spread: bool,
-    /// Receivers at once, each of which reads all messages.
+    /// Number of receivers; each reads all messages.
     #[arg(long, env = "HARK_LOAD_RECEIVERS", value_name = "N", default_value_t = 1,
           value_parser = value_parser!(u32).range(..=RECEIVERS_MAX))]
     pub(super) receivers: u32,
-    /// Messages per second of all senders together [default: as many as the cluster takes].
+    /// Total messages per second [default: as fast as the cluster accepts them].
     #[arg(long, short, env = "HARK_LOAD_RATE", value_name = "N", value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Size of a message [default: 100B more than --message].
     #[arg(long, env = "HARK_LOAD_SIZE", value_name = "SIZE")]
     size: Option<Size>,
-    /// Text of each message, behind its sender, counter and time.
+    /// Text of each message, after its sender, counter and time.
     #[arg(long, short, env = "HARK_LOAD_MESSAGE", value_name = "TEXT")]
     pub(super) message: Option<String>,
     /// Key of all messages [default: keys that reach all partitions].
     #[arg(long, short, env = "HARK_LOAD_KEY", value_parser = NonEmptyStringValueParser::new())]
     pub(super) key: Option<String>,
-    /// Who must have a message on disk, as for `hark pub`.
+    /// Acknowledgement level, as for `hark pub`.
     #[arg(long, env = "HARK_LOAD_ACKS", value_name = "ACKS")]
     pub(super) acks: Option<Acks>,
-    /// Where the receivers start.
+    /// Start position of the receivers.
     #[arg(
         long,
         short,
@@ -66,7 +65,7 @@ pub struct LoadArgs {
         default_value = "latest"
     )]
     pub(super) from: Start,
-    /// Write what happens to this file, for `hark analyze`.
+    /// Write an event log to this file, for `hark analyze`.
     #[arg(long, env = "HARK_LOAD_LOG", value_name = "FILE")]
     pub(super) log: Option<PathBuf>,
 }
@@ -75,8 +74,8 @@ pub struct LoadArgs {
 pub(super) enum Start {
     /// At new messages
     Latest,
-    /// At the first message; they measure no latency, and without senders, --count and --duration
-    /// they end at the last one
+    /// At the first message; receivers measure no latency and, without senders, --count and --duration, stop at the
+    /// last message
     Earliest,
 }
 
@@ -100,13 +99,13 @@ impl LoadArgs {
         checked_size(self.size.unwrap_or(least), text)
     }
 
-    /// After how many messages the run ends.
+    /// Returns the run's message limit, if any.
     pub(super) fn count(&self) -> Option<u64> {
         let has_no_end = self.duration.is_none() && self.senders > 0;
         self.count.or_else(|| has_no_end.then_some(COUNT_DEFAULT))
     }
 
-    /// How many of them this sender makes.
+    /// Returns one sender's share of the message limit.
     pub(super) fn share(&self, sender: u32) -> u64 {
         let (sender, all) = (u64::from(sender), u64::from(self.senders));
         self.count().map_or(u64::MAX, |count| {
@@ -114,14 +113,14 @@ impl LoadArgs {
         })
     }
 
-    /// Between two messages of one sender.
+    /// Returns the interval between one sender's messages, or zero for no rate limit.
     pub(super) fn interval(&self) -> Duration {
         self.rate.map_or(Duration::ZERO, |rate| {
             Duration::from_secs(self.senders.into()) / rate
         })
     }
 
-    /// For a person.
+    /// Describes the options for the report.
     pub(super) fn setup(&self) -> Outcome<String> {
         let (sends, size) = (self.senders > 0, Size(self.size()? as u64));
         let parts = [

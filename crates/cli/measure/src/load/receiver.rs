@@ -1,4 +1,4 @@
-//! A receiver of `hark load`: it follows the topic, and logs what comes.
+//! A receiver of `hark load`, which follows the topic and logs each message.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::traffic::message::Series;
 use crate::traffic::nodes::{self, Node};
 use crate::traffic::receive::{self, PAUSE, POLL_WAIT, RECORDS_PER_POLL, SILENCE_MAX};
 
-/// An answer of this size may have been cut short.
+/// A response of this size may have hit the server's size limit.
 const FULL_BYTES: usize = 1 << 20;
 
 pub(super) struct Receiver<'a> {
@@ -23,18 +23,18 @@ pub(super) struct Receiver<'a> {
     id: u32,
     client: Client,
     cursor: String,
-    /// One past the highest number that came, in each series of its own run.
+    /// One past the highest number received, for each series of this run.
     ends: BTreeMap<Series, u64>,
-    /// Messages of all runs.
+    /// Messages received, including those of other runs.
     count: u64,
-    /// Whether the last answer had all that there was.
+    /// Set if the last response reached the end of the topic.
     has_caught_up: bool,
-    /// When it last came closer to its end.
+    /// The last time that the receiver made progress.
     moved: Instant,
 }
 
 impl<'a> Receiver<'a> {
-    /// Takes its place in the topic, through the node whose turn it is.
+    /// Fixes the start position with an initial poll through node number `turn`.
     pub(super) async fn begin(run: &'a Run, id: u32, nodes: &[Node], turn: usize) -> Outcome<Self> {
         let (node, client) = nodes::beginning_at(nodes, turn)?;
         let (from, duty) = match run.args.from {
@@ -64,14 +64,14 @@ impl<'a> Receiver<'a> {
         Ok(receiver)
     }
 
-    /// Reads until the run is over and it has everything, or nothing more comes.
+    /// Reads until the run is over and either all messages have arrived or the topic stays silent.
     pub(super) async fn receive(mut self) -> Outcome {
         loop {
             let (is_over, asked) = (self.is_over(), self.run.traffic.now());
             if !is_over {
                 self.moved = Instant::now();
             }
-            // The senders may finish while it waits.
+            // Keep long polls short, because the senders may finish during one.
             let wait = if is_over { PAUSE } else { POLL_WAIT / 2 };
             let request =
                 receive::poll(&self.run.traffic.topic, wait).query("cursor", &self.cursor);
@@ -108,7 +108,7 @@ impl<'a> Receiver<'a> {
             .iter()
             .filter_map(|it| Some(it.message.as_ref()?.len()));
         let is_full = records.len() >= RECORDS_PER_POLL || bytes.sum::<usize>() >= FULL_BYTES;
-        // What lies in the past may come in small answers, and some of it only after a wait.
+        // When reading old records, a short response does not imply the end, and neither does an empty initial poll.
         let is_empty = records.is_empty() && !self.cursor.is_empty();
         self.has_caught_up = answer.unavailable.is_empty() && (is_empty || is_timed && !is_full);
         if is_full {
@@ -129,7 +129,7 @@ impl<'a> Receiver<'a> {
         }
     }
 
-    /// Whether it waits for nothing but what has been published.
+    /// Returns whether the run is over, so that the receiver only has to drain the topic.
     fn is_over(&self) -> bool {
         let (args, traffic) = (&self.run.args, &self.run.traffic);
         match (args.senders, args.count(), args.duration) {
@@ -140,7 +140,7 @@ impl<'a> Receiver<'a> {
         }
     }
 
-    /// Whether the last messages of its own run have come.
+    /// Returns whether the last acknowledged message of each of this run's series has arrived.
     fn has_own(&self) -> bool {
         let ends = self.run.ends.borrow();
         ends.iter()

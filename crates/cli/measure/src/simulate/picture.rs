@@ -1,4 +1,4 @@
-//! A picture of how a message spread: a ring for each hop, and a line from each node to its sender.
+//! Draws how a message spread: one ring per hop, and a line from each node to its sender.
 
 use std::f64::consts::TAU;
 use std::fmt::Write as _;
@@ -8,13 +8,12 @@ use overlay::Peer;
 use overlay::swarm::{Outcome, Swarm};
 
 const SIZE: f64 = 1_000.0;
-/// From the middle to the outermost ring.
+/// Radius of the outermost ring.
 const RADIUS: f64 = 440.0;
 
-/// A place in the picture.
 type Point = (f64, f64);
 
-/// The picture as SVG.
+/// Renders the picture as SVG.
 pub(super) fn draw(swarm: &Swarm, origin: Peer, spread: &Outcome) -> String {
     let count = spread.paths.len();
     let hops = spread.hops_max();
@@ -74,7 +73,7 @@ pub(super) fn draw(swarm: &Swarm, origin: Peer, spread: &Outcome) -> String {
 }
 
 fn line(svg: &mut String, text: &str) {
-    // Writing to a text does not fail.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(svg, "{text}");
 }
 
@@ -83,7 +82,7 @@ fn hops_of(spread: &Outcome, peer: Peer) -> Option<u32> {
     path.map(|(_, hops)| hops)
 }
 
-/// From blue for the first to red for the last.
+/// Returns a colour for the delivery time, from blue (first) to red (last).
 fn colour(spread: &Outcome, peer: Peer, last: Duration) -> String {
     let at = usize::try_from(peer.0).ok();
     let at = at.and_then(|at| *spread.reached.get(at)?).unwrap_or(last);

@@ -1,4 +1,4 @@
-//! The file of `--log`.
+//! Writes the `--log` file.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
@@ -8,7 +8,7 @@ use analysis::event::Event;
 use terminal::exit::{Outcome, While as _};
 use terminal::output::note;
 
-/// Takes events, and drops them if no file was asked for. A file that fails does not end the run.
+/// An event log that discards events if there is no file. A write error does not stop the run.
 #[derive(Debug, Default)]
 pub(crate) struct Log(Option<(PathBuf, io::Result<BufWriter<File>>)>);
 
@@ -37,7 +37,7 @@ impl Log {
         }
     }
 
-    /// Fails if the file lacks events.
+    /// Flushes the log. Fails if any event could not be written.
     pub(crate) fn finish(self) -> Outcome {
         let Some((path, file)) = self.0 else {
             return Ok(());
@@ -47,7 +47,7 @@ impl Log {
     }
 }
 
-/// Only the many events about messages wait in the buffer.
+/// Writes one event. Frequent per-message events are buffered, and all others are flushed immediately.
 fn write_line(file: &mut BufWriter<File>, event: &Event) -> io::Result<()> {
     serde_json::to_writer(&mut *file, event)?;
     file.write_all(b"\n")?;

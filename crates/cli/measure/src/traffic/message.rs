@@ -1,12 +1,12 @@
-//! The messages of a run: each says who wrote it and which one it is, and carries its own checksum.
+//! Self-describing test messages, each with its writer, sequence number and checksum.
 //!
 //! ```text
 //! hark-test 5f1c09ae w3 p5 n1234 t1798261270123456 qmxtrw…5d0e91c2
-//!           run      writer, partition, number there, microseconds since 1970, the user's text, filler, CRC-32C
+//!           run      writer, partition, sequence number, Unix microseconds, the user's text, filler, CRC-32C
 //! ```
 //!
-//! The checksum covers the key, too. Numbers count from 0 for each writer and partition, so that a reader
-//! needs to remember only the next one.
+//! The checksum also covers the key. Sequence numbers start at 0 for each writer and partition, so a reader only has to
+//! track the next expected number.
 
 use std::io::Write as _;
 
@@ -17,14 +17,14 @@ use terminal::exit::{Failure, Outcome};
 use terminal::time::timestamp;
 use terminal::units::Size;
 
-/// Smallest message: its fields fit in this.
+/// The minimum message size, which fits all header fields.
 const SIZE_MIN: usize = 100;
-/// Largest message: a topic takes batches of 1 MiB unless it says otherwise.
+/// The maximum message size, safely below a topic's default batch limit of 1 MiB.
 const SIZE_MAX: usize = 512 * 1024;
 
 const MAGIC: &str = "hark-test";
 const CHECKSUM_DIGITS: usize = 8;
-/// Messages begin at this many places of the filler, so that neighbours differ.
+/// Number of start offsets into the filler, so that consecutive messages differ.
 const FILLER_PLACES: usize = 64;
 
 /// The messages of one writer in one partition.
@@ -34,23 +34,23 @@ pub(crate) struct Series {
     pub partition: u32,
 }
 
-/// What a message says of itself.
+/// The header fields of a test message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Message {
     pub series: Series,
-    /// Its place in the series, from 0.
+    /// The sequence number within the series, from 0.
     pub number: u64,
-    /// Creation time, in microseconds since 1970.
+    /// Creation time, in microseconds since the Unix epoch.
     pub micros: u64,
 }
 
-/// What the messages of one run have in common.
+/// Builds and parses the messages of one run.
 #[derive(Debug)]
 pub(crate) struct Shape {
     pub run: u32,
-    /// The key of all messages. Without it keys vary, so that all partitions get some.
+    /// A fixed key for all messages. If `None`, keys vary to reach all partitions.
     pub key: Option<String>,
-    /// What all messages say.
+    /// The user's text, included in every message.
     pub text: String,
     partitions: u32,
     size: usize,
@@ -59,7 +59,7 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Messages of `size` bytes for a topic of this many partitions. `run` tells them from others.
+    /// Creates a template for messages of `size` bytes. `run` distinguishes them from those of other runs.
     pub(crate) fn new(run: u32, partitions: u32, size: usize) -> Self {
         let letter = |at: usize| {
             let hash = wire::murmur2(&(at as u64).to_le_bytes()).cast_unsigned();
@@ -71,24 +71,23 @@ impl Shape {
             text: String::new(),
             partitions,
             size,
-            // With few keys some partitions would get nothing.
+            // Use several keys per partition, so that hashing is unlikely to leave a partition empty.
             keys: 8 * u64::from(partitions.max(4)),
             filler: (0..size + FILLER_PLACES).map(letter).collect(),
         }
     }
 
-    /// The key of a writer's message, counted over all partitions.
+    /// Returns the key of a writer's `count`-th message, counted across partitions.
     pub(crate) fn key(&self, writer: u32, count: u64) -> String {
         let varied = || format!("w{writer}-k{}", count % self.keys);
         self.key.clone().unwrap_or_else(varied)
     }
 
-    /// Where a key belongs.
     pub(crate) fn partition_of(&self, key: &[u8]) -> PartitionIndex {
         wire::partition_for_key(key, self.partitions)
     }
 
-    /// The record that says this.
+    /// Encodes a message as a record.
     pub(crate) fn record(&self, key: String, message: &Message) -> Record {
         let mut value = Vec::with_capacity(self.size);
         let Message {
@@ -120,14 +119,14 @@ impl Shape {
         }
     }
 
-    /// What a record says, if it is of this run and as it was written.
+    /// Parses a record. Returns `None` if it is corrupted or belongs to another run.
     pub(crate) fn read(&self, key: &str, value: &str) -> Option<Message> {
         let (run, message) = read(key, value)?;
         (run == self.run).then_some(message)
     }
 }
 
-/// The bytes of `--size`, if a message can have them beside this text.
+/// Validates `--size` for messages that contain `text`.
 pub(crate) fn checked_size(size: Size, text: &str) -> Outcome<usize> {
     let (bytes, least) = (
         usize::try_from(size.0).unwrap_or(usize::MAX),
@@ -140,12 +139,11 @@ pub(crate) fn checked_size(size: Size, text: &str) -> Outcome<usize> {
         .ok_or_else(|| Failure::usage(why()))
 }
 
-/// Of a message with this text.
 pub(crate) const fn size_min(text: &str) -> usize {
     SIZE_MIN + text.len()
 }
 
-/// The key and the message of a record.
+/// Returns a record's key and value.
 pub(crate) fn texts<'a>(record: &'a RecordAnswer<'_>) -> (&'a str, &'a str) {
     (
         record.key.as_deref().unwrap_or_default(),
@@ -153,14 +151,14 @@ pub(crate) fn texts<'a>(record: &'a RecordAnswer<'_>) -> (&'a str, &'a str) {
     )
 }
 
-/// Whether a message looks like that of a run.
+/// Returns whether `value` starts with the test message prefix.
 pub(crate) fn is_meant(value: &str) -> bool {
     value
         .strip_prefix(MAGIC)
         .is_some_and(|rest| rest.starts_with(' '))
 }
 
-/// The run of a record and what it says, if it is as it was written.
+/// Parses a record into its run id and header. Returns `None` if the checksum or format is wrong.
 pub(crate) fn read(key: &str, value: &str) -> Option<(u32, Message)> {
     let (body, sum) = value.split_at_checked(value.len().checked_sub(CHECKSUM_DIGITS)?)?;
     if u32::from_str_radix(sum, 16).ok()? != checksum(key.as_bytes(), body.as_bytes()) {

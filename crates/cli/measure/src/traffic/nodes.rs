@@ -1,4 +1,4 @@
-//! The nodes of the cluster, each with a client that talks to it alone.
+//! Discovers the cluster's nodes and creates a client pinned to each.
 
 use futures_util::future::join_all;
 use hark_client::url::ServerUrl;
@@ -7,13 +7,11 @@ use http_api::{NodeAnswer, StatusAnswer};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
-/// Nodes that are used, at most.
 const NODES_MAX: usize = 16;
 
-/// One node.
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// For people.
+    /// The display name.
     pub name: String,
     url: ServerUrl,
     pub client: Client,
@@ -33,14 +31,14 @@ impl Node {
     }
 }
 
-/// The servers that a person has named.
+/// Returns the servers given with `--server`.
 pub(crate) fn named(client: &Client) -> Vec<Node> {
     let urls = client.named().into_iter();
     urls.map(|url| Node::new(url.place().to_owned(), url, client))
         .collect()
 }
 
-/// All nodes that are alive and can be reached from here: where they say they are, or else as a person has named them.
+/// Returns the live nodes that are reachable, at their advertised address or at a `--server` address.
 pub(crate) async fn find(client: &Client) -> Outcome<Vec<Node>> {
     let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
     let cluster = &status.cluster;
@@ -57,13 +55,13 @@ pub(crate) async fn find(client: &Client) -> Outcome<Vec<Node>> {
     Ok(nodes)
 }
 
-/// Returns the one named server, at the address that the user gave, and then the other nodes that can be reached.
+/// Returns the first `--server`, at the address that the user gave, followed by the other reachable nodes.
 pub(crate) async fn find_named_first(client: &Client) -> Outcome<Vec<Node>> {
     let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
     let cluster = &status.cluster;
     let named = client.named().into_iter().take(1);
     let named = named.map(|url| Node::new(format!("node {}", cluster.id), url, client));
-    // Runs on several machines begin with different nodes.
+    // Rotate the list, so that runs on different machines start with different nodes.
     let (before, after): (Vec<_>, _) = cluster.nodes.iter().partition(|it| it.id < cluster.id);
     let others = after.into_iter().chain(before);
     let others = others.filter(|node| node.id != cluster.id && node.liveness == "alive");
@@ -90,7 +88,7 @@ async fn reach(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Option<
     None
 }
 
-/// How often each node got a message of a gossiped topic from others since it has started: once is enough.
+/// Returns each node's gossip redundancy since it started: bytes received per new byte. The ideal is 1.
 pub(crate) async fn copies_received(nodes: &[Node]) -> Outcome<Vec<f64>> {
     let mut received = Vec::with_capacity(nodes.len());
     for node in nodes {
@@ -104,7 +102,7 @@ pub(crate) async fn copies_received(nodes: &[Node]) -> Outcome<Vec<f64>> {
     Ok(received)
 }
 
-/// The node whose turn it is, and a client that begins there and knows all others.
+/// Picks a node round-robin, and returns it with a client that starts there and fails over to the others.
 pub(crate) fn beginning_at(nodes: &[Node], turn: usize) -> Outcome<(&Node, Client)> {
     let all = from(nodes, turn % nodes.len().max(1));
     let first = *all
@@ -114,7 +112,7 @@ pub(crate) fn beginning_at(nodes: &[Node], turn: usize) -> Outcome<(&Node, Clien
     Ok((first, first.client.of_servers(urls.collect())))
 }
 
-/// All nodes, beginning with this one.
+/// Returns all nodes, rotated to start at index `first`.
 pub(crate) fn from(nodes: &[Node], first: usize) -> Vec<&Node> {
     let (before, after) = nodes.split_at(first.min(nodes.len()));
     after.iter().chain(before).collect()

@@ -1,4 +1,4 @@
-//! One line that tells a person how a run goes. Nothing is shown where nobody looks.
+//! A one-line progress display, drawn only on a terminal.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 const EVERY: Duration = Duration::from_millis(250);
 
-/// A line that is gone when the run ends, however it ends.
+/// A progress bar that is cleared on drop.
 pub(crate) struct Bar(pub ProgressBar);
 
 impl Bar {
-    /// `position` is the template of its numbers.
+    /// Creates a bar. `position` is the `indicatif` template for its counter.
     pub(crate) fn new(length: Option<u64>, position: &str) -> Self {
         let bar = length.map_or_else(ProgressBar::no_length, ProgressBar::new);
         let picture = length.map_or("{spinner}", |_| "{bar:20}");
@@ -22,7 +22,7 @@ impl Bar {
         Self(bar)
     }
 
-    /// Shows the position and the text of each moment, until it is dropped.
+    /// Updates the bar from `now` periodically, until the future is dropped.
     pub(crate) async fn show(self, now: impl Fn() -> (u64, String)) {
         loop {
             let (position, text) = now();

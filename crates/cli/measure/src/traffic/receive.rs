@@ -1,4 +1,4 @@
-//! What a receiver asks for, and what it logs of an answer.
+//! Builds a receiver's poll requests and converts the responses to log events.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,20 +10,19 @@ use model::TopicName;
 
 use super::message::{self, Series};
 
-/// Records of one answer, at most.
 pub(crate) const RECORDS_PER_POLL: usize = 2_000;
-/// Pause before the next try when no node could answer.
+/// Delay before retrying when no node responded.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
-/// After so much time without anything new, what is missing is lost.
+/// After this long without progress, missing messages count as lost.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How long a poll waits for something new.
+/// The long-poll timeout.
 pub(crate) const POLL_WAIT: Duration = Duration::from_millis(500);
-/// An answer that takes longer is asked for elsewhere.
+/// Response timeout, after which the poll is retried on another node.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// Characters of a strange key or message that are logged.
+/// Number of characters logged from an unrecognised record's key and value.
 const EXAMPLE_CHARACTERS: usize = 200;
 
-/// A poll, still without its place.
+/// Builds a poll request. The caller adds the start position or cursor.
 pub(crate) fn poll(topic: &TopicName, wait: Duration) -> Request {
     Request::get(&["poll"])
         .or_post(&["poll"])
@@ -33,7 +32,7 @@ pub(crate) fn poll(topic: &TopicName, wait: Duration) -> Request {
         .answers_within(ANSWER_MAX)
 }
 
-/// The events of records that came at this time. Those of one series keep their order.
+/// Converts records received at time `at` to events, merging consecutive messages. Order is kept within each series.
 pub(crate) fn events(
     receiver: u32,
     at: u64,

@@ -1,4 +1,4 @@
-//! A sender: an idempotent producer at its own pace. Each batch is sent again until it is answered for.
+//! A rate-limited idempotent producer that retries each batch until it is acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,54 +19,53 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::Traffic;
 use super::message::{Message, Series};
 
-/// A sender pauses while this many bytes wait for their acknowledgement.
+/// A sender pauses while this many bytes are unacknowledged.
 const BYTES_AHEAD_MAX: usize = 8 << 20;
-/// The same without a rate, when all of them would wait in line.
+/// The lower limit used without a rate, where a larger buffer would only add queueing delay.
 const BYTES_AHEAD_UNPACED: usize = 1 << 20;
-/// Messages that a sender makes before others have their turn.
+/// Number of messages that a sender generates before it yields.
 const MESSAGES_PER_TURN: u32 = 1_000;
-/// Batches under way at once, each to another partition.
+/// Maximum batches in flight. Each goes to a different partition.
 const SENDS_MAX: usize = 64;
-/// How long the last batches are sent again after the end.
+/// Time allowed for retries after the run ends.
 const DRAIN: Duration = Duration::from_secs(60);
-/// How long answers to what was sent are waited for after that.
+/// Time allowed for outstanding responses after retries stop.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
-/// One sender.
 struct Sender<'a> {
     run: &'a Traffic,
     id: u32,
-    /// Messages that it is to make, at most.
+    /// Maximum number of messages to send.
     share: u64,
     tell: &'a dyn Fn(&Event),
     producer: &'a Producer<'a>,
     lanes: Batcher,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
-    /// Messages made, over all partitions.
+    /// Messages generated so far, across partitions.
     count: u64,
     sent: BTreeMap<u32, Sent>,
-    /// When the next message is to be made.
+    /// The scheduled time of the next message.
     due: Instant,
 }
 
-/// What a sender made for one partition.
+/// A sender's state for one partition.
 #[derive(Default)]
 struct Sent {
-    /// How many messages.
+    /// Number of messages generated.
     made: u64,
-    /// When those were made that are not acknowledged, by their numbers.
+    /// Creation times of unacknowledged messages, by sequence number.
     waiting: BTreeMap<u64, u64>,
 }
 
-/// A batch and what became of it.
+/// A batch and the result of sending it.
 struct Delivery {
     load: ClosedBatch,
-    /// When it was first sent.
+    /// The time of the first attempt.
     since: u64,
     outcome: Result<BatchReceipt, Undelivered>,
 }
 
-/// Sends its share of messages, or until the run ends, and waits until everything is answered for.
+/// Sends up to `share` messages or until the run ends, then waits for outstanding acknowledgements.
 pub(crate) async fn send(
     run: &Traffic,
     id: u32,
@@ -98,7 +97,7 @@ pub(crate) async fn send(
         Ok(outcome) => outcome,
         Err(_) => {
             producer.stop();
-            // What has no answer by then stays uncertain.
+            // Batches still unacknowledged after this have an unknown outcome.
             timeout(LAST_ANSWERS, sender.write())
                 .await
                 .unwrap_or(Ok(()))
@@ -123,7 +122,7 @@ impl Sender<'_> {
         }
     }
 
-    /// Makes the messages that are due; false when there is no room for more.
+    /// Generates the messages that are due. Returns false if the buffer is full.
     fn make(&mut self) -> Outcome<bool> {
         let now = Instant::now();
         let ahead_max = match self.run.interval.is_zero() {
@@ -132,7 +131,7 @@ impl Sender<'_> {
         };
         for _ in 0..MESSAGES_PER_TURN {
             if self.lanes.bytes() >= ahead_max {
-                // What cannot be made now is not made up for later.
+                // Skip the slots missed under backpressure instead of sending a burst later.
                 self.due = self.due.max(now);
                 return Ok(false);
             }
@@ -184,7 +183,7 @@ impl Sender<'_> {
         }
     }
 
-    /// Tells what became of a batch.
+    /// Logs a batch's acknowledgement, or returns its error.
     fn on_delivery(&mut self, delivery: Delivery) -> Outcome {
         let Delivery {
             load,
@@ -217,7 +216,7 @@ impl Sender<'_> {
     }
 }
 
-/// Lets others have their turn also when no time is left, and looks for an interrupt each second.
+/// Sleeps until `due`, or yields if it has passed. Wakes at least once a second so that interrupts are noticed.
 async fn pause_until(due: Instant) {
     match due.checked_duration_since(Instant::now()) {
         Some(pause) => sleep(pause.min(Duration::from_secs(1))).await,
@@ -225,7 +224,7 @@ async fn pause_until(due: Instant) {
     }
 }
 
-/// However it ends, it tells which messages have no answer.
+/// Logs the unacknowledged messages, even if the sender fails or is cancelled.
 impl Drop for Sender<'_> {
     fn drop(&mut self) {
         for (&partition, sent) in &self.sent {

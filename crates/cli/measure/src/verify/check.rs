@@ -1,5 +1,5 @@
-//! Holds what a reader is given against what was written. Pure, and in memory that does not grow with the
-//! number of messages: of each writer and partition it knows the next number, and the gaps.
+//! Compares received messages with published ones. Memory does not grow with the number of messages: for each writer
+//! and partition, only the next number and the gaps are tracked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,88 +10,87 @@ use http_api::RecordAnswer;
 use super::findings::{Findings, Location, Problem, Reading};
 use crate::traffic::message::{Message, Series, Shape, texts};
 
-/// Gaps remembered for one writer and partition; of more, the first counts as lost at once.
+/// Maximum gaps tracked per series. Beyond that, the oldest gap counts as lost immediately.
 const GAPS_MAX: usize = 1_000;
 
-/// How far the writers are.
+/// The messages that must exist, by series.
 #[derive(Debug, Default)]
 pub(super) struct Written(BTreeMap<Series, Known>);
 
-/// What is known of one series.
 #[derive(Debug, Default)]
 struct Known {
-    /// One past the last message that must be there.
+    /// One past the last sequence number that must exist.
     end: u64,
-    /// Those acknowledged, and where.
+    /// A digest of the acknowledged messages and their offsets.
     acknowledged: Locations,
 }
 
-/// Messages and their offsets, summed up: the same for the same places, in whatever order they are told.
+/// An order-independent digest of (sequence number, offset) pairs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Locations {
     count: u64,
     sum: u64,
 }
 
-/// What one reader was given.
+/// The checker for one reader's messages.
 #[derive(Debug)]
 pub(super) struct Check {
     shape: Rc<Shape>,
     pub reading: Reading,
-    /// The number of its reader in the log of the run.
+    /// The reader's id in the event log.
     pub receiver: u32,
-    /// Of a gossiped topic.
+    /// Set for a gossip topic.
     logs: Option<Logs>,
     tracks: BTreeMap<Series, Track>,
     contents: BTreeMap<u32, Contents>,
 }
 
-/// The highest number of each writer in the log of each node: a writer that goes on at another node has an order in
-/// each log, and none between them.
+/// The highest sequence number per writer and origin log. If a writer fails over to another node, its messages are
+/// ordered within each log but not across logs.
 #[derive(Debug, Default)]
 struct Logs(BTreeMap<Series, u64>);
 
-/// A partition as one reader saw it. Two readers that saw the same records in the same places have the same.
+/// A digest of one partition as a reader saw it. Digests are equal if the records and offsets were.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Contents {
     records: u64,
-    /// One past the last.
+    /// The offset after the last record.
     end: u64,
-    /// Of offsets, keys and messages, in order.
+    /// A running CRC of offsets, keys and values.
     checksum: u32,
 }
 
-/// What a reader knows of one series.
+/// A reader's progress in one series.
 #[derive(Debug, Default)]
 struct Track {
-    /// One past the highest number met.
+    /// One past the highest sequence number seen.
     next: u64,
-    /// Numbers below it that were not met: the first of each gap, and one past its last.
+    /// Missing ranges below `next`, as start and exclusive end.
     gaps: BTreeMap<u64, u64>,
     places: Locations,
-    /// Whether some came more than once: then not all were counted where their acknowledgement says.
+    /// Set after a duplicate. `places` may then hold another offset than the acknowledged one.
     has_duplicates: bool,
 }
 
-/// How a message came.
+/// A message's arrival order within its series.
 #[derive(Debug, PartialEq, Eq)]
 enum Order {
-    /// In its turn, or with others missing before it.
+    /// In order, possibly after a gap.
     Forward,
-    /// After a later one.
+    /// After a message with a higher number.
     Late,
-    /// For a second time.
+    /// A duplicate.
     Again,
 }
 
 impl Written {
-    /// All messages of the series below `end` must be there.
+    /// Records that all messages of the series below `end` must exist.
     pub(super) fn reach(&mut self, series: Series, end: u64) {
         let known = self.0.entry(series).or_default();
         known.end = end.max(known.end);
     }
 
-    /// `count` messages of the series are there, from the number `first` and from this offset on.
+    /// Records the acknowledgement of `count` messages, starting at number `first` and at `offset`.
     pub(super) fn acknowledge(&mut self, series: Series, first: u64, count: u64, offset: u64) {
         let places = &mut self.0.entry(series).or_default().acknowledged;
         for step in 0..count {
@@ -113,7 +112,7 @@ impl Check {
         }
     }
 
-    /// The same for a gossiped topic.
+    /// Switches to the ordering rules of a gossip topic.
     pub(super) fn of_logs(self) -> Self {
         Self {
             logs: Some(Logs::default()),
@@ -121,7 +120,7 @@ impl Check {
         }
     }
 
-    /// Takes the next record; gives what it says, unless that is damaged.
+    /// Checks the next record. Returns its header, or `None` if it is corrupted.
     pub(super) fn take(
         &mut self,
         record: &RecordAnswer<'_>,
@@ -162,7 +161,7 @@ impl Check {
         };
         let problem = match order {
             Order::Forward => None,
-            // A member takes up what another one had not committed.
+            // After a rebalance, a member rereads records that were not committed.
             _ if self.reading == Reading::Group => None,
             Order::Late => Some(Problem::Reordered),
             Order::Again => Some(Problem::Duplicated),
@@ -178,20 +177,20 @@ impl Check {
         Some(message)
     }
 
-    /// Whether the last messages of all series have come.
+    /// Returns whether the last message of every series has arrived.
     pub(super) fn has_reached(&self, written: &Written) -> bool {
         let mut series = written.0.iter();
         series.all(|(series, known)| self.next(*series) >= known.end)
     }
 
-    /// What this reader has read must be there for all.
+    /// Adds this reader's progress to `written`: a message that one reader saw must exist for all.
     pub(super) fn tell(&self, written: &mut Written) {
         for (series, track) in &self.tracks {
             written.reach(*series, track.next);
         }
     }
 
-    /// Takes note of what never came, and of what is not where its acknowledgement said.
+    /// Reports messages that never arrived, and messages at another offset than acknowledged.
     pub(super) fn finish(&self, written: &Written, findings: &mut Findings) {
         let nothing = Track::default();
         for (&series, known) in &written.0 {
@@ -200,9 +199,9 @@ impl Check {
                 self.note_lost(series, (first, past), findings);
             }
             self.note_lost(series, (track.next, known.end), findings);
-            // With other messages than the acknowledged ones the sums say nothing.
+            // The digests are comparable only if they cover the same messages.
             let is_same = track.places.count == known.acknowledged.count && !track.has_duplicates;
-            // Two nodes may have taken a message, and a reader is given one of the two.
+            // In a gossip topic, two nodes may have accepted a retried message, and the reader gets either copy.
             let is_same = is_same && self.logs.is_none();
             if is_same && track.places != known.acknowledged {
                 let place = Location {
@@ -215,7 +214,7 @@ impl Check {
         }
     }
 
-    /// The partitions in which another reader saw something else, and what both saw.
+    /// Describes each partition whose digest differs between the two readers.
     pub(super) fn differences(&self, other: &Self) -> Vec<String> {
         let partitions = self.contents.keys().chain(other.contents.keys());
         let partitions: BTreeSet<u32> = partitions.copied().collect();
@@ -249,7 +248,7 @@ impl Check {
             Reading::Group => Problem::Skipped,
             _ => Problem::Lost,
         };
-        // Stops once the count is at its limit.
+        // `all` stops early when the findings reach their limit.
         let _ = (first..end).all(|number| findings.note(problem, place(number), self.reading));
     }
 }
@@ -312,7 +311,7 @@ impl Contents {
         }
     }
 
-    /// The same for messages that have no order between them.
+    /// Adds a record to an order-independent digest, for gossip topics.
     fn add_anywhere(&mut self, key: &str, value: &str) {
         self.records += 1;
         let key = crc32c::crc32c(key.as_bytes());

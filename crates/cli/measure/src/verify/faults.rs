@@ -1,6 +1,7 @@
-//! Faults in a cluster that `hark local` made: one node after the other is killed, paused or restarted.
+//! Injects faults into a `hark local` cluster by killing, pausing or restarting one node at a time.
 //!
-//! The next fault waits until the cluster is whole again. However a run ends, all nodes run afterwards.
+//! Each fault waits for the cluster to recover from the previous one. All nodes are left running, even if the run fails
+//! or is interrupted.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,16 +24,13 @@ use super::run::Run;
 use local::forming;
 use local::{LocalNode, Roster};
 
-/// How long the cluster has to be whole again.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
-/// How long a node has to end after it was asked to.
+/// Time allowed for a node to exit after a signal.
 const END_WITHIN: Duration = Duration::from_secs(20);
-/// How often it is looked whether that is so.
 const LOOK: Duration = Duration::from_millis(50);
-/// A killed node stays down, and a paused one silent, for up to this many milliseconds.
+/// Maximum time that a node stays killed or paused.
 const AWAY_MILLIS_MAX: u64 = 8_000;
 
-/// What is done to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Fault {
@@ -45,7 +43,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// What was done, before the name of a node.
+    /// Returns the verb for messages such as "killed node 2".
     pub(super) const fn done(self) -> &'static str {
         match self {
             Self::Kill => "killed",
@@ -55,23 +53,23 @@ impl Fault {
     }
 }
 
-/// A fault that happened.
+/// A fault that was injected.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct Injected {
-    /// Since the run began.
+    /// Time since the start of the run.
     #[serde(serialize_with = "millis", rename = "at_ms")]
     pub at: Duration,
     pub fault: Fault,
     pub node: u16,
-    /// Longest time that a writer waited for an acknowledgement because of it.
+    /// The longest acknowledgement wait attributed to this fault.
     #[serde(serialize_with = "millis", rename = "longest_outage_ms")]
     pub outage: Duration,
-    /// How long it took until the cluster was whole again, the time that the node was away included.
+    /// Time until the cluster fully recovered, including the node's downtime.
     #[serde(serialize_with = "millis", rename = "whole_after_ms")]
     pub whole_after: Duration,
 }
 
-/// Which faults there will be: the same for the same seed.
+/// A fault schedule, determined by the seed.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub dir: PathBuf,
@@ -80,7 +78,7 @@ pub(super) struct Plan {
     pub seed: u64,
 }
 
-/// Brings a node back when it goes out of scope: also when the run is interrupted or fails.
+/// A guard that resumes or restarts a node on drop, so that an interrupted or failed run does not leave it down.
 struct Unavailable<'a> {
     plan: &'a Plan,
     node: NodeId,
@@ -89,7 +87,7 @@ struct Unavailable<'a> {
 }
 
 impl Plan {
-    /// The nodes of the local cluster, if all of them run and no other server was named.
+    /// Returns the local cluster's addresses. Fails if a node is not running or `--server` names another cluster.
     pub(super) fn servers(&self, named: &UrlText) -> Outcome<String> {
         let refused = |why: String| Failure::new(Exit::Refused, format!("--faults: {why}"));
         let only = "only nodes that `hark local` has started are killed, paused or restarted";
@@ -120,10 +118,10 @@ impl Plan {
         Ok(nodes.join(","))
     }
 
-    /// Does one thing after the other until the writers stop.
+    /// Injects faults sequentially until shortly before the writers stop.
     pub(super) async fn run(&self, run: &Run, client: &Client) -> Outcome {
         for step in 0.. {
-            // Writers shall still be there when it happens, and for a while after it.
+            // Writers must still be active during the fault and for a while after it.
             if Instant::now() + 2 * self.every >= run.traffic.ends.get() {
                 break;
             }
@@ -178,10 +176,10 @@ impl Plan {
         Ok(())
     }
 
-    /// What to do, to which node, and for how long.
+    /// Returns a step's fault, target node and downtime.
     fn choose(&self, step: u64, nodes: &[NodeId]) -> (Fault, NodeId, Duration) {
         let count = nodes.len().max(1) as u64;
-        // Every node has its turn before one comes again; each round begins elsewhere.
+        // Each round hits every node once, starting at a random node.
         let turn = step % count + self.draw(step / count, "node") % count;
         let node = nodes.get((turn % count) as usize).copied();
         let kinds = self.faults.len().max(1) as u64;
@@ -194,7 +192,7 @@ impl Plan {
         )
     }
 
-    /// A number that looks random, and is the same for the same seed.
+    /// Hashes the seed, step and purpose to a pseudo-random number.
     fn draw(&self, step: u64, what: &str) -> u64 {
         let mut bytes = self.seed.to_le_bytes().to_vec();
         bytes.extend(step.to_le_bytes());
@@ -202,7 +200,7 @@ impl Plan {
         u64::from(wire::murmur2(&bytes).cast_unsigned())
     }
 
-    /// Waits until all nodes are alive and as many vote as should, and all copies are in sync.
+    /// Waits until all nodes are alive, the voter set is complete and all replicas are in sync.
     async fn until_whole(&self, run: &Run, client: &Client) -> Outcome {
         let deadline = Instant::now() + WHOLE_WITHIN;
         forming::wait(&mut Roster::open(&self.dir)?, WHOLE_WITHIN).await?;
@@ -227,7 +225,7 @@ impl Plan {
     }
 }
 
-/// The partition that lacks a leader or a copy in sync, if there is one.
+/// Describes the first partition that is leaderless or under-replicated.
 fn lack(topic: &TopicAnswer) -> Option<String> {
     let mut partitions = topic.partitions.iter();
     let lacking = partitions.find(|it| it.leader.is_none() || it.isr.len() < it.replicas.len())?;
@@ -252,7 +250,7 @@ async fn until_ended(node: &LocalNode) -> Outcome {
 }
 
 impl Unavailable<'_> {
-    /// Lets the node go on, or starts it again.
+    /// Resumes or restarts the node. Idempotent.
     fn bring_back(&mut self) -> Outcome {
         if std::mem::replace(&mut self.is_back, true) {
             return Ok(());
@@ -262,7 +260,7 @@ impl Unavailable<'_> {
         if self.fault == Fault::Pause {
             return node.signal(Signal::CONT);
         }
-        // It has ended already, unless the run was interrupted just now.
+        // The node has normally exited already, unless the run was just interrupted.
         if !node.ended_within(END_WITHIN) {
             node.signal(Signal::KILL)?;
             node.ended_within(END_WITHIN);

@@ -1,76 +1,74 @@
-//! What was found wrong: each record once, however many readers came upon it.
+//! The problems found. Each record counts once, even if several readers report it.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-/// Records of one kind that are told apart; more are not counted.
+/// Maximum number of records counted per problem kind.
 const COUNTED_MAX: usize = 100_000;
-/// Records of one kind that are shown.
+/// Maximum number of records shown per problem kind.
 const EXAMPLES_MAX: usize = 10;
 
-/// What can be wrong with a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Problem {
-    /// It was acknowledged, or read before, and is not there.
+    /// The record was acknowledged or read earlier, but is missing.
     Lost,
-    /// It was acknowledged, and no member of the group was given it.
+    /// The record was acknowledged, but no group member received it.
     Skipped,
-    /// It is there twice, or was delivered twice.
+    /// The record was stored or delivered twice.
     Duplicated,
-    /// It came after a later one of the same writer in the same partition.
+    /// The record arrived after a later one from the same writer and partition.
     Reordered,
-    /// It is not in the partition of its key.
+    /// The record is not in its key's partition.
     Misplaced,
-    /// Some message of this writer and partition is not at the offset that its acknowledgement named.
+    /// Some record of this writer and partition is not at its acknowledged offset.
     Moved,
-    /// It is not what was written.
+    /// The record differs from the one written.
     Corrupted,
 }
 
-/// Which record, as far as that is known.
+/// The known coordinates of a record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Location {
     pub partition: u32,
-    /// Missing for one that is not there.
+    /// `None` for a missing record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub writer: Option<u32>,
-    /// Which of the writer's messages in this partition, from 0.
+    /// The sequence number within the writer and partition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
 }
 
-/// When a reader came upon it.
+/// The kind of reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reading {
-    /// While the writers wrote.
+    /// Follows the topic while the writers run.
     Along,
-    /// The same as members of a group, which may be given a record more than once.
+    /// Follows the topic as a group member, and so may see duplicates.
     Group,
-    /// From the beginning, after they had finished.
+    /// Rereads the topic after the writers have finished.
     AtEnd,
 }
 
-/// All that was found.
+/// The locations of each problem kind, each with a flag for whether the final read found it.
 #[derive(Debug, Default)]
 pub(super) struct Findings(BTreeMap<Problem, BTreeMap<Location, bool>>);
 
-/// A record to show.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Example {
     #[serde(flatten)]
     pub place: Location,
-    /// Whether it was found so at the end, too; otherwise only readers that followed met it.
+    /// Set if the final read found the problem. Otherwise only live readers saw it.
     pub at_end: bool,
 }
 
-/// How many records have a problem, and some of them.
+/// The number of records with one kind of problem, and some examples.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Found {
-    /// Up to 100,000.
+    /// Capped at 100,000.
     pub count: usize,
     pub examples: Vec<Example>,
 }
@@ -100,7 +98,7 @@ impl Problem {
 }
 
 impl Findings {
-    /// Counts a problem; false once the count for its kind is at its limit.
+    /// Records a problem. Returns false if its kind has reached the limit.
     pub(super) fn note(&mut self, problem: Problem, place: Location, reading: Reading) -> bool {
         let found = self.0.entry(problem).or_default();
         if found.len() >= COUNTED_MAX && !found.contains_key(&place) {
@@ -110,12 +108,11 @@ impl Findings {
         true
     }
 
-    /// How many there are of all kinds.
+    /// Returns the total over all kinds.
     pub(super) fn count(&self) -> usize {
         self.0.values().map(BTreeMap::len).sum()
     }
 
-    /// Those of one kind.
     pub(super) fn of(&self, problem: Problem) -> Found {
         let found = self.0.get(&problem);
         let example = |(&place, &at_end): (&Location, &bool)| Example { place, at_end };

@@ -1,4 +1,4 @@
-//! The options of `hark verify`, and their bounds.
+//! The options of `hark verify` and their validation.
 
 use std::path::PathBuf;
 
@@ -17,10 +17,9 @@ const MEMBERS_MAX: u32 = 100;
 
 const PARTITIONS_DEFAULT: u32 = 6;
 
-/// Options of `hark verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// Name of the topic to make; it must not exist [default: hark-verify-…].
+    /// Name of the topic to create; it must not exist [default: hark-verify-…].
     #[arg(long, env = "HARK_VERIFY_TOPIC", value_name = "TOPIC")]
     pub(super) topic: Option<TopicName>,
     /// Mode of the topic: `leader` or `gossip`.
@@ -45,7 +44,7 @@ pub struct VerifyArgs {
     /// Keep the topic. Otherwise it is deleted, unless an error was found.
     #[arg(long, env = "HARK_VERIFY_KEEP")]
     pub(super) keep: bool,
-    /// How many writers.
+    /// Number of writers.
     #[arg(
         long,
         env = "HARK_VERIFY_WRITERS",
@@ -53,7 +52,7 @@ pub struct VerifyArgs {
         default_value_t = 4
     )]
     pub(super) writers: u32,
-    /// Members of a consumer group that also reads, besides one reader for each node.
+    /// Number of consumer group members, in addition to one reader for each node.
     #[arg(
         long,
         env = "HARK_VERIFY_MEMBERS",
@@ -61,7 +60,7 @@ pub struct VerifyArgs {
         default_value_t = 2
     )]
     pub(super) members: u32,
-    /// Messages per second of all writers together.
+    /// Total messages per second.
     #[arg(
         long,
         env = "HARK_VERIFY_RATE",
@@ -77,7 +76,7 @@ pub struct VerifyArgs {
         default_value = "256B"
     )]
     pub(super) size: Size,
-    /// How long to write.
+    /// Duration of the writing phase.
     #[arg(
         long,
         env = "HARK_VERIFY_DURATION",
@@ -85,7 +84,7 @@ pub struct VerifyArgs {
         default_value = "30s"
     )]
     pub(super) duration: Span,
-    /// Faults to cause in a cluster of `hark local` meanwhile, separated by commas.
+    /// Faults to inject into a `hark local` cluster, separated by commas.
     #[arg(
         long,
         env = "HARK_VERIFY_FAULTS",
@@ -107,13 +106,12 @@ pub struct VerifyArgs {
     /// Directory of the local cluster, for --faults [default: that of `hark local`].
     #[arg(long, env = "HARK_VERIFY_DIR", value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Write what happens to this file, for `hark analyze`.
+    /// Write an event log to this file, for `hark analyze`.
     #[arg(long, env = "HARK_VERIFY_LOG", value_name = "FILE")]
     pub(super) log: Option<PathBuf>,
 }
 
 impl VerifyArgs {
-    /// Where the local cluster is.
     pub(super) fn local_dir(&self) -> PathBuf {
         let given = self.dir.clone();
         let of_local = || {
@@ -129,7 +127,7 @@ impl VerifyArgs {
         self.mode == ModeArg::Gossip
     }
 
-    /// Among how many partitions a writer chooses.
+    /// Returns the number of partitions that writers spread keys over: 1 for a gossip topic.
     pub(super) fn partitions_to_choose(&self) -> u32 {
         if self.is_gossiped() {
             1
@@ -138,7 +136,7 @@ impl VerifyArgs {
         }
     }
 
-    /// Tells what makes no sense, before anything is done.
+    /// Validates the options.
     pub(super) fn check(&self) -> Outcome {
         checked_size(self.size, "")?;
         let wrong = [

@@ -1,4 +1,4 @@
-//! Times in which a writer waited for an acknowledgement for too long. Pure.
+//! Tracks the periods in which a writer waited too long for an acknowledgement.
 
 use std::time::Duration;
 
@@ -7,10 +7,9 @@ use serde::Serialize;
 
 use crate::traffic::micros;
 
-/// Waits from this length on count as unavailability.
 pub(super) const OUTAGE_MIN: Duration = Duration::from_micros(analysis::OUTAGE_MIN);
 
-/// From when to when a batch had no acknowledgement, since the run began.
+/// The period in which a batch was unacknowledged, relative to the start of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub(super) struct Outage {
     pub writer: u32,
@@ -21,7 +20,7 @@ pub(super) struct Outage {
     pub to: Duration,
 }
 
-/// All outages of a run: the longest, and the time in which there was one anywhere.
+/// The longest outage of a run, and the union of all outages.
 #[derive(Debug, Default)]
 pub(super) struct Outages {
     longest: Option<Outage>,
@@ -48,13 +47,13 @@ impl Outages {
         self.longest
     }
 
-    /// Time in which at least one writer waited somewhere.
+    /// Returns the total time in which at least one writer had an outage.
     pub(super) fn total(&self) -> Duration {
         Duration::from_micros(self.spans.count())
     }
 }
 
-/// As whole milliseconds.
+/// Serializes a duration as whole milliseconds.
 pub(super) fn millis<S: serde::Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_u64(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
 }
@@ -67,7 +66,7 @@ mod tests {
     fn overlapping_outages_count_once() {
         let mut outages = Outages::default();
         let seconds = Duration::from_secs;
-        // From, to, and the total after it.
+        // Start, end, and the expected running total.
         let cases = [
             (5, 6, 1),
             (8, 9, 2),

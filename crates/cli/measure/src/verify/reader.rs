@@ -1,4 +1,4 @@
-//! Readers: some follow while the writers write, and at the end each node gives everything once more.
+//! The readers: live ones that follow the writers, and a final full read through each node.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -15,34 +15,32 @@ use super::run::Run;
 use crate::traffic::nodes::Node;
 use crate::traffic::receive::{self, PAUSE, POLL_WAIT, SILENCE_MAX};
 
-/// How long a reader that follows stays away from a node that has failed.
+/// Time after a failover at which a reader tries its preferred node again.
 const AWAY: Duration = Duration::from_secs(5);
 
-/// One reader and its place.
 struct Reader<'a> {
     run: &'a Run,
-    /// The nodes through which it reads; the first is its own.
+    /// The nodes to read through. The first is preferred.
     nodes: Vec<&'a Node>,
-    /// The one that is asked now, and since when.
+    /// Index of the node in use, selected at `since`.
     current: usize,
     since: Instant,
-    /// Its name in the group, if it is a member.
+    /// The consumer name, for a group member.
     consumer: Option<String>,
     cursor: Option<String>,
-    /// Members of a group share it.
+    /// Shared by all members of a group.
     check: &'a RefCell<Check>,
     reading: Reading,
-    /// When there was something new.
+    /// The last time that the reader made progress.
     moved: Instant,
 }
 
-/// Follows through the first of these nodes, and through the others while it is away, until all that was
-/// written has come.
+/// Follows the topic until all written messages have arrived. Prefers the first node and fails over to the others.
 pub(super) async fn follow(run: &Run, nodes: Vec<&Node>, check: &RefCell<Check>) -> Outcome {
     Reader::new(run, nodes, check).read().await
 }
 
-/// The same as a member of the group that is named like the topic.
+/// Follows the topic as a member of the group named after the topic.
 pub(super) async fn follow_in_group(
     run: &Run,
     nodes: Vec<&Node>,
@@ -54,7 +52,7 @@ pub(super) async fn follow_in_group(
     reader.read().await
 }
 
-/// Reads everything through one node.
+/// Reads the whole topic through one node.
 pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<Check>) -> Outcome {
     let reader = Reader::new(run, vec![node], check);
     reader.read().await
@@ -103,7 +101,7 @@ impl<'a> Reader<'a> {
             None => request.query("from", "earliest"),
         };
         let request = match &self.consumer {
-            // The cursor commits what the answer before it brought.
+            // Sending the cursor commits the previous response.
             Some(consumer) => request
                 .query("group", &self.run.traffic.topic)
                 .query("consumer", consumer),
@@ -115,7 +113,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Checks what came; whether that was all.
+    /// Checks a response. Returns whether the reader is finished.
     fn take(&mut self, answer: PollAnswer<'_>) -> bool {
         let mut state = self.run.state.borrow_mut();
         let mut check = self.check.borrow_mut();
@@ -158,7 +156,7 @@ impl<'a> Reader<'a> {
         self.run.traffic.written_at.get().is_some() && (has_reached || self.is_silent())
     }
 
-    /// Whether nothing new has come for too long, counted from when all was written.
+    /// Returns whether no record has arrived for `SILENCE_MAX` since the writers finished.
     fn is_silent(&mut self) -> bool {
         if self.run.traffic.written_at.get().is_none() {
             self.moved = Instant::now();
@@ -166,7 +164,7 @@ impl<'a> Reader<'a> {
         self.moved.elapsed() >= SILENCE_MAX
     }
 
-    /// Turns to the next node, for as long as there is hope.
+    /// Rejoins after a rebalance or fails over to the next node. Fails on a permanent error or after `SILENCE_MAX`.
     async fn recover(&mut self, error: CallError) -> Outcome {
         let has_moved = matches!(error.code(), Some("rebalanced" | "not_a_member"));
         if has_moved && self.cursor.take().is_some() {

@@ -1,4 +1,4 @@
-//! What a run has found, for a person and for a program.
+//! The results of `hark verify`, as a table or as JSON.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,63 +14,61 @@ use super::outages::{Outage, millis};
 use super::run::{Counts, Run, State};
 use crate::bench::Times;
 
-/// The results of a run.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
-    /// Whether nothing was found wrong.
+    /// True if no problem was found.
     pub ok: bool,
-    /// Whether the writers were stopped early.
+    /// True if a signal stopped the writers early.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
     topic: String,
-    /// How long the writers wrote.
+    /// Duration of the writing phase.
     #[serde(serialize_with = "millis", rename = "duration_ms")]
     duration: Duration,
     #[serde(flatten)]
     shape: Layout,
     #[serde(flatten)]
     counts: Counts,
-    /// Messages that were never answered for: each is there once or not at all.
+    /// Messages with unknown outcome. Each may be stored at most once.
     unanswered: u64,
     /// Acknowledged messages per second.
     per_second: f64,
     problems: BTreeMap<Problem, Found>,
-    /// What else went wrong.
+    /// Problems that do not concern a single record.
     remarks: Vec<String>,
     publish_to_acknowledgement_ms: Quantiles,
     publish_to_delivery_ms: Quantiles,
-    /// How long after the last message all readers had everything.
+    /// Time from the last write until all live readers had caught up.
     #[serde(serialize_with = "millis", rename = "converged_after_ms")]
     converged_after: Duration,
-    /// How often each node got a message from others, if the topic is gossiped; in the order of `read_through`.
+    /// Each node's gossip redundancy, in the order of `read_through`. Empty for a leader topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies_received: Vec<f64>,
-    /// The longest time in which a writer had no acknowledgement for a partition.
     longest_outage: Option<Outage>,
-    /// Time in which some writer had none for more than half a second.
+    /// Total time in which some batch was in an acknowledgement wait longer than half a second.
     #[serde(serialize_with = "millis", rename = "unavailable_ms")]
     unavailable: Duration,
     faults: Vec<Injected>,
 }
 
-/// How a run was laid out.
+/// The parameters of a run.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct Layout {
     pub writers: u32,
     pub partitions: u32,
-    /// Whether each node has a log of its own instead.
+    /// True for a gossip topic, which has one log per node instead of partitions.
     pub is_gossiped: bool,
     pub replication_factor: u16,
-    /// Bytes of a message.
+    /// Message size in bytes.
     pub size: u64,
-    /// Of the faults.
+    /// The seed of the fault schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
-    /// Through which nodes everything was read.
+    /// The nodes through which the topic was read.
     pub read_through: Vec<String>,
 }
 
-/// Times that this part of all messages did not exceed.
+/// Latency quantiles in milliseconds.
 #[derive(Debug, Clone, Copy, Serialize)]
 struct Quantiles {
     p50: f64,
@@ -106,7 +104,7 @@ impl Report {
         }
     }
 
-    /// What is wrong, in a few words.
+    /// Summarises the problems in one line.
     pub(super) fn verdict(&self) -> String {
         let found = self.problems.iter().filter(|(_, found)| found.count > 0);
         let mut parts: Vec<String> = found
@@ -118,7 +116,6 @@ impl Report {
         parts.join(", ")
     }
 
-    /// For a person.
     pub(super) fn table(&self) -> Table {
         let mut table = Table::new(&["TOPIC", &self.topic]);
         let (counts, shape) = (&self.counts, &self.shape);

@@ -1,4 +1,4 @@
-//! What writers, readers and faults of one run share. All of them are tasks of one thread.
+//! State shared by a run's writers, readers and fault injector, which all run on one thread.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -16,22 +16,19 @@ use crate::traffic::log::Log;
 use crate::traffic::message::Series;
 use crate::traffic::nodes::Node;
 
-/// Messages of one kind that are kept to be shown.
 const REMARKS_MAX: usize = 10;
 
-/// One run.
 #[derive(Debug)]
 pub(super) struct Run {
     pub traffic: Traffic,
-    /// Whether the topic is: then each node that publishes has a log of its own.
     pub is_gossiped: bool,
     pub log: RefCell<Log>,
-    /// How many the log knows.
+    /// Number of receivers logged so far, which is also the next receiver id.
     pub receivers: Cell<u32>,
     pub state: RefCell<State>,
 }
 
-/// What is known so far.
+/// The results collected so far.
 #[derive(Debug)]
 pub(super) struct State {
     pub written: Written,
@@ -41,40 +38,38 @@ pub(super) struct State {
     pub delivered_after: Times,
     pub outages: Outages,
     pub faults: Vec<Injected>,
-    /// What else went wrong, in words.
+    /// Problems that do not concern a single record.
     pub remarks: Vec<String>,
-    /// How long after the last message all readers had everything.
+    /// Time from the last write until all live readers had caught up.
     pub converged_after: Duration,
-    /// How often each node got a message from others, if the topic is gossiped.
+    /// Each node's gossip redundancy. Empty for a leader topic.
     pub copies_received: Vec<f64>,
 }
 
-/// Messages and batches, counted.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub(super) struct Counts {
-    /// Messages made.
+    /// Messages generated.
     pub made: u64,
-    /// Of them, those acknowledged.
+    /// Messages acknowledged.
     pub acknowledged: u64,
-    /// Bytes of their batches.
+    /// Size of the acknowledged batches.
     pub bytes: u64,
-    /// Batches that were sent again although they were there; the cluster recognised them.
+    /// Retried batches that the cluster deduplicated.
     pub recognised: u64,
-    /// Messages delivered to the readers that followed, all together.
+    /// Total messages delivered to live readers.
     pub delivered: u64,
-    /// The same to members of the group; some may be delivered again when another member takes over.
+    /// Total messages delivered to group members, including redeliveries after a rebalance.
     pub delivered_to_group: u64,
-    /// Messages read from the beginning at the end, all together.
+    /// Total messages in the final reads.
     pub read_again: u64,
 }
 
 impl Run {
-    /// Time since the run began.
     pub(super) fn elapsed(&self) -> Duration {
         self.traffic.began.elapsed()
     }
 
-    /// Logs an event, and takes note of what a writer tells.
+    /// Logs an event and, if it comes from a writer, updates the state.
     pub(super) fn tell(&self, event: &Event) {
         self.log.borrow_mut().write(event);
         let wait = |writer, partition, from, to| Outage {
@@ -117,7 +112,7 @@ impl Run {
         }
     }
 
-    /// How far it is in seconds, and what has happened so far.
+    /// Returns the elapsed seconds and a status line for the progress bar.
     pub(super) fn progress(&self) -> (u64, String) {
         let state = self.state.borrow();
         let counts = &state.counts;
@@ -137,7 +132,7 @@ impl Run {
         (self.elapsed().as_secs(), text)
     }
 
-    /// Takes note of what these readers never got. What one of them got must be there for all.
+    /// Reports the messages that these readers missed. A message that one of them saw must exist for all.
     pub(super) fn finish(&self, checks: &[RefCell<Check>]) {
         let mut state = self.state.borrow_mut();
         let State {
@@ -149,7 +144,7 @@ impl Run {
             .for_each(|check| check.borrow().finish(written, findings));
     }
 
-    /// All nodes must give the same records in the same places.
+    /// Checks that all nodes returned the same records at the same offsets.
     pub(super) fn compare(&self, nodes: &[Node], checks: &[RefCell<Check>]) {
         let mut read = nodes.iter().zip(checks);
         let Some((first, expected)) = read.next() else {
@@ -181,7 +176,7 @@ impl State {
         }
     }
 
-    /// A batch had no answer from one moment to another.
+    /// Records an acknowledgement wait if it is long enough to be an outage, and attributes it to the latest fault.
     pub(super) fn waited(&mut self, wait: Outage) {
         if wait.length() < OUTAGE_MIN {
             return;
@@ -193,7 +188,7 @@ impl State {
         }
     }
 
-    /// Something went wrong that is no record's problem.
+    /// Records a problem that does not concern a single record.
     pub(super) fn remark(&mut self, what: String) {
         if self.remarks.len() < REMARKS_MAX && !self.remarks.contains(&what) {
             self.remarks.push(what);

@@ -1,4 +1,4 @@
-//! The topic of a run and its consumer group: made for it, and removed after it.
+//! Creates and deletes a run's topic and consumer group.
 
 use hark_client::Request;
 use http_api::{
@@ -15,10 +15,10 @@ use crate::traffic::random;
 
 /// Ten years.
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
-/// Copies of the topic, unless there are fewer nodes.
+/// The default replication factor, given enough nodes.
 const COPIES: usize = 3;
 
-/// Makes it; one that is there already is refused.
+/// Creates the topic. Fails if it already exists.
 pub(super) async fn make(
     args: &VerifyArgs,
     nodes: &[Node],
@@ -40,7 +40,7 @@ pub(super) async fn make(
             true => ModeName::Gossip,
             false => ModeName::Leader,
         }),
-        // Whatever the cluster does with other topics, nothing of this one may go by itself.
+        // Override the cluster's defaults, so that retention deletes nothing.
         config: TopicConfig {
             retention_ms: Some(RETENTION_MS),
             retention_bytes: Some(i64::MAX.cast_unsigned()),
@@ -50,7 +50,7 @@ pub(super) async fn make(
     Ok(context.client.call(&request).await?)
 }
 
-/// The group is named like the topic. An interrupted run leaves its members in it.
+/// Deletes the group named after the topic. Removes its members first, because an interrupted run leaves them in it.
 pub(super) async fn remove_group(args: &VerifyArgs, name: &str, context: &Context) {
     for id in 0..args.members as usize {
         let leave = Request::post(&["unsubscribe"]).json(&UnsubscribeRequest {
@@ -58,7 +58,7 @@ pub(super) async fn remove_group(args: &VerifyArgs, name: &str, context: &Contex
             consumer: Some(consumer(id)),
             ..UnsubscribeRequest::default()
         });
-        // One that never joined cannot leave.
+        // Ignore errors: the member may never have joined.
         drop(context.client.ask::<CommitAnswer>(&leave).await);
     }
     let request = Request::delete(&["admin", "groups", name]);
@@ -70,7 +70,6 @@ pub(super) async fn remove_group(args: &VerifyArgs, name: &str, context: &Contex
     }
 }
 
-/// Removes it with its records.
 pub(super) async fn remove(name: &str, context: &Context) {
     let request = Request::delete(&["admin", "topics", name]);
     if let Err(failure) = context.client.call::<DeletedAnswer>(&request).await {
@@ -82,7 +81,7 @@ pub(super) async fn remove(name: &str, context: &Context) {
     }
 }
 
-/// The name of a member.
+/// Returns the consumer name of member `id`.
 pub(super) fn consumer(id: usize) -> String {
     format!("member-{id}")
 }

@@ -1,4 +1,4 @@
-//! The resources that the nodes of a benchmark use.
+//! Resource usage of a benchmark's nodes.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use terminal::exit::{Failure, Outcome};
 
 use crate::bench::nodes;
 
-/// What the nodes of a cluster have used so far, all together.
+/// Cumulative resource usage, summed over a cluster's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Usage {
-    /// In user and system mode.
+    /// User plus system CPU time.
     pub processor: Duration,
-    /// Through the loopback interface, from any process. Only Linux counts them.
+    /// Loopback traffic of all processes on the machine. Available only on Linux.
     pub loopback_bytes: Option<u64>,
-    /// What they hold now.
+    /// Current resident memory, in bytes.
     pub memory: u64,
 }
 
 impl Usage {
-    /// Of those that run.
+    /// Samples the running nodes.
     pub(super) fn of(cluster: &Cluster) -> Outcome<Self> {
         let mut usage = Self {
             loopback_bytes: NATIVE.loopback_bytes(),
@@ -35,7 +35,7 @@ impl Usage {
         Ok(usage)
     }
 
-    /// What was used since; memory is what it is now.
+    /// Subtracts an earlier sample. `memory` keeps its current value.
     pub(super) fn since(&self, before: &Self) -> Self {
         let loopback = self.loopback_bytes.zip(before.loopback_bytes);
         Self {

@@ -1,4 +1,4 @@
-//! The limit for reading flushed data: files of the same kind, read by nobody but the system.
+//! The read baseline: segment files read directly, bypassing the broker.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -9,17 +9,15 @@ use system::os::NATIVE;
 
 const READ_BYTES: usize = 4 << 20;
 
-/// A segment file.
 #[derive(Debug)]
 pub(super) struct SegmentFile {
     path: PathBuf,
-    /// The offset of its first record, which is its name.
+    /// The base offset, parsed from the file name.
     pub base: Offset,
 }
 
 impl SegmentFile {
-    /// Reads all of it; how many bytes. Nothing stays in the system's cache, and what was there
-    /// before is not used.
+    /// Reads the whole file and returns its size. Evicts it from the page cache before and after.
     pub(super) fn read(&self) -> io::Result<u64> {
         let mut file = File::open(&self.path)?;
         evict(&file)?;
@@ -37,7 +35,7 @@ impl SegmentFile {
     }
 }
 
-/// Fails where the page cache cannot be emptied, because the result would not be the disk's speed.
+/// Evicts a file from the page cache. Fails if the platform cannot, because the result would not be the disk's speed.
 fn evict(file: &File) -> io::Result<()> {
     // Partial pages are not evicted.
     let len = file.metadata()?.len().next_multiple_of(READ_BYTES as u64);
@@ -48,7 +46,7 @@ fn evict(file: &File) -> io::Result<()> {
         .ok_or_else(unsupported)
 }
 
-/// The segment files of the largest partition under `dir`, in order.
+/// Returns the segment files of the largest partition under `dir`, in offset order.
 pub(super) fn segments(dir: &Path) -> io::Result<Vec<SegmentFile>> {
     let mut largest = Vec::new();
     let mut open = vec![dir.to_owned()];
@@ -70,7 +68,7 @@ pub(super) fn segments(dir: &Path) -> io::Result<Vec<SegmentFile>> {
     Ok(largest)
 }
 
-/// `OFFSET.segment`
+/// Parses a file name of the form `OFFSET.segment`.
 fn base_of(path: &Path) -> Option<Offset> {
     let is_segment = path.extension()? == "segment";
     let digits = path.file_stem()?.to_str().filter(|_| is_segment)?;

@@ -1,4 +1,4 @@
-//! A reader that notes when each message arrives.
+//! A reader that timestamps each message's arrival.
 
 use std::net::SocketAddr;
 
@@ -11,12 +11,12 @@ use tokio::time::{Instant, timeout};
 use crate::bench::copies::PATIENCE;
 use crate::bench::report::Times;
 
-/// Follows a topic by server-sent events.
+/// A task that follows a topic over server-sent events.
 #[derive(Debug)]
 pub(super) struct Reader(JoinHandle<Outcome<Vec<Instant>>>);
 
 impl Reader {
-    /// Follows the topic from its end on, until `count` messages have arrived.
+    /// Starts reading at the end of the topic. The task ends after `count` messages.
     pub(super) async fn start(address: SocketAddr, topic: &str, count: u32) -> Outcome<Self> {
         let client = hark_client::plain_http().tcp_nodelay(true).build();
         let url = format!("http://{address}/topics/{topic}/stream?from=latest");
@@ -30,12 +30,12 @@ impl Reader {
             answer: answer.while_doing("follow the topic")?,
             events: Parser::default(),
         };
-        // Once the node has sent anything, it knows where the stream begins.
+        // The first chunk proves that the node has fixed the stream's start offset.
         stream.receive().await?;
         Ok(Self(tokio::spawn(stream.arrivals(count as usize))))
     }
 
-    /// Waits for the last message. They arrive in the order in which they were published, at these moments.
+    /// Waits for all messages and returns their delivery latencies. `published` holds their publish times, in order.
     pub(super) async fn times(self, published: &[Instant]) -> Outcome<Times> {
         let arrivals = timeout(PATIENCE, self.0).await;
         let arrivals = arrivals

@@ -1,4 +1,4 @@
-//! The disk alone, measured beside the publishes without delaying them.
+//! Samples raw fsync latency in the background, during the publishes.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{JoinHandle, spawn};
@@ -9,19 +9,18 @@ use terminal::exit::{Failure, Outcome};
 use crate::bench::machine::SmallWrites;
 use crate::bench::report::Times;
 
-/// Between two writes, so that they ask little of the disk.
+/// Interval between writes, long enough to add little disk load.
 const EVERY: Duration = Duration::from_millis(10);
 
-/// Writes 4 KiB and syncs them, again and again, until it is dropped.
+/// A thread that repeatedly writes and syncs 4 KiB until the probe is dropped.
 #[derive(Debug)]
 pub(super) struct DiskProbe {
-    /// Gone when the thread is to end.
+    /// Dropping the sender stops the thread.
     go_on: Option<Sender<()>>,
     thread: Option<JoinHandle<Outcome<Times>>>,
 }
 
 impl DiskProbe {
-    /// Begins to measure, in a thread of its own.
     pub(super) fn start(mut writes: SmallWrites) -> Self {
         let (go_on, ended) = channel();
         let thread = spawn(move || {
@@ -39,7 +38,7 @@ impl DiskProbe {
         }
     }
 
-    /// Ends it: how long the writes took, at least one.
+    /// Stops the thread and returns its samples. There is always at least one.
     pub(super) fn stop(mut self) -> Outcome<Times> {
         self.end()
             .unwrap_or_else(|| Err(Failure::failed("cannot measure the disk")))
@@ -51,7 +50,7 @@ impl DiskProbe {
     }
 }
 
-/// Its file is gone once the thread has ended.
+/// Joins the thread, so that its file is deleted.
 impl Drop for DiskProbe {
     fn drop(&mut self) {
         drop(self.end());

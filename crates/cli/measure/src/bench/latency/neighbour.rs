@@ -1,4 +1,4 @@
-//! Another client, which publishes to a topic of its own at a steady rate.
+//! Background load: a second client that publishes to its own topic at a steady rate.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::bench::connection::Connection;
 use crate::bench::http;
 use crate::bench::local::RECORD_BYTES;
 
-/// Of batches, where a batch is more than one message.
+/// The target request rate, unless the batch size would fall outside its limits.
 const BATCHES_PER_SECOND: u64 = 50;
 const MESSAGES_PER_BATCH_MAX: u64 = 16 * 1024;
 
@@ -24,12 +24,12 @@ pub(super) struct Neighbour {
     task: JoinHandle<Outcome>,
     /// Bytes of acknowledged messages.
     published: Arc<AtomicU64>,
-    /// When the rate began to count, and how much was published by then.
+    /// The start of the measurement, and the value of `published` at that time.
     since: (Instant, u64),
 }
 
 impl Neighbour {
-    /// Begins to publish NDJSON batches of 1 KB messages, at `rate` bytes per second.
+    /// Starts publishing NDJSON batches of 1 KB messages at `rate` bytes per second.
     pub(super) async fn start(address: SocketAddr, topic: &str, rate: u64) -> Outcome<Self> {
         let connection = Connection::open(address).await?;
         let published = Arc::new(AtomicU64::new(0));
@@ -42,12 +42,12 @@ impl Neighbour {
         })
     }
 
-    /// The rate counts from now on.
+    /// Starts measuring the rate.
     pub(super) fn begin(&mut self) {
         self.since = (Instant::now(), self.published.load(Ordering::Relaxed));
     }
 
-    /// Ends it; the bytes per second since [`begin`](Self::begin).
+    /// Stops the client and returns its bytes per second since [`begin`](Self::begin).
     pub(super) async fn stop(self) -> Outcome<f64> {
         let (began, before) = self.since;
         let published = self.published.load(Ordering::Relaxed) - before;
@@ -61,11 +61,11 @@ impl Neighbour {
     }
 }
 
-/// The same request again and again.
+/// The request that is sent repeatedly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Batch {
     request: Bytes,
-    /// Of its messages.
+    /// Payload bytes per request.
     bytes: u64,
     every: Duration,
 }
@@ -83,7 +83,7 @@ impl Batch {
     }
 }
 
-/// Publishes until it fails. After a delay it catches up, as clients do that have to get rid of their messages.
+/// Publishes until a request fails. After a stall it catches up, like a real client with a backlog.
 async fn publish(mut connection: Connection, batch: Batch, published: Arc<AtomicU64>) -> Outcome {
     let mut schedule = Schedule::new(batch.every);
     loop {

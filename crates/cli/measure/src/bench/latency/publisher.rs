@@ -1,4 +1,4 @@
-//! The client that is measured.
+//! The client whose latency is measured.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::bench::count_bar;
 use crate::bench::local::RECORD_BYTES;
 use crate::bench::report::Times;
 
-/// Publishes the same message again and again over one connection.
+/// A client that repeatedly publishes one message over one connection.
 #[derive(Debug)]
 pub(super) struct Publisher {
     connection: Connection,
@@ -37,7 +37,7 @@ impl Publisher {
         })
     }
 
-    /// Publishes `count` messages. Returns the moment from which each one counts, and their latencies.
+    /// Publishes `count` messages. Returns their start times and latencies.
     pub(super) async fn publish(&mut self, count: u32) -> Outcome<(Vec<Instant>, Times)> {
         let bar = count_bar("latency", u64::from(count));
         let mut published = Vec::with_capacity(count as usize);
@@ -55,8 +55,8 @@ impl Publisher {
     }
 }
 
-/// The warning for a client that was to publish a message every `due`, and managed one every `reached` only: messages
-/// queued behind each other, so their latencies grew.
+/// Returns a warning if the achieved interval `reached` is well above the target `due`. The latencies then include
+/// queueing in the client.
 pub(super) fn lateness(due: Duration, reached: Duration) -> Option<String> {
     let is_late = !due.is_zero() && due < reached.mul_f64(RATE_MIN);
     is_late.then(|| {

@@ -1,19 +1,18 @@
-//! When things are due, by the clock and not by how long the one before took.
+//! A fixed-rate request schedule that avoids coordinated omission.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// Things that are due at a steady pace, or one after the other.
 #[derive(Debug)]
 pub(super) struct Schedule {
     due: Instant,
-    /// Zero: each is due once the one before is done.
+    /// The interval. Zero means that each request is due when the previous one completes.
     every: Duration,
 }
 
 impl Schedule {
-    /// The first is due now.
+    /// Creates a schedule whose first request is due now.
     pub(super) fn new(every: Duration) -> Self {
         Self {
             due: Instant::now(),
@@ -21,8 +20,8 @@ impl Schedule {
         }
     }
 
-    /// Waits until the next one is due. Returns the moment from which its time counts: one that had to wait for those
-    /// before it counts from when it was due.
+    /// Waits for the next request's slot and returns the time from which to measure its latency. A late request is
+    /// measured from its scheduled time.
     pub(super) async fn next(&mut self) -> Instant {
         if self.every.is_zero() {
             return Instant::now();
@@ -33,7 +32,7 @@ impl Schedule {
             return due;
         }
         sleep_until(due).await;
-        // The timer wakes up to a millisecond late, which is no delay of what is measured.
+        // The timer can fire up to a millisecond late, which must not count as latency.
         Instant::now()
     }
 }
@@ -52,7 +51,7 @@ mod tests {
     async fn what_had_to_wait_counts_from_when_it_was_due() {
         let began = Instant::now();
         let mut schedule = Schedule::new(ms(5));
-        // How long each takes, and when it counts from.
+        // Each pair is a request's duration and its expected start time.
         for (takes, expected) in [(1, 0), (12, 5), (1, 10), (1, 15), (1, 20), (0, 25)] {
             assert_eq!(schedule.next().await - began, ms(expected));
             advance(ms(takes)).await;

@@ -7,7 +7,7 @@ const PARTITIONS: u32 = 3;
 const WRITERS: u32 = 2;
 const MESSAGES: u64 = 300;
 
-/// A topic as it should be: the records of all writers, by partition and offset.
+/// A correct topic, with the records of all writers.
 struct Topic {
     shape: Rc<Shape>,
     records: Vec<RecordAnswer<'static>>,
@@ -61,7 +61,7 @@ impl Topic {
         }
     }
 
-    /// How many records have each problem, and the place of the first of the last kind that has any.
+    /// Runs the checker. Returns the count for each problem kind, and the first location of the last kind found.
     fn checked(&self) -> ([usize; 7], Option<Location>) {
         let mut findings = Findings::default();
         let mut check = Check::new(&self.shape, Reading::Along);
@@ -81,7 +81,7 @@ impl Topic {
         self.shape.read(key.unwrap(), value.unwrap()).unwrap()
     }
 
-    /// The next record of the same writer in the same partition.
+    /// Returns the index of the next record with the same writer and partition.
     fn next_of_series(&self, at: usize) -> usize {
         let series = self.say(at).series;
         let mut later = at + 1..self.records.len();
@@ -89,7 +89,7 @@ impl Topic {
     }
 }
 
-/// A place in the first half of the records, by seed.
+/// Returns a pseudo-random index in the first half of the records.
 fn place(seed: u64) -> usize {
     let hash = wire::murmur2(&seed.to_le_bytes()).cast_unsigned();
     hash as usize % (MESSAGES as usize)
@@ -285,9 +285,9 @@ fn a_group_may_be_given_a_record_again_and_must_be_given_each() {
 fn in_a_gossiped_topic_each_log_has_an_order_and_the_logs_have_none_between_them() {
     let topic = Topic::new();
     let shape = Rc::new(Shape::new(1, 1, 120));
-    /// The log and the number of each message of one writer, as they come.
+    /// One writer's messages in arrival order, as (origin log, sequence number).
     type Arrivals = &'static [(u32, u64)];
-    // And what is wrong with the last one.
+    // Each case has the problem expected for its last message.
     let cases: [(Arrivals, Option<Problem>); 4] = [
         (&[(0, 0), (0, 1), (1, 4), (0, 2), (0, 3)], None),
         (&[(0, 0), (1, 2), (1, 1)], Some(Problem::Reordered)),
