@@ -1,4 +1,4 @@
-//! One publisher with a message now and then, beside another one with many.
+//! Measures a low-rate publisher's latency while a second publisher generates background load.
 
 use std::time::{Duration, Instant};
 
@@ -9,14 +9,14 @@ use crate::clock::{Clock, Tally};
 use crate::message::Messages;
 use crate::system::{IN_FLIGHT, Writer};
 
-/// Between two messages of the one that is measured.
+/// Interval between the measured publisher's messages.
 const EVERY: Duration = Duration::from_millis(5);
-/// Bytes of a message of the other one.
+/// Message size of the background publisher, in bytes.
 pub(crate) const OTHER_SIZE: u32 = 1000;
-/// Bytes that the other one publishes in a second.
+/// Rate of the background publisher, in bytes per second.
 const OTHER_RATE: u32 = 20_000_000;
 
-/// Lets both publish until the clock ends: what the first has done, and the other one.
+/// Runs both publishers until the clock ends. Returns the measured tally, then the background tally.
 pub(crate) async fn publish(
     writer: Writer,
     neighbour: Writer,
@@ -29,12 +29,12 @@ pub(crate) async fn publish(
     Ok(vec![first?, other?])
 }
 
-/// A message that is due while an earlier one waits is timed from when it was due.
+/// Publishes on a fixed schedule. A late message is timed from its scheduled time, to avoid coordinated omission.
 async fn singles(mut writer: Writer, size: u32, clock: Clock) -> Result<Tally> {
     let mut tally = Tally::new(clock)?;
     let mut messages = Messages::new(size, 0, 1);
     let mut due = Instant::now();
-    // Those that were due before the end are sent, however late it is by then.
+    // Send every message scheduled before the end, however late.
     while due < clock.ends {
         let sent = wait_for(due).await;
         writer.publish(messages.make()).await?;
@@ -44,7 +44,7 @@ async fn singles(mut writer: Writer, size: u32, clock: Clock) -> Result<Tally> {
     Ok(tally)
 }
 
-/// After a delay it catches up, if it can.
+/// Publishes the background load, catching up after any stall.
 async fn steady(mut writer: Writer, clock: Clock) -> Result<Tally> {
     let mut tally = Tally::new(clock)?;
     let mut messages = Messages::new(OTHER_SIZE, 0, 1);
@@ -60,12 +60,12 @@ async fn steady(mut writer: Writer, clock: Clock) -> Result<Tally> {
     Ok(tally)
 }
 
-/// The moment from which something counts that is due then.
+/// Waits until `due` and returns the time from which to measure latency.
 async fn wait_for(due: Instant) -> Instant {
     if due < Instant::now() {
         return due;
     }
     sleep_until(due.into()).await;
-    // The timer wakes up to a millisecond late, which is no delay of the system.
+    // The timer can fire up to a millisecond late, which must not count as latency.
     Instant::now()
 }

@@ -1,14 +1,13 @@
-//! When a run counts, and what it counted.
+//! The measurement window of a run, and the counts collected in it.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use hdrhistogram::Histogram;
 
-/// Time before the clock starts.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// The measured part of a run. Publishers start before it and stop at its end.
+/// The measurement window. Publishers start before it and stop at its end.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     pub begins: Instant,
@@ -16,7 +15,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Starts to warm up now.
+    /// Creates a window that opens after the warm-up.
     pub(crate) fn start(length: Duration) -> Self {
         let begins = Instant::now() + WARM_UP;
         Self {
@@ -34,17 +33,17 @@ impl Clock {
     }
 }
 
-/// Acknowledged messages.
+/// One publisher's acknowledged messages.
 #[derive(Debug)]
 pub(crate) struct Tally {
     clock: Clock,
-    /// All of them.
+    /// All messages, including those outside the window.
     pub total: u64,
-    /// Those acknowledged while the clock ran.
+    /// Messages acknowledged within the window.
     pub counted: u64,
-    /// How long each took that was acknowledged since the clock began, in microseconds.
+    /// Latencies of the messages acknowledged after the warm-up, in microseconds.
     pub times: Histogram<u64>,
-    /// When each was acknowledged; kept only where a node is killed.
+    /// Acknowledgement times. Recorded only under the `crash` load.
     pub moments: Vec<Instant>,
 }
 
@@ -59,19 +58,19 @@ impl Tally {
         })
     }
 
-    /// This many messages, sent together, are now acknowledged.
+    /// Records the acknowledgement of `count` messages that were sent at `sent`.
     pub(crate) fn note(&mut self, sent: Instant, count: u64) -> Result<()> {
         self.note_time(sent.elapsed(), count)
     }
 
-    /// This many messages were done after this time.
+    /// Records `count` messages with latency `took`.
     pub(crate) fn note_time(&mut self, took: Duration, count: u64) -> Result<()> {
         self.total += count;
         let now = Instant::now();
         if now < self.clock.begins {
             return Ok(());
         }
-        // The end does not cut off the slowest.
+        // Record latencies after the window too, so that the slowest messages are not dropped.
         let micros = u64::try_from(took.as_micros())?;
         self.times.record_n(micros, count).context("note a time")?;
         if now < self.clock.ends {

@@ -1,4 +1,4 @@
-//! A cluster of Hark nodes with one topic or two, loaded over HTTP, WebSockets and gRPC.
+//! A Hark cluster with one or two topics, loaded over HTTP, WebSockets or gRPC.
 
 mod connection;
 mod grpc;
@@ -24,23 +24,23 @@ use crate::system::{Start, until};
 
 /// The topic that is measured.
 const TOPIC: &str = "load";
-/// The topic of another publisher.
+/// The background publisher's topic.
 const OTHER_TOPIC: &str = "beside";
 
-/// The nodes; the index of each is its id.
+/// The nodes, indexed by node id.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub processes: Vec<Process>,
     addresses: Vec<SocketAddr>,
     topics: &'static [&'static str],
-    /// Of the first topic; the other one has one.
+    /// Partition count of the measured topic. The background topic has one partition.
     partitions: u32,
-    /// Which protocol single messages use.
+    /// Selects the protocol for single messages.
     pub kind: Kind,
 }
 
 impl Cluster {
-    /// Starts the nodes, and returns once every copy of the topics is in step.
+    /// Starts the nodes, creates the topics and waits until all replicas are in sync.
     pub(crate) async fn start(program: &Path, dir: &Path, run: &Run) -> Result<Self> {
         let count = usize::from(run.nodes);
         let mut addresses = free_addresses(2 * count)?;
@@ -89,7 +89,7 @@ impl Cluster {
         GrpcReader::open(*self.addresses.first().context("no node runs")?, start).await
     }
 
-    /// A publisher to the other topic.
+    /// Connects the background publisher.
     pub(crate) async fn neighbour(&self) -> Result<Writer> {
         Writer::connect(self.addresses.clone(), 0, OTHER_TOPIC, 1).await
     }
@@ -98,7 +98,7 @@ impl Cluster {
         Reader::open(self.connect().await?, start).await
     }
 
-    /// How many messages are stored.
+    /// Returns the number of stored messages.
     pub(crate) async fn stored(&self) -> Result<u64> {
         let length = |partition: &Value| {
             let start = partition.get("start")?.as_u64()?;
@@ -115,7 +115,7 @@ impl Cluster {
         Ok(stored)
     }
 
-    /// The id of the first partition's leader.
+    /// Returns the id of the first partition's leader.
     pub(crate) async fn leader(&self) -> Result<usize> {
         let replicas = self.ask(&format!("/replicas/{TOPIC}")).await?;
         let leader = replicas.pointer("/partitions/0/leader");
@@ -123,7 +123,7 @@ impl Cluster {
         Ok(usize::try_from(leader)?)
     }
 
-    /// Whether every node sees all nodes alive, and the voters are chosen.
+    /// Checks that every node sees all nodes alive and a complete voter set.
     async fn check_nodes(&self) -> Result<()> {
         let count = self.addresses.len();
         for address in &self.addresses {
@@ -164,7 +164,7 @@ impl Cluster {
         serde_json::from_slice(&answer).context("understand the answer")
     }
 
-    /// Connects to the first node that runs.
+    /// Connects to the first running node.
     async fn connect(&self) -> Result<Connection> {
         let nodes = self.processes.iter().zip(&self.addresses);
         let mut running = nodes.filter(|(process, _)| !process.is_killed());
@@ -173,7 +173,7 @@ impl Cluster {
     }
 }
 
-/// `hark serve` without the user's settings.
+/// Builds a `hark serve` command without the user's `HARK_*` environment variables.
 fn serve(program: &Path, data: &Path) -> Command {
     let mut command = Command::new(program);
     command.args(["serve", "--log-level", "warn", "--data"]);

@@ -1,4 +1,4 @@
-//! The loads. Each publisher is a task with a connection of its own.
+//! The workloads. Each publisher is a task with its own connection.
 
 use std::time::{Duration, Instant};
 
@@ -11,18 +11,16 @@ use crate::message::Messages;
 use crate::plan::Load;
 use crate::system::{Reader, Writer};
 
-/// Between two deliveries.
+/// Pause between messages under the `delivery` load.
 const PAUSE: Duration = Duration::from_millis(2);
-/// How long a delivery may take.
 const DELIVERY_MAX: Duration = Duration::from_secs(30);
-/// How long a publisher waits for an acknowledgement while a node is dead, before it sends the message again.
+/// Timeout for one attempt under the `crash` load.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How long it waits after a refusal.
+/// Delay before retrying a failed publish.
 const BACK_OFF: Duration = Duration::from_millis(10);
-/// How long it tries.
+/// Total time allowed for retrying one message.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How many publishers a load has.
 pub(crate) const fn publishers(load: Load) -> usize {
     match load {
         Load::Batches => 16,
@@ -31,7 +29,7 @@ pub(crate) const fn publishers(load: Load) -> usize {
     }
 }
 
-/// Lets every writer publish until the clock ends; what each has done, in their order.
+/// Runs all writers until the clock ends. Returns their tallies in the same order.
 pub(crate) async fn publish(
     load: Load,
     writers: Vec<Writer>,
@@ -64,7 +62,7 @@ pub(crate) async fn publish(
     Ok(done.into_iter().map(|(_, tally)| tally).collect())
 }
 
-/// Waits for the acknowledgement of each message.
+/// Publishes one message at a time.
 async fn singles(mut writer: Writer, mut messages: Messages, clock: Clock) -> Result<Tally> {
     let mut tally = Tally::new(clock)?;
     while !clock.is_over() {
@@ -76,7 +74,7 @@ async fn singles(mut writer: Writer, mut messages: Messages, clock: Clock) -> Re
     Ok(tally)
 }
 
-/// The same, and sends each message until it is acknowledged.
+/// Publishes one message at a time, retrying each until it is acknowledged.
 async fn stubborn(mut writer: Writer, mut messages: Messages, clock: Clock) -> Result<Tally> {
     let mut tally = Tally::new(clock)?;
     while !clock.is_over() {
@@ -97,7 +95,7 @@ async fn stubborn(mut writer: Writer, mut messages: Messages, clock: Clock) -> R
     Ok(tally)
 }
 
-/// Publishes one message at a time and measures until the reader has it.
+/// Publishes one message at a time and measures the latency until the reader receives it.
 pub(crate) async fn deliver(
     mut writer: Writer,
     mut reader: Reader,

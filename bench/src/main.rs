@@ -1,8 +1,8 @@
-//! Measures Hark beside NATS JetStream. Both are started on this machine, on free loopback ports and with fresh
-//! data directories, and loaded in turn by the same publishers. The result is Markdown on standard output.
+//! Compares Hark with NATS JetStream. Each system is started on this machine, on free loopback ports and with empty
+//! data directories, and gets the same workloads. The result is Markdown on standard output.
 //!
-//! The publishers share the processor with the servers, so besides the throughput each row has the processor time
-//! that a message costs the servers and the client. Every run ends by counting the stored messages.
+//! Publishers and servers share the CPU, so each row also shows the CPU time per message of the servers and of the
+//! client. Every run ends by counting the stored messages.
 
 mod beside;
 mod clock;
@@ -27,16 +27,16 @@ use crate::plan::Plan;
 use crate::report::Report;
 use crate::system::Programs;
 
-/// Hark beside NATS JetStream on this machine.
+/// Compare Hark with NATS JetStream on this machine.
 #[derive(Debug, Parser)]
 struct Args {
     /// A release build of hark.
     #[arg(long, value_name = "FILE")]
     hark: PathBuf,
-    /// The NATS server.
+    /// The nats-server binary.
     #[arg(long, value_name = "FILE")]
     nats: PathBuf,
-    /// Where the data goes, on the disk to be measured; directories are made in it and removed.
+    /// Directory on the disk to measure; temporary directories are created in it.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
     #[command(flatten)]
@@ -47,7 +47,7 @@ struct Args {
 async fn main() -> Result<()> {
     let args = Args::parse();
     let mut terminated = signal(SignalKind::terminate()).context("watch for signals")?;
-    // The servers end with the run, however it ends.
+    // Handle signals here, so that dropping the future kills the servers.
     tokio::select! {
         done = compare(&args) => done,
         _ = tokio::signal::ctrl_c() => bail!("interrupted"),
@@ -82,15 +82,15 @@ async fn compare(args: &Args) -> Result<()> {
         .context("print the result")
 }
 
-/// The servers run in directories of their own.
+/// Resolves a program to an absolute path.
 fn absolute(program: &std::path::Path) -> Result<PathBuf> {
     program
         .canonicalize()
         .with_context(|| format!("find {}", program.display()))
 }
 
-/// Tells the person who waits.
+/// Prints a progress message.
 fn note(text: &str) {
-    // Without standard error nobody waits.
+    // Progress messages are optional, so ignore write errors.
     drop(writeln!(std::io::stderr(), "{text}"));
 }

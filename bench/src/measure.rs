@@ -1,4 +1,4 @@
-//! One run: a fresh system, its load, and a count of what it stored.
+//! Runs one workload on a newly started system and verifies the stored message count.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -15,41 +15,41 @@ use crate::process::processor_time;
 use crate::system::{Programs, Start, System, until};
 use crate::{beside, load};
 
-/// How long a reader waits for messages that may be lost.
+/// Time after which a reader treats the remaining messages as lost.
 const READ_MAX: Duration = Duration::from_secs(10);
 
-/// What one run gave.
+/// The results of one run.
 #[derive(Debug)]
 pub(crate) struct Sample {
     pub messages_per_second: f64,
-    /// Processor time of all servers for each message, in microseconds.
+    /// CPU time of all servers per message, in microseconds.
     pub servers_us: f64,
-    /// The same of this program.
+    /// CPU time of this program per message, in microseconds.
     pub client_us: f64,
-    /// Microseconds from sending to the acknowledgement, or to the delivery.
+    /// Acknowledgement or delivery latencies, in microseconds.
     pub times: Histogram<u64>,
-    /// Bytes per second that another publisher reached meanwhile, where there is one.
+    /// The background publisher's achieved bytes per second, if there is one.
     pub beside: Option<f64>,
     pub crash: Option<Crash>,
 }
 
-/// What the death of a leader did.
+/// The effects of killing the leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Crash {
     /// The longest time without any acknowledgement.
     pub silence: Duration,
-    /// Acknowledged messages that are not there afterwards.
+    /// Number of acknowledged messages missing afterwards.
     pub lost: usize,
 }
 
-/// Processor time that was used while the clock ran.
+/// CPU time used by the servers and the client.
 #[derive(Debug, Clone, Copy)]
 struct Used {
     servers: Duration,
     client: Duration,
 }
 
-/// Starts the system, loads it, and ends it.
+/// Starts the system, runs the workload and stops the system.
 pub(crate) async fn run(
     run: &Run,
     programs: &Programs,
@@ -104,7 +104,7 @@ pub(crate) async fn run(
     sample(tallies, others, used, crash, length)
 }
 
-/// Reads the processor time when the clock begins and ends, and may kill the leader half-way.
+/// Measures CPU time over the window. With `kills`, also kills the leader halfway through.
 async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<Used> {
     sleep_until(clock.begins.into()).await;
     let before = used(system)?;
@@ -135,7 +135,7 @@ fn longest_silence(tallies: &[Tally]) -> Duration {
     pauses.max().unwrap_or_default()
 }
 
-/// Reads everything, and counts the acknowledged messages that are missing.
+/// Reads all messages and counts the acknowledged ones that are missing.
 async fn lost(system: &System, tallies: &[Tally]) -> Result<usize> {
     let stored = until("count the messages", async || system.stored().await).await?;
     let mut reader = system.reader(Start::Earliest).await?;
@@ -154,7 +154,7 @@ async fn lost(system: &System, tallies: &[Tally]) -> Result<usize> {
     Ok(published.filter(|number| !found.contains(number)).count())
 }
 
-/// Of the publishers that are measured, and of those beside them.
+/// Combines the tallies of the measured publishers and of the background publishers (`others`).
 fn sample(
     tallies: &[Tally],
     others: &[Tally],

@@ -1,11 +1,11 @@
-//! Numbered messages, so that each can be found again.
+//! Numbered messages, so that lost ones can be identified.
 
 use bytes::Bytes;
 
-/// Digits of the number with which a message begins.
+/// Width of the decimal number at the start of each message.
 const DIGITS: usize = 16;
 
-/// Messages of one size. Of N publishers, each has every Nth number.
+/// A generator of fixed-size messages. With N publishers, each uses every Nth number.
 #[derive(Debug, Clone)]
 pub(crate) struct Messages {
     next: u64,
@@ -14,7 +14,7 @@ pub(crate) struct Messages {
 }
 
 impl Messages {
-    /// The messages of publisher `index` among `publishers`.
+    /// Creates the generator for publisher `index` of `publishers`.
     pub(crate) fn new(size: u32, index: u64, publishers: u64) -> Self {
         Self {
             next: index,
@@ -23,7 +23,6 @@ impl Messages {
         }
     }
 
-    /// The next message.
     pub(crate) fn make(&mut self) -> Bytes {
         let (number, filler) = (self.next, &self.filler);
         self.next += self.step;
@@ -31,7 +30,7 @@ impl Messages {
     }
 }
 
-/// The number of a message.
+/// Parses a message's number.
 pub(crate) fn number(message: &[u8]) -> Option<u64> {
     let digits = std::str::from_utf8(message.get(..DIGITS)?).ok()?;
     digits.parse().ok()

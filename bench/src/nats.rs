@@ -18,24 +18,22 @@ use crate::plan::{Load, Run};
 use crate::process::{Process, free_addresses};
 use crate::system::{Start, until};
 
-/// How long a publisher waits for an acknowledgement.
 const ACKNOWLEDGEMENT_MAX: Duration = Duration::from_secs(30);
-/// How long any other request may take before it is sent again. A cluster without a leader does not answer.
+/// Timeout for other requests, which are then retried. A cluster without a leader does not respond.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The servers.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub processes: Vec<Process>,
     addresses: Vec<SocketAddr>,
-    /// Those that are measured.
+    /// Number of measured streams.
     streams: u32,
-    /// Those of another publisher, with the next numbers.
+    /// Number of background streams, which are numbered after the measured ones.
     other_streams: u32,
 }
 
 impl Cluster {
-    /// Starts the servers, and returns once every copy of the streams is in step.
+    /// Starts the servers, creates the streams and waits until all replicas are current.
     pub(crate) async fn start(
         program: &Path,
         dir: &Path,
@@ -78,7 +76,7 @@ impl Cluster {
         Writer::new(context, index, 0..self.streams)
     }
 
-    /// A publisher to the other stream.
+    /// Connects the background publisher.
     pub(crate) async fn neighbour(&self) -> Result<Writer> {
         let context = self.connect(0, ACKNOWLEDGEMENT_MAX).await?;
         let streams = self.streams..self.streams + self.other_streams;
@@ -89,7 +87,7 @@ impl Cluster {
         Reader::open(self.stream(0).await?, start).await
     }
 
-    /// How many messages are stored.
+    /// Returns the number of stored messages.
     pub(crate) async fn stored(&self) -> Result<u64> {
         let mut stored = 0;
         for n in 0..self.streams + self.other_streams {
@@ -98,7 +96,7 @@ impl Cluster {
         Ok(stored)
     }
 
-    /// The index of the first stream's leader.
+    /// Returns the index of the first stream's leader.
     pub(crate) async fn leader(&self) -> Result<usize> {
         let stream = self.stream(0).await?;
         let cluster = stream.cached_info().cluster.as_ref();
@@ -137,7 +135,7 @@ impl Cluster {
         Ok(context.get_stream(format!("load-{n}")).await?)
     }
 
-    /// Connects to one of the servers that run; the client knows all, for when that one fails.
+    /// Connects to a running server, and gives the client the other servers for failover.
     async fn connect(&self, index: usize, answer_max: Duration) -> Result<jetstream::Context> {
         let nodes = self.processes.iter().zip(&self.addresses);
         let running = nodes.filter(|(process, _)| !process.is_killed());
@@ -150,12 +148,12 @@ impl Cluster {
     }
 }
 
-/// What is published there goes into this stream.
+/// Returns the subject that a stream captures.
 fn subject(stream: u32) -> String {
     format!("load.{stream}")
 }
 
-/// The part of a server's configuration that concerns its data.
+/// Returns the `jetstream` block of a server's configuration.
 fn storage(data: &Path, is_synced: bool) -> String {
     let sync = if is_synced {
         "sync_interval: always"
@@ -165,7 +163,7 @@ fn storage(data: &Path, is_synced: bool) -> String {
     format!("jetstream {{\n store_dir: {data:?}\n {sync}\n}}\n")
 }
 
-/// The part that makes it one of a cluster.
+/// Returns the `cluster` block of a server's configuration.
 fn routes(own: SocketAddr, all: &[SocketAddr]) -> String {
     let all: Vec<String> = all.iter().map(|it| format!("nats://{it}")).collect();
     format!("cluster {{\n name: load\n listen: \"{own}\"\n routes: {all:?}\n}}\n")

@@ -1,4 +1,4 @@
-//! What is measured, and in which order.
+//! The matrix of workloads and systems to measure.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,23 +8,23 @@ use clap::{Args, ValueEnum};
 /// The loads to run, each for every system.
 #[derive(Debug, Args)]
 pub(crate) struct Plan {
-    /// Sizes of the clusters; every message has a copy on each node.
+    /// Cluster sizes; every message is replicated to all nodes.
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Sizes of a message in bytes.
+    /// Message sizes in bytes.
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1.., default_values_t = [100, 1000],
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
-    /// Partitions of Hark's topic, and as many streams of NATS up to 16.
+    /// Partition counts for Hark, and stream counts (up to 16) for NATS.
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 16, 1000],
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: Vec<u32>,
-    /// How the systems are loaded.
+    /// Workloads to run.
     #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..,
         default_values = ["batches", "singles", "stream", "beside", "delivery", "crash"])]
     loads: Vec<Load>,
-    /// What is measured, in turn.
+    /// Systems to measure.
     #[arg(
         long,
         value_name = "SYSTEM,…",
@@ -33,17 +33,17 @@ pub(crate) struct Plan {
         default_values = ["hark", "hark-socket", "hark-grpc", "nats", "nats-synced"]
     )]
     systems: Vec<Kind>,
-    /// How long each run is measured, after one second to warm up.
+    /// Measured seconds per run, after one second of warm-up.
     #[arg(long, value_name = "N", default_value_t = 5,
         value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// How often everything is measured.
+    /// Number of times to repeat all runs.
     #[arg(long, value_name = "N", default_value_t = 3,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
 }
 
-/// How a system is loaded.
+/// A workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Load {
     /// 16 publishers with 256 messages in flight each.
@@ -60,18 +60,18 @@ pub(crate) enum Load {
     Crash,
 }
 
-/// A system, and how durable it is asked to be.
+/// A system, with its protocol or durability setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    /// Acknowledges what is on disk.
+    /// Hark over HTTP; acknowledges after fsync.
     Hark,
-    /// The same with single messages over a WebSocket instead of a request each.
+    /// Hark with single messages over a WebSocket.
     HarkSocket,
-    /// The same over a stream of gRPC, also for the reader.
+    /// Hark over gRPC streams, for both publishers and readers.
     HarkGrpc,
-    /// As it comes: acknowledges what is written, and syncs every two minutes.
+    /// NATS with its defaults: acknowledges after the write, and syncs every two minutes.
     Nats,
-    /// With `sync_interval: always`, its setting for syncing every write.
+    /// NATS with `sync_interval: always`, which syncs every write.
     NatsSynced,
 }
 
@@ -80,20 +80,19 @@ pub(crate) enum Kind {
 pub(crate) struct Run {
     pub nodes: u16,
     pub load: Load,
-    /// Of a message, in bytes.
+    /// Message size in bytes.
     pub size: u32,
-    /// Or streams.
+    /// Number of partitions, or of NATS streams.
     pub partitions: u32,
     pub kind: Kind,
 }
 
-/// The most streams that NATS is measured with.
 const STREAMS_MAX: u32 = 16;
-/// The smallest cluster that goes on without one of its nodes.
+/// The smallest cluster that tolerates one failure.
 const NODES_TO_KILL_ONE: u16 = 3;
 
 impl Plan {
-    /// All runs of one round. The systems take turns.
+    /// Returns the runs of one round. Systems alternate, so that comparable runs are close in time.
     pub(crate) fn runs(&self) -> Vec<Run> {
         let mut runs = Vec::new();
         for &nodes in &self.nodes {
@@ -125,7 +124,7 @@ impl Plan {
         Duration::from_secs(self.seconds)
     }
 
-    /// A delivery, the death of a leader, and waiting for others concern one partition.
+    /// Returns the partition counts to test. Only `batches` and `singles` use more than one partition.
     fn partitions_under(&self, load: Load) -> &[u32] {
         match load {
             Load::Batches | Load::Singles => &self.partitions,
@@ -135,7 +134,7 @@ impl Plan {
 }
 
 impl Kind {
-    /// Whether a run tells anything that another one does not.
+    /// Returns whether this system is measured with this workload. Redundant combinations are skipped.
     fn runs(self, load: Load, partitions: u32) -> bool {
         match self {
             Self::Hark => true,

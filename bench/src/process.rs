@@ -1,4 +1,4 @@
-//! Server processes, and the addresses they get.
+//! Server processes and free ports.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-/// The unit of processor time in `/proc`, on every usual Linux.
+/// The unit of CPU time in `/proc` (`USER_HZ`) on common Linux systems.
 const TICK: Duration = Duration::from_millis(10);
 
-/// A server that ends with this value.
+/// A server process that is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
-    /// Processor time it had used when it was killed.
+    /// The final CPU time, set when the process is killed.
     used: Option<Duration>,
 }
 
 impl Process {
-    /// Starts a server that writes what it says into a file.
+    /// Starts a server with its output redirected to `log`.
     pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let log = File::create(log).context("make a log file")?;
         let errors = log.try_clone().context("make a log file")?;
@@ -37,13 +37,12 @@ impl Process {
         self.used.is_some()
     }
 
-    /// Processor time used so far.
     pub(crate) fn processor_time(&self) -> Result<Duration> {
         self.used
             .map_or_else(|| processor_time(&self.child.id().to_string()), Ok)
     }
 
-    /// Ends it as a crash would.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.used = Some(self.processor_time()?);
         self.child.kill().context("kill a server")?;
@@ -54,17 +53,17 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended already; there is nobody left to tell.
+        // Ignore errors: the process may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Processor time of a process, by its id or `self`, in user and system mode.
+/// Returns the user plus system CPU time of a process, given its pid or `self`.
 pub(crate) fn processor_time(process: &str) -> Result<Duration> {
     let path = format!("/proc/{process}/stat");
     let text = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    // The second field is the name in parentheses; the 14th and 15th are the times.
+    // Field 2 is the name in parentheses. Fields 14 and 15 are `utime` and `stime`.
     let fields = text.rsplit_once(')').map_or("", |(_, fields)| fields);
     let times = fields.split_whitespace().skip(11).take(2);
     let ticks: Vec<u32> = times
@@ -74,13 +73,13 @@ pub(crate) fn processor_time(process: &str) -> Result<Duration> {
     Ok(TICK * ticks.iter().sum())
 }
 
-/// Addresses of this machine that are free for TCP and UDP.
+/// Returns loopback addresses whose ports are free for both TCP and UDP.
 pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
     let mut taken = Vec::new();
     while taken.len() < count {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a port")?;
         let address = listener.local_addr().context("find a port")?;
-        // All are held until all are found.
+        // Keep the sockets open until the end, so that no port is returned twice.
         if let Ok(socket) = UdpSocket::bind(address) {
             taken.push((address, listener, socket));
         }

@@ -1,4 +1,4 @@
-//! The tables.
+//! Formats the results as Markdown tables.
 
 use std::fmt::Write as _;
 
@@ -21,17 +21,16 @@ struct Row {
 }
 
 impl Report {
-    /// Adds what one round gave.
+    /// Adds one round's sample.
     pub(crate) fn add(&mut self, run: &Run, sample: Sample) {
         self.row(run).samples.push(sample);
     }
 
-    /// A run that gave nothing.
     pub(crate) fn add_failure(&mut self, run: &Run) {
         self.row(run).failures += 1;
     }
 
-    /// A table for each load and size of cluster.
+    /// Renders one table per workload and cluster size.
     pub(crate) fn markdown(&self) -> String {
         let mut text = String::from(
             "Throughput is the median of the rounds with the lowest and the highest. Processor time is that of all \
@@ -92,7 +91,7 @@ impl Row {
                 .map_or(0, |it| it.value_at_quantile(quantile));
             micros as f64 / 1000.0
         };
-        // Writing to a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(
             text,
             " {:.0} ({:.0} to {:.0}) | {:.1} | {:.1} | {:.2} | {:.2} | {:.2} |",
@@ -123,7 +122,7 @@ impl Row {
         text + "\n"
     }
 
-    /// One figure of all samples, sorted.
+    /// Returns one metric from all samples, sorted.
     fn all(&self, figure: impl Fn(&Sample) -> f64) -> Vec<f64> {
         let mut all: Vec<f64> = self.samples.iter().map(figure).collect();
         all.sort_by(f64::total_cmp);
@@ -149,7 +148,6 @@ fn head(run: &Run) -> String {
     )
 }
 
-/// Of sorted figures.
 fn median(sorted: &[f64]) -> f64 {
     let middle = |n: usize| sorted.get(n / 2).copied().unwrap_or_default();
     f64::midpoint(middle(sorted.len().saturating_sub(1)), middle(sorted.len()))

@@ -1,4 +1,4 @@
-//! The systems behind one face.
+//! A common interface to Hark and NATS.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,14 +13,13 @@ use crate::nats;
 use crate::plan::{Kind, Run};
 use crate::process::Process;
 
-/// Messages that one publisher of batches has in flight.
+/// Messages in flight per pipelining publisher.
 pub(crate) const IN_FLIGHT: usize = 256;
-/// How long anything may take that is waited for.
+/// Timeout of [`until`].
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// The servers' programs.
+/// Paths of the server binaries.
 #[derive(Debug)]
 pub(crate) struct Programs {
     pub hark: PathBuf,
@@ -34,7 +33,7 @@ pub(crate) enum System {
     Nats(nats::Cluster),
 }
 
-/// A publisher with a connection of its own.
+/// A publisher with its own connection.
 #[derive(Debug)]
 pub(crate) enum Writer {
     Hark(hark::Writer),
@@ -50,7 +49,7 @@ pub(crate) enum Reader {
     Nats(nats::Reader),
 }
 
-/// Where a reader begins.
+/// A reader's start position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
     Earliest,
@@ -58,7 +57,7 @@ pub(crate) enum Start {
 }
 
 impl Start {
-    /// As Hark calls it.
+    /// Returns the position's name in Hark's API.
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Earliest => "earliest",
@@ -68,7 +67,7 @@ impl Start {
 }
 
 impl System {
-    /// Starts the system of this run with its data in `dir`.
+    /// Starts the run's system with its data in `dir`.
     pub(crate) async fn start(run: &Run, programs: &Programs, dir: &Path) -> Result<Self> {
         let is_synced = run.kind == Kind::NatsSynced;
         Ok(match run.kind {
@@ -81,7 +80,7 @@ impl System {
         })
     }
 
-    /// Publisher `index`; they are spread over the nodes.
+    /// Connects publisher `index`. Publishers are spread over the nodes.
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
         Ok(match self {
             Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
@@ -92,7 +91,7 @@ impl System {
         })
     }
 
-    /// A publisher to a topic or stream of its own, where the load has one.
+    /// Connects the background publisher to its separate topic or stream.
     pub(crate) async fn neighbour(&self) -> Result<Writer> {
         Ok(match self {
             Self::Hark(cluster) => Writer::Hark(cluster.neighbour().await?),
@@ -113,7 +112,7 @@ impl System {
         .await
     }
 
-    /// How many messages are stored.
+    /// Returns the number of stored messages.
     pub(crate) async fn stored(&self) -> Result<u64> {
         match self {
             Self::Hark(cluster) => cluster.stored().await,
@@ -134,7 +133,7 @@ impl System {
         }
     }
 
-    /// Processor time of all nodes so far.
+    /// Returns the total CPU time of all nodes so far.
     pub(crate) fn processor_time(&self) -> Result<Duration> {
         let processes = match self {
             Self::Hark(cluster) => &cluster.processes,
@@ -152,8 +151,8 @@ impl System {
 }
 
 impl Writer {
-    /// Publishes one message and waits for its acknowledgement. When this fails or is given up, the next call
-    /// connects again if need be.
+    /// Publishes one message and waits for its acknowledgement. After a failure or cancellation, the next call
+    /// reconnects if needed.
     pub(crate) async fn publish(&mut self, message: Bytes) -> Result<()> {
         match self {
             Self::Hark(writer) => writer.publish(message).await,
@@ -182,7 +181,7 @@ impl Writer {
 }
 
 impl Reader {
-    /// The number of the next message, once there is one.
+    /// Waits for the next message and returns its number.
     pub(crate) async fn next(&mut self) -> Result<u64> {
         match self {
             Self::Hark(reader) => reader.next().await,
@@ -192,7 +191,7 @@ impl Reader {
     }
 }
 
-/// Looks again and again until there is something.
+/// Retries an operation until it succeeds or the timeout expires.
 pub(crate) async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     let started = Instant::now();
     loop {

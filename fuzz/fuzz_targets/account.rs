@@ -1,4 +1,4 @@
-//! Any bytes as the credential of a user. What is read is written as the same bytes.
+//! Fuzzes the decoder of a user's credential. Accepted input must re-encode to the same bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as a batch of a client and of a node, as they are and with the checksum made right.
+//! Fuzzes the parsers for batches from clients and from nodes, with the raw input and with a corrected checksum.
 
 #![no_main]
 
@@ -43,12 +43,12 @@ fn parse(bytes: Bytes) {
     }
 }
 
-/// What was made of a batch is one.
+/// Checks that a derived batch parses again.
 fn reread(batch: &Batch) {
     assert_eq!(Batch::parse(batch.bytes().clone()).as_ref(), Ok(batch));
 }
 
-/// The input with length, format and checksum as they should be, if it is long enough.
+/// Returns the input with a valid length, format and checksum, or `None` if it is too short.
 fn with_checksum(input: &[u8]) -> Option<Bytes> {
     let length = i32::try_from(input.len().checked_sub(12)?).ok()?;
     let mut bytes = input.to_vec();

@@ -1,4 +1,4 @@
-//! Any bytes as the records of a valid batch. The first byte is how many it should have.
+//! Fuzzes the records inside an otherwise valid batch. The first byte is the declared record count.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as what one broker says to another; what is understood is written again as it was.
+//! Fuzzes the messages between brokers. Accepted input must round-trip.
 
 #![no_main]
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
-    // As they are, and behind the version, so that the first byte is no hurdle.
+    // Also prepend a valid version byte, so that the fuzzer does not have to guess it.
     for bytes in [input.to_vec(), [&[1], input].concat()] {
         let bytes = Bytes::from(bytes);
         for again in broker::reread(&bytes).into_iter().flatten() {

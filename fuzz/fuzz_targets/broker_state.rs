@@ -1,5 +1,4 @@
-//! Any bytes as what a node says of its subscriptions, and as what a broker keeps of producers. What is understood is
-//! written and read again without a difference.
+//! Fuzzes the encodings of a node's subscriptions and of a broker's producer state. Accepted input must round-trip.
 
 #![no_main]
 

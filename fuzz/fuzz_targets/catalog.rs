@@ -1,5 +1,5 @@
-//! Any bytes as a whole catalog. What is accepted is written back as it was, and works: topics can be made
-//! in it and nodes removed.
+//! Fuzzes the catalog snapshot decoder. An accepted catalog must round-trip, and must survive creating topics and
+//! removing nodes.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Any bytes as a command of the catalog. What is accepted is written back as it was, and can be applied
-//! to a small cluster.
+//! Fuzzes the catalog command decoder. An accepted command must round-trip, and must apply to a small cluster without
+//! panicking.
 
 #![no_main]
 

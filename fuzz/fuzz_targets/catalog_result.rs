@@ -1,4 +1,4 @@
-//! Any bytes as what came of a command; what is accepted is written back as it was.
+//! Fuzzes the decoder of catalog command results. Accepted input must round-trip.
 
 #![no_main]
 

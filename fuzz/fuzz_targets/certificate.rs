@@ -1,4 +1,5 @@
-//! Any bytes as a certificate, and as a file with certificates and keys. A certificate that is found reads the same alone.
+//! Fuzzes the parsers for certificates and for files of certificates and keys. A certificate found in a file must parse
+//! the same on its own.
 
 #![no_main]
 

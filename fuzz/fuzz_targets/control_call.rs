@@ -1,5 +1,4 @@
-//! Any bytes as what the control of another node asks or answers; what is accepted is written and read
-//! again without a difference.
+//! Fuzzes control plane requests and responses. Accepted input must round-trip.
 
 #![no_main]
 

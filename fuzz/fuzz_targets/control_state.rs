@@ -1,5 +1,5 @@
-//! Any bytes as a snapshot of the consensus, which also comes from other nodes, and as a stored identity. What is accepted
-//! is written and read again without a difference.
+//! Fuzzes the decoders for Raft snapshots, which also arrive from other nodes, and for the stored identity. Accepted
+//! input must round-trip.
 
 #![no_main]
 
@@ -12,7 +12,7 @@ use libfuzzer_sys::fuzz_target;
 begin_with!(|| {
     let catalog = Catalog::default().encode();
     let length = u32::try_from(catalog.len()).unwrap().to_be_bytes();
-    // No answers; one of each kind.
+    // Seed snapshots: one without cached responses, and one with a response of each kind.
     let answers = [
         &[0, 0, 0, 2][..],
         &[1; 16],

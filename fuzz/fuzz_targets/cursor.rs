@@ -1,5 +1,4 @@
-//! Any text as a cursor, and any bytes as the content of one with the right checksum; what is
-//! accepted is written back so that it reads the same.
+//! Fuzzes cursors, as raw text and as a payload with a valid checksum. Accepted input must round-trip.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Any bytes as a datagram, as they are and with what comes before the sealed part made right; and any bytes as a
-//! message, which opens to what was sealed, once, and to nothing when a bit of it was changed.
+//! Fuzzes sealed datagrams, with the raw input and with a valid header. Also seals the input: it must open exactly
+//! once, and not at all after a bit flip.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes through every codec. The first byte chooses the codec.
+//! Fuzzes the decompressors. The first byte selects the codec.
 
 #![no_main]
 

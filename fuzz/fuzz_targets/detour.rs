@@ -1,5 +1,4 @@
-//! Any bytes as a call between nodes that a third one passes on. What is accepted is written back so that it reads the
-//! same.
+//! Fuzzes the encoding of calls that are relayed through a third node. Accepted input must round-trip.
 
 #![no_main]
 

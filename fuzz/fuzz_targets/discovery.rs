@@ -1,5 +1,5 @@
-//! Any bytes as the body of a registration with the discovery service, and as the map that it keeps in a file. What is
-//! registered is in the map, and the map is read back as it was written.
+//! Fuzzes the discovery service's registration bodies and its map file. A registered node must appear in the map, and
+//! the map must round-trip.
 
 #![no_main]
 #![allow(
@@ -12,7 +12,7 @@ mod address;
 #[path = "../../crates/node/src/discovery/book.rs"]
 mod book;
 
-/// Where the book expects the address.
+/// The included module imports `PeerAddress` from this path.
 mod join {
     pub(crate) use crate::address::PeerAddress;
 }
@@ -35,7 +35,7 @@ fuzz_target!(|input: &[u8]| {
     let book = in_proportion(input, || read_json::<BrokerMap>(input)).map(Book::restore);
     let mut book = book.ok().and_then(Result::ok).unwrap_or_default();
     check(&book);
-    // One registration in each line.
+    // Each line is one registration.
     for line in input.split(|byte| *byte == b'\n') {
         let Ok(broker) = read_json::<BrokerEntry>(line) else {
             continue;

@@ -1,5 +1,4 @@
-//! Any bytes as what nodes without a cluster say to each other, and to one that lets them join. What is accepted is
-//! written and read again without a difference.
+//! Fuzzes the messages for forming and joining a cluster. Accepted input must round-trip.
 
 #![no_main]
 #![allow(

@@ -1,4 +1,5 @@
-//! Any bytes as the start of a connection. Its protocol is known soon, and more bytes never change it.
+//! Fuzzes protocol detection. It must decide within `Protocol::BYTES_MAX` bytes, and more bytes must not change the
+//! result.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Any bytes as stored frames: as they are, and as a sealed batch whose checksum is right, which no key opens. Any
-//! bytes as a message, which is sealed and opened again, and not in another place.
+//! Fuzzes stored frames, with the raw input and as a forged encrypted batch with a valid checksum, which must not
+//! decrypt. Also encrypts the input: it must decrypt only for its own partition.
 
 #![no_main]
 
@@ -43,7 +43,7 @@ fn parse(bytes: Bytes, sealer: &Sealer) {
     assert_eq!(frame.batch(place(0), None).is_ok(), !head.sealed);
 }
 
-/// The input with magic, length, key and checksum of an envelope, if it is long enough.
+/// Returns the input with a valid envelope magic, length, key id and checksum, or `None` if it is too short.
 fn envelope(input: &[u8]) -> Option<Bytes> {
     let length = u32::try_from(input.len().checked_sub(12)?).ok()?;
     let mut bytes = input.to_vec();

@@ -1,4 +1,4 @@
-//! Any bytes as what a node says of the progress of a group; what is understood is read again the same.
+//! Fuzzes the decoder of a node's group progress report. Accepted input must round-trip.
 
 #![no_main]
 

@@ -1,7 +1,7 @@
-//! Any bytes as a record of `__groups`. What is accepted is written and read again without a difference, and a
-//! coordinator that finds it on its disk works: it keeps time, takes a new member, and describes the group.
+//! Fuzzes the records of `__groups`. An accepted record must round-trip, and a coordinator that loads it must still
+//! handle timers, accept a new member and describe the group.
 //!
-//! The first byte chooses a valid key; without one the next byte is the length of the key.
+//! The first byte selects a valid key. If it selects none, the next byte is the key's length.
 
 #![no_main]
 
@@ -169,7 +169,7 @@ fn work_with(record: StateRecord) {
     assert!(answered.ends_with(&[Token(1), Token(2)]), "{answered:?}");
 }
 
-/// Stores everything that is to be stored; which requests were answered.
+/// Completes all pending writes and returns the tokens of the requests that got a response.
 fn carry_out(coordinator: &mut Coordinator, now: Instant) -> Vec<Token> {
     let mut answered = Vec::new();
     while let Some(output) = coordinator.poll() {

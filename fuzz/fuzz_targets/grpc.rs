@@ -1,4 +1,4 @@
-//! Any bytes as the body of a call of gRPC. It reads the same however it is cut into pieces.
+//! Fuzzes gRPC request bodies. The result must not depend on how the input is split into chunks.
 
 #![no_main]
 

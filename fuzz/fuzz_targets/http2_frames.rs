@@ -1,4 +1,4 @@
-//! Any bytes as the frames of an HTTP/2 client. The filter's output is the same however the input is cut into pieces.
+//! Fuzzes the HTTP/2 frame filter. Its output must not depend on how the input is split into chunks.
 
 #![no_main]
 

@@ -1,5 +1,4 @@
-//! Any bytes as the JSON body of each route that takes one, but for messages. What is accepted is written and read again
-//! without a difference.
+//! Fuzzes the JSON bodies of all routes except publishing. Accepted input must round-trip.
 
 #![no_main]
 

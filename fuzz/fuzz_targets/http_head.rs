@@ -1,5 +1,5 @@
-//! Any bytes as the head of a request: its target in the first line, and a header in each that follows. The parameters
-//! that routes read hold nothing that the client did not send.
+//! Fuzzes request heads: the first line is the target, and each further line is a header. Parsed parameters must
+//! contain only data that the client sent.
 
 #![no_main]
 
@@ -7,7 +7,7 @@ use door_http::testing::read_head;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 
-/// Stands in a text where bytes were no UTF-8.
+/// The replacement character for invalid UTF-8.
 const REPLACED: char = '\u{fffd}';
 
 begin_with!(|| {

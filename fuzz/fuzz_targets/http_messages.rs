@@ -1,6 +1,5 @@
-//! Any bytes as a body that publishes: one message, and many in lines, which come in pieces. A record is answered to a
-//! reader so that it can be published again as it was. Memory stays in
-//! proportion to the body.
+//! Fuzzes publish bodies, both a single message and chunked NDJSON. A record's JSON response must be publishable as the
+//! same record, and memory must stay proportional to the body.
 
 #![no_main]
 
@@ -19,7 +18,7 @@ begin_with!(|| {
         r#"{"message":"/w==","message_encoding":"base64","key":"aw==","key_encoding":"base64"}"#,
     ];
     let many = lines.join("\n");
-    // Many values of one header, which has a long name.
+    // Many values for one header with a long name.
     let values = vec!["null"; 250].join(",");
     let of_one_header = format!(
         r#"{{"message":"","headers":{{"{}":[{values}]}}}}"#,
@@ -43,7 +42,7 @@ fuzz_target!(|input: &[u8]| {
         assert_eq!(records(&pieces.0), records(&whole.0));
         assert_eq!(pieces.1, whole.1);
     }
-    // One message is one line, unless it has line ends in it.
+    // A single message is also valid NDJSON, unless it contains newlines.
     if let Some(one) = one.filter(|one| one.topic == topic && !input.contains(&b'\n')) {
         assert_eq!(fault, None);
         assert_eq!(records(&many), records(std::slice::from_ref(&one)));
@@ -64,7 +63,7 @@ fn records(publishes: &[Publish]) -> Vec<(Option<PartitionIndex>, &Record)> {
     each.collect()
 }
 
-/// The line that publishes what a reader was told of this record.
+/// Returns an NDJSON line that republishes the record as a reader would receive it.
 fn published_again(record: &Record) -> Vec<u8> {
     let delivered = Delivered {
         partition: PartitionIndex(0),

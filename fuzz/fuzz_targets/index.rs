@@ -1,5 +1,5 @@
-//! Any bytes as an index, as they are and with every checksum made right; what is accepted is
-//! written back as it was.
+//! Fuzzes the segment index decoder, with the raw input and with corrected checksums. Accepted input must re-encode to
+//! the same bytes.
 
 #![no_main]
 
@@ -18,7 +18,7 @@ fn check(bytes: &[u8]) {
     }
 }
 
-/// As many entries as there are contents.
+/// Splits `contents` into entries and appends a valid checksum to each.
 fn with_checksums(contents: &[u8]) -> Vec<u8> {
     let entry = |content: &[u8]| [content, &crc32c::crc32c(content).to_be_bytes()].concat();
     contents

@@ -1,6 +1,5 @@
-//! Any bytes as the file `KEY_CHECK`, as they are and with right checksums; and the file as it is written, with a few
-//! neighbouring bytes changed. It is never taken for one of other keys, and a refusal changes nothing. Any bytes as a
-//! text with keys.
+//! Fuzzes the `KEY_CHECK` file and the key file parsers. A forged file or a wrong key must be rejected without
+//! modifying the file. A valid file with a few adjacent bytes damaged must still be accepted.
 
 #![no_main]
 
@@ -28,7 +27,7 @@ fuzz_target!(|input: &[u8]| {
             assert!(ring.key_ids().any(|id| id == ring.current()));
         }
     }
-    // Without the key nobody can make a file that fits it.
+    // A matching file cannot be forged without the key.
     for bytes in [input.to_vec(), with_checksums(input)] {
         assert!(!opens(&bytes, KEYS));
     }
@@ -37,7 +36,7 @@ fuzz_target!(|input: &[u8]| {
     if let Some((place, changes)) = input.split_first() {
         let mut damaged = written;
         let place = usize::from(*place) % damaged.len();
-        // As many as a checksum of 32 bits notices for certain, all of one copy.
+        // Damage at most four bytes, which CRC-32 always detects, within one of the two copies.
         let changes = changes
             .iter()
             .take(4.min(ENTRY_BYTES - place % ENTRY_BYTES));
@@ -48,7 +47,7 @@ fuzz_target!(|input: &[u8]| {
     }
 });
 
-/// Whether a directory with this file takes these keys. The file stays as it is.
+/// Returns whether `file` accepts `keys`, and asserts that the check does not modify the file.
 fn opens(file: &[u8], keys: &str) -> bool {
     let disk = SimDisk::new(1);
     let made = disk.create(KEY_CHECK_FILE).unwrap();
@@ -65,7 +64,7 @@ fn written(keys: &str) -> Vec<u8> {
     disk.contents(KEY_CHECK_FILE).unwrap()
 }
 
-/// As many entries as there are contents, all of them twice.
+/// Splits `contents` into entries with a valid magic and checksum, and repeats the result twice.
 fn with_checksums(contents: &[u8]) -> Vec<u8> {
     let entry = |content: &[u8]| {
         let content = [b"HKEY", content].concat();

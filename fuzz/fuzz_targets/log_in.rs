@@ -1,5 +1,5 @@
-//! Any bytes as the start of a connection and, line by line, as its login headers. A login that is read is written and read
-//! again as the same. The same lines are `X-Forwarded-For`, where nothing that a client writes may hide its address.
+//! Fuzzes the start of a connection and, line by line, its login headers. A parsed login must round-trip. The same
+//! lines also serve as `X-Forwarded-For` values, which must never let a client hide its address.
 
 #![no_main]
 

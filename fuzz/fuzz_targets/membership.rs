@@ -1,7 +1,7 @@
-//! Any bytes as what other nodes send to a membership: messages, bodies of exchanges, and time between them. It
-//! speaks to nodes of the roster only, keeps one row for each, and comes to rest.
+//! Fuzzes the membership state machine with messages, exchange bodies and delays. It must contact only nodes on the
+//! member list, keep one row per node and eventually go idle.
 //!
-//! The input is a row of steps: a kind, half seconds to wait, a length, and as many bytes.
+//! The input is a sequence of steps: a kind, a delay in half seconds, a length and that many bytes.
 
 #![no_main]
 

@@ -1,5 +1,4 @@
-//! Any bytes as frames between nodes, one after the other. What is accepted is written back so that it
-//! reads the same.
+//! Fuzzes a stream of frames between nodes. Accepted frames must round-trip.
 
 #![no_main]
 

@@ -1,5 +1,4 @@
-//! Any bytes as a message of the handshake between nodes, and any bytes as the body of each kind. What is
-//! accepted is written back so that it reads the same.
+//! Fuzzes peer handshake messages, both whole and as the body of each kind. Accepted input must round-trip.
 
 #![no_main]
 

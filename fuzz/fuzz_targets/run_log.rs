@@ -1,11 +1,12 @@
-//! Any bytes as the log of a run, and as the numbers in its events: every form of the report can be made.
+//! Fuzzes the event log of `hark analyze`, as raw input and as the numbers in valid events. Every report format must
+//! render without panicking.
 
 #![no_main]
 
 use analysis::Tally;
 use libfuzzer_sys::fuzz_target;
 
-/// Each `#` is a number of 64 bits, each `@` a small one.
+/// Event templates. `#` is replaced by a 64-bit number and `@` by a small one.
 const EVENTS: [&str; 9] = [
     r#"{"start":{"format":1,"at":#,"run":@,"command":"load","topic":"t","setup":""}}"#,
     r#"{"receiver":{"at":#,"receiver":@,"name":"","duty":"new"}}"#,

@@ -1,4 +1,4 @@
-//! Any text as keys, and any bytes as a sealed message or in place of a part of one: only what was sealed opens.
+//! Fuzzes key parsing and sealed messages, whole or with one part replaced. Only an unmodified sealed message may open.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Any bytes as the header of a segment, as they are and with magic and checksum made right; what
-//! is accepted is written back as it was.
+//! Fuzzes the segment header decoder, with the raw input and with a corrected magic and checksum. Accepted input must
+//! round-trip.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as what a WebSocket client sends. They are understood the same however they come.
+//! Fuzzes the WebSocket frame parser. The result must not depend on how the input is split into chunks.
 
 #![no_main]
 

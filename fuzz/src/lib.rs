@@ -1,4 +1,4 @@
-//! What fuzz targets share: valid inputs to begin with, and a limit on memory.
+//! Helpers for the fuzz targets: seed inputs and a memory limit.
 
 use libfuzzer_sys::fuzzer_mutate;
 use peak_alloc::PeakAlloc;
@@ -6,15 +6,12 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Memory that any input may take, such as a cursor that names all partitions of a large topic; and how many times its own
-/// size it may take besides.
+/// A decoder may allocate `BYTES_MAX` plus `TIMES_MAX` times its input size. The fixed part covers small inputs that
+/// expand legitimately, such as a cursor for all partitions of a large topic.
 const BYTES_MAX: usize = 512 << 10;
 const TIMES_MAX: usize = 64;
 
-/// Reads an input, which must not take much more memory than a valid one of its size.
-///
-/// # Panics
-/// When it does.
+/// Runs `read` and panics if its peak memory use is out of proportion to the size of `input`.
 pub fn in_proportion<T>(input: &[u8], read: impl FnOnce() -> T) -> T {
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
@@ -29,7 +26,7 @@ pub fn in_proportion<T>(input: &[u8], read: impl FnOnce() -> T) -> T {
     read
 }
 
-/// Names the function that makes valid inputs, from which the fuzzer begins. So nobody needs to keep a corpus.
+/// Registers a function that generates valid seed inputs, so that no corpus has to be stored.
 #[macro_export]
 macro_rules! begin_with {
     ($valid:expr) => {
@@ -43,7 +40,7 @@ macro_rules! begin_with {
     };
 }
 
-/// Changes an input as the fuzzer does, or now and then puts a valid one in its place.
+/// Applies libFuzzer's mutation, or occasionally replaces the input with a valid one.
 pub fn mutate(
     data: &mut [u8],
     size: usize,

@@ -12,7 +12,7 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-/// A kept-alive connection, used for one request after the other.
+/// A keep-alive connection without pipelining.
 #[derive(Debug)]
 pub(super) struct Connection {
     sender: SendRequest<Full<Bytes>>,
@@ -25,7 +25,7 @@ impl Connection {
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .context("set up the connection")?;
-        // Its errors are those of the requests.
+        // Connection errors surface through the requests.
         tokio::spawn(connection);
         Ok(Self { sender })
     }
@@ -39,7 +39,7 @@ impl Connection {
         whole(self.send(Method::POST, target, media, body).await?).await
     }
 
-    /// An answer that is read while it comes.
+    /// Sends a GET and returns the streaming response body.
     pub(super) async fn follow(&mut self, target: &str) -> Result<Incoming> {
         let answer = self.send(Method::GET, target, "*/*", Bytes::new()).await?;
         Ok(answer.into_body())

@@ -1,4 +1,4 @@
-//! Publishes single messages over a stream of gRPC, and follows the topic over another.
+//! Publishes and subscribes over gRPC streams.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -20,17 +20,17 @@ use crate::clock::{Clock, Tally};
 use crate::message::{Messages, number};
 use crate::system::{IN_FLIGHT, Start};
 
-/// One stream on a connection of its own.
+/// A publish stream on a dedicated connection.
 #[derive(Debug)]
 pub(crate) struct GrpcWriter {
     requests: mpsc::UnboundedSender<PublishRequest>,
     responses: Streaming<PublishResponse>,
     partitions: u32,
-    /// Partitions take turns.
+    /// The round-robin position.
     partition: u32,
 }
 
-/// A subscription on a connection of its own.
+/// A subscription on a dedicated connection.
 #[derive(Debug)]
 pub(crate) struct GrpcReader {
     responses: Streaming<SubscribeResponse>,
@@ -97,7 +97,7 @@ impl GrpcWriter {
 }
 
 impl GrpcReader {
-    /// Returns once the node has fixed where the stream begins.
+    /// Subscribes, and returns once the node has fixed the start offset.
     pub(super) async fn open(address: SocketAddr, start: Start) -> Result<Self> {
         let request = Request::new(SubscribeRequest {
             topic: TOPIC.to_owned(),

@@ -1,4 +1,4 @@
-//! Follows the topic by server-sent events.
+//! Follows the topic over server-sent events.
 
 use anyhow::{Context as _, Result};
 use bytes::{Buf as _, BytesMut};
@@ -10,7 +10,6 @@ use super::connection::Connection;
 use crate::message::number;
 use crate::system::Start;
 
-/// An open stream of events.
 #[derive(Debug)]
 pub(crate) struct Reader {
     body: Incoming,
@@ -19,7 +18,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Returns once the node has fixed where the stream begins.
+    /// Subscribes, and returns once the node has fixed the start offset.
     pub(super) async fn open(mut connection: Connection, start: Start) -> Result<Self> {
         let target = format!("/topics/load/stream?from={}", start.word());
         let mut reader = Self {

@@ -1,4 +1,4 @@
-//! A WebSocket that publishes, and reads nothing of the topic.
+//! A publish-only WebSocket.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-/// An open socket, used for one message after the other.
+/// A socket with one message in flight at a time.
 #[derive(Debug)]
 pub(super) struct Socket(WebSocketStream<TcpStream>);
 
@@ -22,7 +22,7 @@ impl Socket {
         Ok(Self(socket))
     }
 
-    /// Returns with the receipt.
+    /// Publishes a message and waits for its receipt.
     pub(super) async fn publish(&mut self, partition: u32, message: &[u8]) -> Result<()> {
         let message = std::str::from_utf8(message)?;
         let line = json!({ "partition": partition, "message": message });

@@ -15,23 +15,23 @@ use crate::clock::{Clock, Tally};
 use crate::message::Messages;
 use crate::system::IN_FLIGHT;
 
-/// What a record takes in a batch beside its message, at most.
+/// Upper bound on a record's framing within a batch, in bytes.
 const RECORD_OVERHEAD: usize = 16;
 
-/// A publisher that goes to the next node when one fails.
+/// A publisher that fails over to the next node.
 #[derive(Debug)]
 pub(crate) struct Writer {
     addresses: Vec<SocketAddr>,
-    /// The address to connect to.
+    /// Index of the next address to connect to.
     next: usize,
-    /// None while a request is under way, so that one that was given up leaves no half-used connection.
+    /// Taken out during a request, so that a cancelled request drops the connection instead of leaving it half-used.
     connection: Option<Connection>,
-    /// The same; none at all when every message is a request.
+    /// Taken out like `connection`. Always `None` unless `uses_socket` is set.
     socket: Option<Socket>,
     uses_socket: bool,
     topic: &'static str,
     partitions: u32,
-    /// Partitions take turns.
+    /// The round-robin position.
     partition: u32,
 }
 
@@ -56,7 +56,7 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Lets single messages go over a WebSocket.
+    /// Selects whether single messages use a WebSocket.
     pub(super) fn with_socket(self, uses_socket: bool) -> Self {
         Self {
             uses_socket,
@@ -78,7 +78,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Publishes one batch after the other, as `hark pub` does with many lines.
+    /// Publishes batches sequentially, as `hark pub` does for bulk input.
     pub(crate) async fn flood(&mut self, mut messages: Messages, clock: Clock) -> Result<Tally> {
         let mut tally = Tally::new(clock)?;
         while !clock.is_over() {
@@ -94,7 +94,7 @@ impl Writer {
         self.post("batches", batch(messages)?).await
     }
 
-    /// Sends to the next partition.
+    /// Posts to the next partition.
     async fn post(&mut self, route: &str, body: Bytes) -> Result<()> {
         let (topic, partition) = (self.topic, self.turn());
         let target = format!("/topics/{topic}/{route}?partition={partition}");
@@ -113,14 +113,14 @@ impl Writer {
         Connection::open(self.address()?).await
     }
 
-    /// The next node.
+    /// Returns the next node's address, round-robin.
     fn address(&mut self) -> Result<SocketAddr> {
         let address = self.addresses.get(self.next % self.addresses.len());
         self.next += 1;
         address.copied().context("there are no nodes")
     }
 
-    /// The partition whose turn it is.
+    /// Returns the next partition, round-robin.
     fn turn(&mut self) -> u32 {
         let partition = self.partition;
         self.partition = (partition + 1) % self.partitions;

@@ -15,11 +15,11 @@ use crate::clock::{Clock, Tally};
 use crate::message::Messages;
 use crate::system::IN_FLIGHT;
 
-/// A publisher; its client connects again by itself.
+/// A publisher whose client reconnects automatically.
 #[derive(Debug)]
 pub(crate) struct Writer {
     context: Context,
-    /// Streams take turns.
+    /// One subject per stream, used round-robin.
     subjects: VecDeque<Subject>,
 }
 

@@ -1,8 +1,8 @@
-//! Stands in for the crate of this name, which the consensus engine counts its batches with.
+//! A minimal replacement for the `base2histogram` crate, which openraft uses for batch size statistics.
 //!
-//! The original computes tables for every precision at the first use: 27 MB and some milliseconds in each
-//! process, for figures that nobody reads, because the engine shows them under a feature that is off.
-//! Here a histogram is one counter for each power of two. Only what the engine calls is here.
+//! The original builds lookup tables for every precision on first use, costing 27 MB and several milliseconds per
+//! process. The statistics are only shown under a feature that Hark disables. This version has one counter per power of
+//! two, and only the API that openraft calls.
 
 #![forbid(unsafe_code)]
 
@@ -12,33 +12,24 @@ use std::marker::PhantomData;
 /// A bucket for zero, and one for each position of the highest bit.
 const BUCKETS: usize = 65;
 
-/// How often values of each magnitude were recorded.
+/// A histogram with one bucket per power of two.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: [u64; BUCKETS],
     kind: PhantomData<T>,
 }
 
-/// Some percentiles: each is the least value of its bucket, so at most half too small.
+/// Percentiles. Each is its bucket's lower bound, and so at least half the true value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PercentileStats {
-    /// How many values were recorded.
     pub samples: u64,
-    /// The 0.1th percentile.
     pub p0_1: u64,
-    /// The 1st.
     pub p1: u64,
-    /// The 5th.
     pub p5: u64,
-    /// The 10th.
     pub p10: u64,
-    /// The median.
     pub p50: u64,
-    /// The 90th.
     pub p90: u64,
-    /// The 99th.
     pub p99: u64,
-    /// The 99.9th.
     pub p99_9: u64,
 }
 
@@ -47,7 +38,6 @@ pub struct PercentileStats {
 pub struct AsciiChart(Vec<(String, PercentileStats)>);
 
 impl<T> Histogram<T> {
-    /// Nothing recorded.
     pub fn new() -> Self {
         Self {
             counts: [0; BUCKETS],
@@ -55,12 +45,10 @@ impl<T> Histogram<T> {
         }
     }
 
-    /// Counts a value.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
 
-    /// Counts a value this many times.
     pub fn record_n(&mut self, value: u64, times: u64) {
         let bucket = (u64::BITS - value.leading_zeros()) as usize;
         if let Some(count) = self.counts.get_mut(bucket) {
@@ -68,7 +56,6 @@ impl<T> Histogram<T> {
         }
     }
 
-    /// The percentiles.
     pub fn percentile_stats(&self) -> PercentileStats {
         let samples = self
             .counts
@@ -125,18 +112,17 @@ impl fmt::Display for PercentileStats {
 }
 
 impl AsciiChart {
-    /// Nothing in it.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// With one more line.
+    /// Adds a named histogram.
     pub fn add(mut self, name: &str, histogram: Histogram) -> Self {
         self.0.push((name.to_owned(), histogram.percentile_stats()));
         self
     }
 
-    /// The same: there is no shorter form.
+    /// Returns `self`: this version has only one output format.
     pub fn detailed(&self) -> &Self {
         self
     }

@@ -1,11 +1,11 @@
-//! Finds the parts of the runs that the logs cannot vouch for.
+//! Finds the parts of the runs that cannot be checked from the logs.
 
 use crate::Ranges;
 use crate::tables::grouped;
 use crate::tally::{Id, Receiver, Tally, add};
 
 impl Tally {
-    /// Returns one clause for each kind of thing that was not checked.
+    /// Returns one phrase for each kind of unchecked item.
     pub(crate) fn unchecked(&self) -> Vec<String> {
         let (receivers, senders) = (self.receivers.len(), self.senders.len());
         let clauses = [
@@ -32,7 +32,7 @@ impl Tally {
             .collect()
     }
 
-    /// Counts receivers that lack messages and never stopped: they may only have been behind.
+    /// Counts receivers that lack messages but have no `Stopped` event. They may merely have been lagging.
     fn unfinished_receivers(&self) -> u64 {
         let is_unfinished = |(id, receiver): &(&Id, &Receiver)| {
             let mut senders = self.senders_in_topic_of(**id);

@@ -14,15 +14,16 @@ pub(crate) struct Delivery {
     pub sender: String,
     pub receiver: String,
     pub correct: bool,
-    /// Different messages.
+    /// Number of distinct messages.
     pub received: u64,
     pub missing: u64,
     pub duplicated: u64,
     pub reordered: u64,
-    /// Received messages that the sender's complete log does not have.
+    /// Received messages that are absent from the sender's complete log.
     pub never_sent: u64,
     pub first_missing: Option<Number>,
-    /// Whether the logs say that the receiver had to get certain messages, or has got all. Otherwise only gaps show.
+    /// True if the logs show which messages the receiver had to get, or that it got all. Otherwise only gaps can be
+    /// detected.
     pub is_checked: bool,
 }
 
@@ -33,7 +34,7 @@ pub(crate) struct Number {
 }
 
 impl Tally {
-    /// Returns the results of all pairs in which messages were due or received.
+    /// Returns a result for each sender and receiver pair with expected or received messages.
     pub(crate) fn deliveries(&self) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         for (id, receiver) in &self.receivers {
@@ -99,7 +100,7 @@ impl Tally {
             let owed = series.and_then(|it| receiver.owed(it, sender.0 == id.0));
             let owed = owed.filter(|it| !it.is_empty());
             delivery.is_checked |= owed.is_some();
-            // Messages between two received ones are owed too, and all before them if the receiver began at the first.
+            // Also expect every number between two received ones, and from 0 if the receiver read from the beginning.
             let beginning = (receiver.duty == Duty::All).then_some(0..0);
             let spans = owed.into_iter().chain(numbers.span()).chain(beginning);
             let Some(all) = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {

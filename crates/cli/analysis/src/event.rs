@@ -1,177 +1,156 @@
-//! What a run logs: one event in each line, as JSON. Times are microseconds since 1970, waits are microseconds.
+//! The event log format: one JSON event per line. Timestamps (`at`, `since`) are microseconds since the Unix epoch, and
+//! latencies (`waits`) are microseconds.
 //!
-//! A sender numbers its messages from 0 in each partition, because that is where their order holds.
+//! A sender numbers its messages from 0 in each partition, because order is guaranteed only within a partition.
 
 use serde::{Deserialize, Serialize};
 
-/// The format that this release writes and reads.
+/// The format version that this release writes and reads.
 pub const FORMAT: u32 = 1;
 
-/// One line. All after a [`Start`] belong to its run.
+/// One log line. Each event belongs to the run of the preceding [`Start`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
-    /// A run begins.
     Start(Start),
-    /// A sender begins.
+    /// A sender started.
     Sender {
-        /// Its number in the run.
+        /// The sender's id within the run.
         sender: u32,
-        /// The node that it tries first.
+        /// The first node that the sender tries.
         node: String,
     },
-    /// A receiver has its place in the topic.
+    /// A receiver fixed its start position in the topic.
     Receiver(Receiver),
-    /// A batch is on disk.
+    /// A batch was acknowledged.
     Acknowledged(Acknowledged),
-    /// A sender ends without an answer for some messages. Each is there once or not at all.
+    /// A sender stopped with unacknowledged messages. Each may be stored at most once.
     Unacknowledged {
-        /// When it gave up.
         at: u64,
-        /// When the first of them was made.
+        /// Creation time of the oldest of these messages.
         since: u64,
-        /// Its number.
         sender: u32,
-        /// Their partition.
         partition: u32,
-        /// How many.
         count: u64,
     },
-    /// Messages of one sender came in the order of their numbers.
+    /// A receiver got consecutively numbered messages from one sender.
     Received(Received),
-    /// Messages came that no run has made in this form.
+    /// A receiver got corrupted messages, or messages from another program.
     Strange(Strange),
-    /// A receiver ends. It has read all that there was, or has waited in vain.
+    /// A receiver stopped, because it reached the end of the topic or timed out.
     Stopped {
-        /// When it asked last.
+        /// Time of the receiver's last poll.
         at: u64,
-        /// Its number.
         receiver: u32,
     },
-    /// The run has done something to a node.
+    /// The run injected a fault into a node.
     Fault {
-        /// When.
         at: u64,
-        /// What, for a person.
+        /// A human-readable description.
         what: String,
     },
-    /// The run itself has found something wrong.
+    /// The run detected a problem of its own.
     Problem {
-        /// What, for a person.
+        /// A human-readable description.
         what: String,
     },
-    /// The run ends.
     End {
-        /// When.
         at: u64,
     },
 }
 
-/// See [`Event::Start`].
+/// The first event of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// [`FORMAT`].
+    /// The writer's [`FORMAT`].
     pub format: u32,
-    /// When.
     pub at: u64,
-    /// The number in all its messages.
+    /// The run id, which every message of the run contains.
     pub run: u32,
     /// `load` or `verify`.
     pub command: String,
-    /// Where they go.
     pub topic: String,
-    /// How the run is set up, for a person.
+    /// A human-readable summary of the run's options.
     pub setup: String,
 }
 
 /// See [`Event::Receiver`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
-    /// When.
     pub at: u64,
-    /// Its number in the run.
+    /// The receiver's id within the run.
     pub receiver: u32,
-    /// For a person.
+    /// The display name.
     pub name: String,
-    /// What it must be given.
     pub duty: Duty,
 }
 
-/// What a receiver must be given, besides all messages of its own run.
+/// The messages that a receiver must get. All variants include the messages of its own run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Duty {
-    /// Nothing.
+    /// Only its own run's messages.
     Own,
-    /// Nothing, and it is a group, which may get messages again when members change.
+    /// Like `Own`, but redelivery is allowed, because the receiver is a consumer group.
     Group,
-    /// What other runs send to the topic while it reads.
+    /// Also the messages that other runs publish while it reads.
     New,
-    /// What other runs have sent to the topic until it ends.
+    /// Also all messages that other runs published before it stopped.
     All,
 }
 
 /// See [`Event::Acknowledged`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acknowledged {
-    /// When the answer came.
+    /// Time of the acknowledgement.
     pub at: u64,
-    /// When it was first sent.
+    /// Time of the first attempt.
     pub since: u64,
-    /// Its number.
     pub sender: u32,
-    /// Where the batch went.
     pub partition: u32,
-    /// The number of its first message.
+    /// Sequence number of the batch's first message.
     pub first: u64,
-    /// The offset of that message.
+    /// Offset of the batch's first message.
     pub offset: u64,
-    /// Its size.
     pub bytes: u64,
-    /// Whether it was sent again although it was there.
+    /// True if the cluster deduplicated the batch as a retry.
     pub is_repeated: bool,
-    /// For each message, the time from its making to the answer.
+    /// Each message's latency from creation to acknowledgement.
     pub waits: Vec<u64>,
 }
 
 /// See [`Event::Received`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Received {
-    /// When.
     pub at: u64,
-    /// Its number.
     pub receiver: u32,
-    /// The run that has made the messages.
+    /// The run that sent the messages.
     pub run: u32,
-    /// Their sender in that run.
+    /// The sender's id within that run.
     pub sender: u32,
-    /// The partition in which they are numbered.
+    /// The partition in the messages' headers, which scopes their sequence numbers.
     pub partition: u32,
-    /// The partition that they came from. In a gossiped topic that is the log of a node.
+    /// The partition that the messages were read from. In a gossip topic, this is an origin log.
     pub log: u32,
-    /// The number of the first.
+    /// Sequence number of the first message.
     pub first: u64,
-    /// How many.
     pub count: u64,
-    /// For each, the time from its making until now; empty for a receiver that reads the past.
+    /// Each message's latency from creation to delivery. Empty for a receiver that reads old messages.
     pub waits: Vec<u64>,
 }
 
 /// See [`Event::Strange`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Strange {
-    /// Its number.
     pub receiver: u32,
-    /// Whether they look like messages of a run and fail their checksum. Otherwise other programs have published them.
+    /// True if the messages have the test prefix but fail validation, and false if another program published them.
     pub is_corrupted: bool,
-    /// How many.
     pub count: u64,
-    /// Of the first.
+    /// Partition of the first message, which serves as the example.
     pub partition: u32,
-    /// Of the first.
     pub offset: u64,
-    /// The beginning of its key.
+    /// The example's key, truncated.
     pub key: String,
-    /// The beginning of its message.
+    /// The example's value, truncated.
     pub message: String,
 }

@@ -1,4 +1,4 @@
-//! A report as one page that needs no other file and has no script. `maud` escapes all text in it.
+//! Renders a report as one self-contained HTML page without scripts. `maud` escapes all text.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -9,11 +9,11 @@ use crate::{Report, Section, Verdict};
 const STYLE: &str = include_str!("report.css");
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
 const ROWS_MAX: usize = 2_000;
-/// Points between two ticks of the plot of percentiles.
+/// Number of points between two ticks of the percentile plot.
 const POINTS_PER_NINE: u8 = 12;
 
 impl Report {
-    /// The page.
+    /// Renders the report as HTML.
     pub fn html(&self) -> String {
         let class = match self.verdict {
             Verdict::Correct => "correct",
@@ -74,7 +74,7 @@ impl Report {
         self.over_time("Latency over time, 99th percentile", y, lines)
     }
 
-    /// Each tick adds a nine, so that the tail takes most of the room.
+    /// Plots latency by percentile. Each tick adds a nine (90 %, 99 %, …), which emphasises the tail.
     fn percentiles(&self) -> Plot<'_> {
         let names = ["0 %", "90 %", "99 %", "99.9 %", "99.99 %"];
         let nines = (0..=4 * POINTS_PER_NINE).map(|it| f64::from(it) / f64::from(POINTS_PER_NINE));

@@ -1,16 +1,16 @@
-//! How long messages took.
+//! Latency histograms.
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// Longer waits count as an hour.
+/// Latencies are clamped to one hour.
 const WAIT_MAX: u64 = 3_600_000_000;
 
-/// Waits in microseconds, exact to a percent.
+/// A latency histogram in microseconds, with 1 % precision. Allocated on first use.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Waits(Option<Histogram<u64>>);
 
-/// Milliseconds that these parts of all messages did not exceed.
+/// Latency percentiles in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Percentiles {
     pub p50: f64,
@@ -27,7 +27,7 @@ impl Waits {
         }
         if let Some(histogram) = &mut self.0 {
             for wait in waits {
-                // It grows as far as it must.
+                // Cannot fail: the histogram resizes automatically.
                 let _ = histogram.record(WAIT_MAX.min(*wait));
             }
         }
@@ -41,7 +41,7 @@ impl Waits {
         }
     }
 
-    /// Milliseconds that this part of all messages did not exceed; `None` without messages.
+    /// Returns a quantile (0 to 1) in milliseconds, or `None` if there are no samples.
     pub(crate) fn quantile(&self, part: f64) -> Option<f64> {
         Some(self.0.as_ref()?.value_at_quantile(part) as f64 / 1000.0)
     }

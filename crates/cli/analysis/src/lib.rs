@@ -1,10 +1,11 @@
-//! The logs of `hark load` and `hark verify`, and the report that is made of them. It knows no file, socket or clock.
+//! The event log format of `hark load` and `hark verify`, and the report built from it. This crate uses no files,
+//! sockets or clocks.
 //!
 //! ```text
-//! log ─► events ─► tally: who sent and received which numbers, and when ─► report ─► tables, JSON, HTML
+//! log ─► events ─► tally of sent and received sequence numbers ─► report ─► tables, JSON, HTML
 //! ```
 //!
-//! Memory grows with senders, receivers, gaps and seconds, not with the number of messages.
+//! Memory grows with the number of senders, receivers, gaps and seconds, not with the number of messages.
 
 mod coverage;
 mod delivery;
@@ -27,5 +28,5 @@ pub use report::{Report, Verdict};
 pub use tables::Section;
 pub use tally::Tally;
 
-/// A batch that waits this many microseconds for its acknowledgement has met a time without service.
+/// The acknowledgement latency, in microseconds, from which a wait counts as an outage.
 pub const OUTAGE_MIN: u64 = 500_000;

@@ -7,31 +7,28 @@ use thiserror::Error;
 use crate::Tally;
 use crate::event::FORMAT;
 
-/// The longest event is a batch of the smallest messages, and has a hundredth of this.
+/// About a hundred times the longest real event, which is a full batch of minimum-size messages.
 const LINE_BYTES_MAX: u64 = 16 << 20;
 
-/// Why a log cannot be used.
 #[derive(Debug, Error)]
 pub enum LogError {
-    /// The system refuses.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// It does not begin with the start of a run.
+    /// The input does not begin with a `Start` event.
     #[error("it is no log that hark load or hark verify has written with --log")]
     NoLog,
-    /// A later release has written it.
     #[error("it has format {0}, and this release reads format {FORMAT}")]
     Format(u32),
-    /// An earlier log has the same run.
+    /// The run was already read from the named log.
     #[error("its run is also in {0}")]
     Twice(String),
-    /// A line in its middle is no event.
+    /// A line other than the last is not a valid event.
     #[error("line {0} is damaged")]
     Damaged(u64),
 }
 
 impl Tally {
-    /// Takes all events of a log. Its last line may be cut off, as when its run was killed.
+    /// Reads all events of a log. Ignores a truncated last line, which a killed run can leave.
     pub fn read(&mut self, name: &str, mut log: impl BufRead) -> Result<(), LogError> {
         self.begin_log(name);
         let (mut line, mut has_events) = (Vec::new(), false);

@@ -6,31 +6,30 @@ use crate::tables::grouped;
 
 const WIDTH: f64 = 960.0;
 const HEIGHT: f64 = 260.0;
-/// The edges of the area inside the axes.
+/// The edges of the plot area, in SVG units.
 const LEFT: f64 = 72.0;
 const RIGHT: f64 = WIDTH - 28.0;
 const TOP: f64 = 12.0;
 const BOTTOM: f64 = HEIGHT - 28.0;
 
-/// Lines over one axis.
 pub(crate) struct Plot<'a> {
     pub title: &'a str,
     pub x: Axis,
     pub y: Axis,
     pub lines: Vec<Line>,
-    /// Stretches of x that are shaded.
+    /// Shaded x ranges.
     pub bands: Vec<(f64, f64)>,
-    /// Places on x that get a line, and a text under the pointer.
+    /// Vertical marker lines, each with an x position and a tooltip.
     pub marks: Vec<(f64, &'a str)>,
 }
 
-/// Its name is also its class in the style sheet. It has a gap where a point has no value.
+/// A data series. `name` is also its CSS class, and a `None` value leaves a gap.
 pub(crate) struct Line {
     pub name: &'static str,
     pub points: Vec<(f64, Option<f64>)>,
 }
 
-/// It reaches from its first tick to `end`.
+/// An axis that spans from its first tick to `end`.
 pub(crate) struct Axis {
     ticks: Vec<(f64, String)>,
     end: f64,
@@ -38,7 +37,7 @@ pub(crate) struct Axis {
 }
 
 impl Axis {
-    /// From 0 to `most`, with round ticks.
+    /// Creates an axis from 0 to `most`, with ticks at round numbers.
     pub(crate) fn linear(most: f64, unit: &str) -> Self {
         let end = most.max(0.01);
         let power = 10_f64.powf((end / 8.0).log10().floor());
@@ -55,7 +54,7 @@ impl Axis {
         }
     }
 
-    /// Whole powers of ten around these values.
+    /// Creates an axis that covers `values`, with ticks at powers of ten.
     pub(crate) fn logarithmic(values: impl Iterator<Item = f64> + Clone, unit: &str) -> Self {
         let powers = values.map(|value| value.max(0.001).log10());
         let first = powers.clone().reduce(f64::min).unwrap_or(0.0).floor() as i32;
@@ -68,7 +67,7 @@ impl Axis {
         }
     }
 
-    /// These names at 0, 1, 2 and so on.
+    /// Creates an axis with these labels at positions 0, 1, 2 and so on.
     pub(crate) fn named(names: &[&str]) -> Self {
         let ticks = (0_u8..)
             .zip(names)
@@ -80,7 +79,7 @@ impl Axis {
         }
     }
 
-    /// Where a value lies between two edges.
+    /// Maps a value to an SVG coordinate between `from` and `to`.
     fn place(&self, value: f64, from: f64, to: f64) -> f64 {
         let start = self.ticks.first().map_or(0.0, |(at, _)| *at);
         let scaled = |it: f64| if self.is_logarithmic { it.ln() } else { it };
@@ -128,7 +127,8 @@ impl Plot<'_> {
     }
 }
 
-/// A point without neighbours is a line of no length, which its round ends make visible.
+/// Returns the SVG path of a series. An isolated point becomes a zero-length segment, which round line caps make
+/// visible.
 fn path(line: &Line, x: impl Fn(f64) -> f64, y: impl Fn(f64) -> f64) -> String {
     let mut path = String::new();
     for stretch in line.points.split(|(_, value)| value.is_none()) {

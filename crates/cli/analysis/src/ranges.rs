@@ -1,14 +1,14 @@
-//! A set of numbers that takes room only for its gaps.
+//! A set of integers stored as ranges, so that memory grows only with the number of gaps.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Runs of numbers that do not touch: the first of each, and one past its last.
+/// Disjoint, non-adjacent ranges, as a map from start to exclusive end.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ranges(BTreeMap<u64, u64>);
 
 impl Ranges {
-    /// Adds numbers; how many of them are new.
+    /// Inserts a range and returns how many of its numbers were new.
     pub fn insert(&mut self, added: Range<u64>) -> u64 {
         if added.is_empty() {
             return 0;
@@ -25,12 +25,12 @@ impl Ranges {
         added.end - added.start - known
     }
 
-    /// How many numbers it has.
+    /// Returns the number of integers in the set.
     pub fn count(&self) -> u64 {
         self.runs().map(|run| run.end - run.start).sum()
     }
 
-    /// In order.
+    /// Returns the ranges in ascending order.
     pub fn runs(&self) -> impl DoubleEndedIterator<Item = Range<u64>> {
         self.0.iter().map(|(first, past)| *first..*past)
     }
@@ -41,12 +41,12 @@ impl Ranges {
         Self(runs.map(|(first, past)| (*first, end.min(*past))).collect())
     }
 
-    /// From its first number to one past its last.
+    /// Returns the smallest range that covers the set.
     pub(crate) fn span(&self) -> Option<Range<u64>> {
         Some(self.runs().next()?.start..self.runs().next_back()?.end)
     }
 
-    /// The lowest number from `start` on that it lacks.
+    /// Returns the lowest number at or above `start` that is not in the set.
     pub(crate) fn first_missing(&self, start: u64) -> u64 {
         let before = self.0.range(..=start).next_back();
         before.map_or(start, |(_, past)| start.max(*past))

@@ -1,4 +1,4 @@
-//! What the runs have shown. Its fields are the JSON of `hark analyze`; times count from the start of the first run.
+//! The report. Its fields define the JSON output of `hark analyze`. Times are relative to the start of the first run.
 
 use serde::Serialize;
 
@@ -9,21 +9,20 @@ use crate::latency::{Percentiles, Waits};
 use crate::tally::{Id, Receiver, Sender, Tally};
 use crate::timeline::Point;
 
-/// All figures.
+/// The combined results of one or more runs.
 #[derive(Debug, Serialize)]
 pub struct Report {
-    /// Whether the messages arrived as they should.
     pub verdict: Verdict,
     pub(crate) duration_ms: u64,
     pub(crate) runs: Vec<RunRow>,
     pub(crate) acknowledged: u64,
     pub(crate) unacknowledged: u64,
-    /// Over the time in which some sender was active.
+    /// Acknowledged messages per second, over the time in which any sender was active.
     pub(crate) per_second: f64,
     pub(crate) bytes_per_second: f64,
     pub(crate) acknowledgement_ms: Option<Percentiles>,
     pub(crate) delivery_ms: Option<Percentiles>,
-    /// Time in which some batch waited for more than half a second.
+    /// Total time in which some batch was in an acknowledgement wait longer than half a second.
     pub(crate) unavailable_ms: u64,
     pub(crate) outages: Vec<Outage>,
     pub(crate) faults: Vec<FaultRow>,
@@ -31,27 +30,27 @@ pub struct Report {
     pub(crate) receivers: Vec<ReceiverRow>,
     pub(crate) deliveries: Vec<Delivery>,
     pub(crate) problems: Vec<String>,
-    /// The parts of the runs that the logs cannot vouch for, in words.
+    /// Descriptions of the parts that could not be checked.
     pub(crate) unchecked: Vec<String>,
     pub(crate) strange: Vec<Strange>,
     pub(crate) step_ms: u64,
     pub(crate) timeline: Vec<Point>,
-    /// Of acknowledgements and of deliveries, for a plot.
+    /// Acknowledgement and delivery latencies, for the percentile plot.
     #[serde(skip)]
     pub(crate) waits: [Waits; 2],
 }
 
-/// The answer in one word.
+/// The overall result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Everything was checked: each receiver got what it had to, once and in order.
+    /// Everything was checked: each receiver got all expected messages, once and in order.
     Correct,
     /// No error was found, but some messages, senders or receivers could not be checked.
     Partial,
     /// Something is missing, duplicated, reordered or corrupted, or was never sent.
     Wrong,
-    /// No receiver could be held against the log of a sender.
+    /// No receiver could be checked against a sender's log.
     Unchecked,
 }
 
@@ -61,7 +60,7 @@ pub(crate) struct RunRow {
     pub command: String,
     pub topic: String,
     pub setup: String,
-    /// Since 1970.
+    /// Milliseconds since the Unix epoch.
     pub started_ms: u64,
     pub has_ended: bool,
 }
@@ -76,7 +75,7 @@ pub(crate) struct Outage {
 pub(crate) struct FaultRow {
     pub at_ms: u64,
     pub what: String,
-    /// Until the next fault.
+    /// Outage time between this fault and the next.
     pub unavailable_ms: u64,
 }
 
@@ -94,13 +93,13 @@ pub(crate) struct ReceiverRow {
     pub name: String,
     pub received: u64,
     pub corrupted: u64,
-    /// Messages of other programs.
+    /// Messages published by other programs.
     pub foreign: u64,
     pub delivery_ms: Option<Percentiles>,
 }
 
 impl Tally {
-    /// The report of all that it has taken.
+    /// Builds the report from all events so far.
     pub fn report(&self) -> Report {
         let began = self.runs.values().map(|it| it.start.at).min().unwrap_or(0);
         let ended = self.runs.values().map(|it| it.last).max().unwrap_or(0);
@@ -227,7 +226,7 @@ impl Tally {
         }
     }
 
-    /// Among several runs a name also says which one is meant.
+    /// Returns the display name of a sender or receiver, prefixed with its log if there are several runs.
     pub(crate) fn name(&self, (run, number): Id, role: &str, detail: &str) -> String {
         let name = match detail {
             "" => format!("{role} {number}"),

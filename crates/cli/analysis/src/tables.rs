@@ -1,26 +1,24 @@
-//! A report in words and tables: the same for a terminal and for a page.
+//! The report's text and tables, shared by the terminal and HTML output.
 
 use crate::delivery::Delivery;
 use crate::latency::Percentiles;
 use crate::report::{Report, Verdict};
 use crate::timeline::Point;
 
-/// Characters of the line that shows throughput over time.
+/// Maximum width of the throughput sparkline, in characters.
 const SPARKS_MAX: usize = 60;
 
 /// A table with a title.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Section {
-    /// What it shows.
     pub title: String,
-    /// The names of its columns.
     pub header: Vec<&'static str>,
-    /// Its cells. They may hold any text that users have published.
+    /// Cells may contain arbitrary text from published messages, so they must be escaped.
     pub rows: Vec<Vec<String>>,
 }
 
 impl Report {
-    /// The verdict as a sentence.
+    /// Returns the verdict as a sentence.
     pub fn headline(&self) -> String {
         match self.verdict {
             Verdict::Correct => "Correct: no message is missing, duplicated, reordered or corrupted.".to_owned(),
@@ -46,7 +44,7 @@ impl Report {
         counts.chain(self.problems.iter().cloned()).collect()
     }
 
-    /// The main figures, each with its name.
+    /// Returns the main figures as (label, value) pairs.
     pub fn summary(&self) -> Vec<(&'static str, String)> {
         let rate = format!(
             "{} messages, {} per second, {:.2} MiB/s",
@@ -78,7 +76,7 @@ impl Report {
             .collect()
     }
 
-    /// Acknowledged messages over time as a line of bars, and the rate of the highest.
+    /// Returns a sparkline of acknowledged throughput, followed by the peak rate.
     pub fn sparkline(&self) -> Option<String> {
         let steps = self
             .timeline
@@ -101,7 +99,7 @@ impl Report {
         (highest > 0.0).then(|| format!("{bars} up to {} per second", grouped(highest as u64)))
     }
 
-    /// The tables that have rows, each with at most `rows_max`. What is wrong comes first.
+    /// Returns the non-empty tables, each limited to `rows_max` rows. Incorrect deliveries are listed first.
     pub fn sections(&self, rows_max: usize) -> Vec<Section> {
         let mut sections = vec![
             self.delivery_table(),
@@ -313,7 +311,7 @@ fn seconds(millis: u64) -> String {
     format!("{:.1} s", millis as f64 / 1000.0)
 }
 
-/// With commas between the thousands.
+/// Formats a number with thousands separators.
 pub(crate) fn grouped(count: u64) -> String {
     match count {
         0..1000 => count.to_string(),

@@ -1,4 +1,4 @@
-//! Who sent and who received which numbers, and when. Logs may come in any order.
+//! Accumulates sent and received sequence numbers and their times. Logs may be read in any order.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,31 +8,31 @@ use crate::latency::Waits;
 use crate::timeline::Timeline;
 use crate::{LogError, OUTAGE_MIN, Ranges};
 
-/// Microseconds by which the clocks of two machines may differ, and a message may be late at a node.
+/// Allowance for clock skew between machines and for replication lag, in microseconds.
 const MARGIN: u64 = 1_000_000;
-/// Microseconds between two marks of a series.
+/// Interval at which a series' batches are sampled, in microseconds.
 const MARK_INTERVAL: u64 = 250_000;
-/// Strange messages of each kind that are kept to be shown.
+/// Maximum number of examples kept of corrupted messages, and of foreign ones.
 const EXAMPLES_MAX: usize = 10;
 
-/// A sender or a receiver: its run, and its number there.
+/// A run id, and a sender or receiver id within that run.
 pub(crate) type Id = (u32, u32);
 
-/// The events of some runs, summed up.
+/// The accumulated events of one or more runs.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// The log that is read, and the run that it is at.
+    /// The name of the log being read. `current` is the id of its current run.
     log: String,
     current: Option<u32>,
     pub(crate) runs: BTreeMap<u32, Run>,
     pub(crate) senders: BTreeMap<Id, Sender>,
     pub(crate) receivers: BTreeMap<Id, Receiver>,
     pub(crate) timeline: Timeline,
-    /// Moments in which some batch waited for too long.
+    /// The union of all acknowledgement waits of at least `OUTAGE_MIN`.
     pub(crate) outages: Ranges,
     pub(crate) faults: Vec<(u64, String)>,
     pub(crate) problems: Vec<String>,
-    /// By whether they are corrupted, and where they are.
+    /// Examples of corrupted (index 0) and foreign (index 1) messages, keyed by partition and offset.
     pub(crate) strange: [BTreeMap<(u32, u64), Strange>; 2],
 }
 
@@ -40,7 +40,7 @@ pub struct Tally {
 pub(crate) struct Run {
     pub log: String,
     pub start: Start,
-    /// The time of its last event.
+    /// Time of the run's last event.
     pub last: u64,
     pub has_ended: bool,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Sender {
     pub acknowledged: u64,
     pub unacknowledged: u64,
     pub bytes: u64,
-    /// From the creation of its first acknowledged message to its last acknowledgement.
+    /// From the creation of the first acknowledged message to the last acknowledgement.
     pub active: Option<Range<u64>>,
     pub waits: Waits,
     pub series: BTreeMap<u32, Series>,
@@ -60,11 +60,11 @@ pub(crate) struct Sender {
 /// The messages of one sender in one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Series {
-    /// One past the last that is acknowledged.
+    /// One past the last acknowledged sequence number.
     pub end: u64,
-    /// Messages after `end` that were made and got no answer.
+    /// Number of messages after `end` with unknown outcome.
     pub unacknowledged: u64,
-    /// Some of its batches, in the order of their answers.
+    /// A sample of the batches, in acknowledgement order.
     marks: Vec<Mark>,
 }
 
@@ -87,25 +87,25 @@ pub(crate) struct Receiver {
     pub heard: BTreeMap<Id, Heard>,
 }
 
-/// What one receiver got of one sender.
+/// The messages that one receiver got from one sender.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
     pub numbers: BTreeMap<u32, Ranges>,
-    /// One past the highest number, by partition and log. A sender that goes on at another node of a gossiped topic has
-    /// an order in each log, and none between them.
+    /// One past the highest number, by partition and log. If a sender fails over to another node of a gossip topic, its
+    /// messages are ordered within each origin log but not across logs.
     highest: BTreeMap<(u32, u32), u64>,
     pub duplicated: u64,
     pub reordered: u64,
 }
 
 impl Tally {
-    /// The next events are from the log of this name.
+    /// Sets the name of the log that the following events come from.
     pub fn begin_log(&mut self, name: &str) {
         name.clone_into(&mut self.log);
         self.current = None;
     }
 
-    /// Takes the next event of a log.
+    /// Adds the next event of the current log.
     pub fn take(&mut self, event: &Event) -> Result<(), LogError> {
         if let Event::Start(start) = event {
             self.on_start(start)?;
@@ -137,7 +137,7 @@ impl Tally {
         Ok(())
     }
 
-    /// Gives the time of the event, if it has one.
+    /// Accumulates an event. Returns its time if it counts towards the run's duration.
     fn sum_up(&mut self, run: u32, event: &Event) -> Option<u64> {
         match event {
             Event::Start(Start { at, .. }) | Event::End { at } => return Some(*at),
@@ -195,7 +195,7 @@ impl Tally {
             acknowledged: batch.at,
             numbers,
         };
-        // The last mark is always the last batch.
+        // The last sample is always the latest batch.
         match series.marks.as_mut_slice() {
             [.., before, last] if !is_due(before) => *last = mark,
             _ => series.marks.push(mark),
@@ -279,7 +279,8 @@ impl Receiver {
         }
     }
 
-    /// The numbers of a series in its topic that it must have got. One that never stopped may have been behind.
+    /// Returns the sequence numbers of `series` that this receiver must have got. Returns `None` if that is unknown,
+    /// for example because the receiver never stopped and may have been lagging.
     pub(crate) fn owed(&self, series: &Series, is_own: bool) -> Option<Range<u64>> {
         let stopped = self.stopped?;
         let marks = series.marks.iter();
@@ -293,7 +294,7 @@ impl Receiver {
                 first.numbers.start
             }
         };
-        // Of a sender that had finished, nothing was on its way.
+        // No margin is needed if the sender finished before the receiver stopped.
         let has_finished = series.marks.last()?.acknowledged <= stopped;
         let until = stopped.saturating_sub(if has_finished { 0 } else { MARGIN });
         let before = marks.filter(|it| it.acknowledged <= until);
@@ -301,7 +302,7 @@ impl Receiver {
     }
 }
 
-/// A damaged log may have any numbers.
+/// Adds with saturation, because a damaged log may contain arbitrary numbers.
 pub(crate) const fn add(sum: &mut u64, more: u64) {
     *sum = sum.saturating_add(more);
 }

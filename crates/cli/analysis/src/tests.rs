@@ -5,7 +5,7 @@ use super::event::{Acknowledged, Duty, Event, FORMAT, Received, Receiver, Start,
 use super::*;
 
 const SECOND: u64 = 1_000_000;
-/// When the first run begins.
+/// Start time of the first run.
 const T: u64 = 1_800_000_000 * SECOND;
 
 fn start(run: u32, topic: &str) -> Event {
@@ -28,7 +28,7 @@ fn receiver(duty: Duty, second: u64) -> Event {
     })
 }
 
-/// Ten messages, sent in this second, and acknowledged after `wait`.
+/// Returns a batch of ten messages, sent at `second` and acknowledged after `wait`.
 fn batch(second: u64, wait: u64) -> Event {
     Event::Acknowledged(Acknowledged {
         at: T + second * SECOND + wait,
@@ -43,7 +43,7 @@ fn batch(second: u64, wait: u64) -> Event {
     })
 }
 
-/// Run 1 sends the numbers 0 to 99 in ten seconds, and ends.
+/// Returns the log of run 1, which sends the numbers 0 to 99 in ten seconds and ends.
 fn sending() -> Vec<Event> {
     let end = Event::End {
         at: T + 10 * SECOND,
@@ -92,14 +92,14 @@ fn report(logs: &[&[Event]]) -> Report {
     tally.report()
 }
 
-/// The verdict, and how many are missing, duplicated and reordered.
+/// Returns the verdict and the counts of missing, duplicated and reordered messages.
 fn judged(report: &Report) -> (Verdict, [u64; 3]) {
     let first = report.deliveries.first();
     let counts = first.map(|it| [it.missing, it.duplicated, it.reordered]);
     (report.verdict, counts.unwrap_or_default())
 }
 
-/// Log, first number, and one past the last.
+/// Received ranges, as (log, first number, exclusive end).
 type Came = &'static [(u32, u64, u64)];
 
 #[test]
@@ -115,7 +115,7 @@ fn each_way_to_go_wrong_is_found_and_counted() {
         (Duty::Own, &[(0, 10, 100), (0, 0, 12)], (Wrong, [0, 2, 10])),
         // The numbers before a message that was never sent are not missing.
         (Duty::Own, &[(0, 0, 100), (0, 120, 121)], (Wrong, [0, 0, 0])),
-        // The logs of a gossiped topic have no order between them.
+        // Order is not guaranteed across the origin logs of a gossip topic.
         (Duty::Own, &[(1, 50, 100), (0, 0, 50)], (Correct, [0, 0, 0])),
         (
             Duty::Group,
@@ -135,7 +135,7 @@ fn each_way_to_go_wrong_is_found_and_counted() {
 #[test]
 fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
     use Verdict::{Correct, Partial, Unchecked, Wrong};
-    // Topic, duty, when it began and stopped, what came.
+    // Topic, duty, start second, stop second, received ranges, expected result.
     let cases: [(_, _, _, _, Came, _); 11] = [
         ("t", Duty::New, 3, Some(8), &[(0, 30, 80)], (Partial, 0)),
         ("t", Duty::New, 3, Some(8), &[(0, 45, 60)], (Wrong, 15)),
@@ -144,10 +144,10 @@ fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
         ("t", Duty::New, 30, Some(31), &[], (Unchecked, 0)),
         ("other", Duty::All, 0, Some(20), &[], (Unchecked, 0)),
         ("t", Duty::All, 9, Some(10), &[(0, 0, 80)], (Wrong, 20)),
-        // Too short a time to say what it is owed.
+        // The receiver ran too briefly for any message to be expected.
         ("t", Duty::New, 9, Some(10), &[(0, 0, 100)], (Correct, 0)),
         ("t", Duty::All, 0, Some(0), &[(0, 5, 9)], (Wrong, 5)),
-        // It was killed, perhaps while it was behind.
+        // The receiver was killed and may have been lagging.
         ("t", Duty::All, 0, None, &[(0, 0, 20)], (Unchecked, 0)),
         (
             "t",
@@ -169,7 +169,7 @@ fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
     }
 }
 
-/// The log of a receiver that reads the whole topic.
+/// Returns the log of a receiver that reads the whole topic.
 fn reading(run: u32, came: Came, end: Option<u64>) -> Vec<Event> {
     let events = came.iter().map(received).chain(end.map(stopped));
     let beginning = [start(run, "t"), receiver(Duty::All, 0)];

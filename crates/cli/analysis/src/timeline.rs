@@ -1,4 +1,4 @@
-//! What happened when, in steps that get longer as the time grows.
+//! Throughput and latency over time, in buckets (steps) that widen as the run gets longer.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::latency::Waits;
 
-/// Microseconds of the shortest step. Doubling it leads to whole seconds.
+/// The initial bucket width in microseconds, chosen so that doubling it reaches whole seconds.
 const STEP_MIN: u64 = 125_000;
 const STEPS_MAX: u64 = 240;
 
-/// Messages of each step, by its number since 1970.
+/// The buckets, keyed by Unix time divided by the bucket width.
 #[derive(Debug)]
 pub(crate) struct Timeline {
     step: u64,
@@ -29,13 +29,13 @@ pub(crate) struct Flow {
     waits: Waits,
 }
 
-/// One step in a report.
+/// One bucket in the report.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Point {
-    /// Its middle, since the first run began.
+    /// The bucket's midpoint, relative to the start of the first run.
     pub at_ms: u64,
     pub acknowledged_per_second: f64,
-    /// For each receiver that followed the topic.
+    /// The average over the receivers that followed the topic live.
     pub delivered_per_second: f64,
     pub acknowledgement_p99_ms: Option<f64>,
     pub delivery_p99_ms: Option<f64>,
@@ -51,7 +51,7 @@ impl Default for Timeline {
 }
 
 impl Timeline {
-    /// The step of this moment.
+    /// Returns the bucket that contains `time`.
     pub(crate) fn at(&mut self, time: u64) -> &mut Step {
         self.steps.entry(time / self.step).or_default();
         while self
@@ -67,14 +67,14 @@ impl Timeline {
         self.step / 1000
     }
 
-    /// All steps from the first to the last. Those at the ends count only as far as they lie between `began` and `ended`.
+    /// Returns one point per bucket. The first and last buckets are clipped to `began` and `ended`.
     pub(crate) fn points(&self, began: u64, ended: u64, receivers: usize) -> Vec<Point> {
         let (nothing, span) = (Step::default(), self.span());
         let point = |number: u64| {
             let step = self.steps.get(&number).unwrap_or(&nothing);
             let start = number * self.step;
             let (from, to) = (start.max(began), start.saturating_add(self.step).min(ended));
-            // A rate of a moment would be mostly chance.
+            // Use at least a quarter of a bucket, because a rate over a shorter time is mostly noise.
             let seconds = to.saturating_sub(from).max(self.step / 4) as f64 / 1e6;
             Point {
                 at_ms: from.midpoint(to).saturating_sub(began) / 1000,
