@@ -44,15 +44,15 @@ fn a_message_reaches_everybody_and_the_same_seed_tells_the_same() {
 #[test]
 fn what_cannot_be_simulated_is_named() {
     let cases = [
-        (["--nodes", "1"], "--nodes 1: there are 2 to 1000000"),
-        (["--messages", "0"], "--messages 0: there are 1 to 10000"),
+        (["--nodes", "1"], "--nodes 1: must be 2 to 1000000"),
+        (["--messages", "0"], "--messages 0: must be 1 to 10000"),
         (["--loss", "1"], "--loss 1: a share from 0 to below 1"),
         (["--kill", "NaN"], "--kill NaN: a share from 0 to below 1"),
         (
             ["--latency", "1s"],
             "--latency 1s is more than --latency-max 50ms",
         ),
-        (["--patience", "0s"], "--patience: more than nothing"),
+        (["--patience", "0s"], "--patience: must be greater than zero"),
     ];
     for (option, expected) in cases {
         let answer = run(&mut hark(&[&["simulate"], &option[..]].concat())).exits(2);
