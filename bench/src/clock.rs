@@ -53,7 +53,7 @@ impl Tally {
             clock,
             total: 0,
             counted: 0,
-            times: Histogram::new(3).context("make a histogram")?,
+            times: Histogram::new(3).context("create a histogram")?,
             moments: Vec::new(),
         })
     }

@@ -68,9 +68,9 @@ impl Cluster {
         }
         until("form the cluster", async || cluster.check_nodes().await).await?;
         for topic in cluster.topics {
-            until("make a topic", async || cluster.make(topic).await).await?;
-            let copied = async || cluster.check_copies(topic).await;
-            until("copy a topic", copied).await?;
+            until("create a topic", async || cluster.make(topic).await).await?;
+            let copied = async || cluster.check_replicas(topic).await;
+            until("replicate a topic", copied).await?;
         }
         Ok(cluster)
     }
@@ -110,7 +110,7 @@ impl Cluster {
             let lengths = list(&topic, "/partitions")?.iter().map(length);
             stored += lengths
                 .sum::<Option<u64>>()
-                .context("a partition does not tell its length")?;
+                .context("a partition has no start or end offset")?;
         }
         Ok(stored)
     }
@@ -150,18 +150,18 @@ impl Cluster {
         made.await.map(drop)
     }
 
-    async fn check_copies(&self, topic: &str) -> Result<()> {
+    async fn check_replicas(&self, topic: &str) -> Result<()> {
         let replicas = self.ask(&format!("/replicas/{topic}")).await?;
         for partition in list(&replicas, "/partitions")? {
             let copies = list(partition, "/isr")?.len();
-            ensure!(copies == self.addresses.len(), "{copies} copies in step");
+            ensure!(copies == self.addresses.len(), "{copies} replicas in sync");
         }
         Ok(())
     }
 
     async fn ask(&self, target: &str) -> Result<Value> {
         let answer = self.connect().await?.get(target).await?;
-        serde_json::from_slice(&answer).context("understand the answer")
+        serde_json::from_slice(&answer).context("parse the response")
     }
 
     /// Connects to the first running node.

@@ -13,13 +13,13 @@ use crate::system::{Reader, Writer};
 
 /// Pause between messages under the `delivery` load.
 const PAUSE: Duration = Duration::from_millis(2);
-const DELIVERY_MAX: Duration = Duration::from_secs(30);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for one attempt under the `crash` load.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before retrying a failed publish.
 const BACK_OFF: Duration = Duration::from_millis(10);
 /// Total time allowed for retrying one message.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) const fn publishers(load: Load) -> usize {
     match load {
@@ -49,7 +49,7 @@ pub(crate) async fn publish(
                 Load::Singles | Load::Beside | Load::Delivery => {
                     singles(writer, messages, clock).await
                 }
-                Load::Crash => stubborn(writer, messages, clock).await,
+                Load::Crash => singles_with_retries(writer, messages, clock).await,
             };
             done.map(|tally| (index, tally))
         });
@@ -75,16 +75,20 @@ async fn singles(mut writer: Writer, mut messages: Messages, clock: Clock) -> Re
 }
 
 /// Publishes one message at a time, retrying each until it is acknowledged.
-async fn stubborn(mut writer: Writer, mut messages: Messages, clock: Clock) -> Result<Tally> {
+async fn singles_with_retries(
+    mut writer: Writer,
+    mut messages: Messages,
+    clock: Clock,
+) -> Result<Tally> {
     let mut tally = Tally::new(clock)?;
     while !clock.is_over() {
         let message = messages.make();
         let sent = Instant::now();
         loop {
-            match timeout(ANSWER_MAX, writer.publish(message.clone())).await {
+            match timeout(REQUEST_TIMEOUT, writer.publish(message.clone())).await {
                 Ok(Ok(())) => break,
-                Ok(Err(error)) if sent.elapsed() > PATIENCE => return Err(error),
-                Err(_) if sent.elapsed() > PATIENCE => bail!("no acknowledgement"),
+                Ok(Err(error)) if sent.elapsed() > RETRY_TIMEOUT => return Err(error),
+                Err(_) if sent.elapsed() > RETRY_TIMEOUT => bail!("no acknowledgement"),
                 Ok(Err(_)) => sleep(BACK_OFF).await,
                 Err(_) => {}
             }
@@ -112,7 +116,7 @@ pub(crate) async fn deliver(
             Ok((number, sent.elapsed()))
         };
         let both = async { tokio::try_join!(writer.publish(message), delivered) };
-        let ((), (number, took)) = timeout(DELIVERY_MAX, both)
+        let ((), (number, took)) = timeout(DELIVERY_TIMEOUT, both)
             .await
             .context("a message was not delivered")??;
         ensure!(number == tally.total, "message {number} is out of order");

@@ -16,7 +16,7 @@ use crate::system::{Programs, Start, System, until};
 use crate::{beside, load};
 
 /// Time after which a reader treats the remaining messages as lost.
-const READ_MAX: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The results of one run.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(crate) struct Crash {
 
 /// CPU time used by the servers and the client.
 #[derive(Debug, Clone, Copy)]
-struct Used {
+struct CpuTime {
     servers: Duration,
     client: Duration,
 }
@@ -56,7 +56,7 @@ pub(crate) async fn run(
     dir: &Path,
     length: Duration,
 ) -> Result<Sample> {
-    let scratch = TempDir::new_in(dir).context("make a directory for the data")?;
+    let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
     let mut system = System::start(run, programs, scratch.path()).await?;
     let mut writers = Vec::new();
     for index in 0..load::publishers(run.load) {
@@ -105,7 +105,7 @@ pub(crate) async fn run(
 }
 
 /// Measures CPU time over the window. With `kills`, also kills the leader halfway through.
-async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<Used> {
+async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<CpuTime> {
     sleep_until(clock.begins.into()).await;
     let before = used(system)?;
     if kills {
@@ -114,14 +114,14 @@ async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<Used> {
     }
     sleep_until(clock.ends.into()).await;
     let after = used(system)?;
-    Ok(Used {
+    Ok(CpuTime {
         servers: after.servers.saturating_sub(before.servers),
         client: after.client.saturating_sub(before.client),
     })
 }
 
-fn used(system: &System) -> Result<Used> {
-    Ok(Used {
+fn used(system: &System) -> Result<CpuTime> {
+    Ok(CpuTime {
         servers: system.processor_time()?,
         client: processor_time("self")?,
     })
@@ -141,7 +141,7 @@ async fn lost(system: &System, tallies: &[Tally]) -> Result<usize> {
     let mut reader = system.reader(Start::Earliest).await?;
     let mut found = HashSet::new();
     for _ in 0..stored {
-        let Ok(number) = timeout(READ_MAX, reader.next()).await else {
+        let Ok(number) = timeout(READ_TIMEOUT, reader.next()).await else {
             break;
         };
         found.insert(number?);
@@ -158,11 +158,11 @@ async fn lost(system: &System, tallies: &[Tally]) -> Result<usize> {
 fn sample(
     tallies: &[Tally],
     others: &[Tally],
-    used: Used,
+    used: CpuTime,
     crash: Option<Crash>,
     length: Duration,
 ) -> Result<Sample> {
-    let mut times = Histogram::new(3).context("make a histogram")?;
+    let mut times = Histogram::new(3).context("create a histogram")?;
     for tally in tallies {
         times.add(&tally.times).context("add times")?;
     }

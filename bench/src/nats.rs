@@ -18,9 +18,9 @@ use crate::plan::{Load, Run};
 use crate::process::{Process, free_addresses};
 use crate::system::{Start, until};
 
-const ACKNOWLEDGEMENT_MAX: Duration = Duration::from_secs(30);
+const ACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for other requests, which are then retried. A cluster without a leader does not respond.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -63,22 +63,25 @@ impl Cluster {
         }
         let streams = 0..cluster.streams + cluster.other_streams;
         for n in streams.clone() {
-            until("make a stream", async || cluster.make(n).await).await?;
+            until("create a stream", async || cluster.make(n).await).await?;
         }
         for n in streams {
-            until("copy a stream", async || cluster.check_copies(n).await).await?;
+            until("replicate a stream", async || {
+                cluster.check_replicas(n).await
+            })
+            .await?;
         }
         Ok(cluster)
     }
 
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
-        let context = self.connect(index, ACKNOWLEDGEMENT_MAX).await?;
+        let context = self.connect(index, ACK_TIMEOUT).await?;
         Writer::new(context, index, 0..self.streams)
     }
 
     /// Connects the background publisher.
     pub(crate) async fn neighbour(&self) -> Result<Writer> {
-        let context = self.connect(0, ACKNOWLEDGEMENT_MAX).await?;
+        let context = self.connect(0, ACK_TIMEOUT).await?;
         let streams = self.streams..self.streams + self.other_streams;
         Writer::new(context, 0, streams)
     }
@@ -113,25 +116,25 @@ impl Cluster {
             num_replicas: self.addresses.len(),
             ..stream::Config::default()
         };
-        let context = self.connect(0, ANSWER_MAX).await?;
+        let context = self.connect(0, REQUEST_TIMEOUT).await?;
         context.get_or_create_stream(config).await?;
         Ok(())
     }
 
-    async fn check_copies(&self, n: u32) -> Result<()> {
+    async fn check_replicas(&self, n: u32) -> Result<()> {
         let stream = self.stream(n).await?;
         let cluster = stream.cached_info().cluster.as_ref();
         let others = cluster.map_or(&[][..], |cluster| &cluster.replicas);
         let current = others.iter().filter(|replica| replica.current).count();
         ensure!(
             current + 1 == self.addresses.len(),
-            "{current} other copies in step"
+            "{current} other replicas in sync"
         );
         Ok(())
     }
 
     async fn stream(&self, n: u32) -> Result<stream::Stream> {
-        let context = self.connect(0, ANSWER_MAX).await?;
+        let context = self.connect(0, REQUEST_TIMEOUT).await?;
         Ok(context.get_stream(format!("load-{n}")).await?)
     }
 

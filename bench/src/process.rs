@@ -22,8 +22,8 @@ pub(crate) struct Process {
 impl Process {
     /// Starts a server with its output redirected to `log`.
     pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
-        let log = File::create(log).context("make a log file")?;
-        let errors = log.try_clone().context("make a log file")?;
+        let log = File::create(log).context("create a log file")?;
+        let errors = log.try_clone().context("create a log file")?;
         let child = command
             .stdin(Stdio::null())
             .stdout(log)
@@ -69,7 +69,7 @@ pub(crate) fn processor_time(process: &str) -> Result<Duration> {
     let ticks: Vec<u32> = times
         .map(str::parse)
         .collect::<Result<_, _>>()
-        .with_context(|| format!("understand {path}"))?;
+        .with_context(|| format!("parse {path}"))?;
     Ok(TICK * ticks.iter().sum())
 }
 

@@ -16,8 +16,8 @@ use crate::process::Process;
 /// Messages in flight per pipelining publisher.
 pub(crate) const IN_FLIGHT: usize = 256;
 /// Timeout of [`until`].
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Paths of the server binaries.
 #[derive(Debug)]
@@ -197,10 +197,10 @@ pub(crate) async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Result<T
     loop {
         match look().await {
             Ok(found) => return Ok(found),
-            Err(error) if started.elapsed() > PATIENCE => {
+            Err(error) if started.elapsed() > RETRY_TIMEOUT => {
                 return Err(error.context(what.to_owned()));
             }
-            Err(_) => tokio::time::sleep(LOOK_EVERY).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }

@@ -52,10 +52,14 @@ impl Tally {
     fn unread_messages(&self) -> u64 {
         let mut unread = 0;
         for (id, sender) in &self.senders {
-            let heard = Vec::from_iter(self.receivers.values().filter_map(|it| it.heard.get(id)));
+            let by_sender = Vec::from_iter(
+                self.receivers
+                    .values()
+                    .filter_map(|it| it.by_sender.get(id)),
+            );
             for (partition, series) in &sender.series {
                 let mut read = Ranges::default();
-                let numbers = heard.iter().filter_map(|it| it.numbers.get(partition));
+                let numbers = by_sender.iter().filter_map(|it| it.numbers.get(partition));
                 for run in numbers.flat_map(Ranges::runs) {
                     read.insert(run.start..run.end.min(series.end));
                 }
@@ -66,8 +70,8 @@ impl Tally {
     }
 
     fn deliveries_without_sender(&self) -> u64 {
-        let heard = self.receivers.values().flat_map(|it| &it.heard);
-        let unknown = heard.filter(|(sender, _)| !self.senders.contains_key(sender));
+        let by_sender = self.receivers.values().flat_map(|it| &it.by_sender);
+        let unknown = by_sender.filter(|(sender, _)| !self.senders.contains_key(sender));
         let numbers = unknown.flat_map(|(_, it)| it.numbers.values());
         numbers.map(Ranges::count).fold(0, u64::saturating_add)
     }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::Ranges;
 use crate::event::Duty;
-use crate::tally::{Heard, Id, Receiver, Tally, add};
+use crate::tally::{Id, ReceivedFromSender, Receiver, Tally, add};
 
 /// The result for one sender and one receiver.
 #[derive(Debug, Default, Serialize)]
@@ -38,8 +38,8 @@ impl Tally {
     pub(crate) fn deliveries(&self) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         for (id, receiver) in &self.receivers {
-            let heard = receiver.heard.keys().copied();
-            let senders = BTreeSet::from_iter(self.senders_in_topic_of(*id).chain(heard));
+            let by_sender = receiver.by_sender.keys().copied();
+            let senders = BTreeSet::from_iter(self.senders_in_topic_of(*id).chain(by_sender));
             let all = senders
                 .into_iter()
                 .map(|it| self.delivery(it, *id, receiver));
@@ -58,7 +58,7 @@ impl Tally {
     pub(crate) fn has_received_all(&self, receiver: &Receiver, sender: Id) -> bool {
         let has = |partition, end| {
             let numbers = receiver
-                .heard
+                .by_sender
                 .get(&sender)
                 .and_then(|it| it.numbers.get(&partition));
             numbers.map_or(0, |it| it.first_missing(0)) >= end
@@ -72,8 +72,8 @@ impl Tally {
     }
 
     fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
-        let (nothing, none) = (Heard::default(), Ranges::default());
-        let heard = receiver.heard.get(&sender).unwrap_or(&nothing);
+        let (nothing, none) = (ReceivedFromSender::default(), Ranges::default());
+        let by_sender = receiver.by_sender.get(&sender).unwrap_or(&nothing);
         let all_series = self.senders.get(&sender).map(|it| &it.series);
         let has_acknowledged = self
             .senders
@@ -83,26 +83,30 @@ impl Tally {
         let mut delivery = Delivery {
             sender: self.name(sender, "sender", ""),
             receiver: self.name(id, "receiver", &receiver.name),
-            duplicated: heard.duplicated,
-            reordered: heard.reordered,
+            duplicated: by_sender.duplicated,
+            reordered: by_sender.reordered,
             is_checked: has_acknowledged && self.has_received_all(receiver, sender),
             ..Delivery::default()
         };
         let partitions = all_series.into_iter().flat_map(|it| it.keys());
-        for &partition in BTreeSet::from_iter(partitions.chain(heard.numbers.keys())) {
+        for &partition in BTreeSet::from_iter(partitions.chain(by_sender.numbers.keys())) {
             let series = all_series.and_then(|it| it.get(&partition));
-            let received = heard.numbers.get(&partition).unwrap_or(&none);
+            let received = by_sender.numbers.get(&partition).unwrap_or(&none);
             let made = series.map_or(0, |it| it.end.saturating_add(it.unacknowledged));
             let numbers = received.below(if is_log_complete { made } else { u64::MAX });
             add(&mut delivery.received, received.count());
             add(&mut delivery.never_sent, received.count() - numbers.count());
 
-            let owed = series.and_then(|it| receiver.owed(it, sender.0 == id.0));
-            let owed = owed.filter(|it| !it.is_empty());
-            delivery.is_checked |= owed.is_some();
+            let expected_range =
+                series.and_then(|it| receiver.expected_range(it, sender.0 == id.0));
+            let expected_range = expected_range.filter(|it| !it.is_empty());
+            delivery.is_checked |= expected_range.is_some();
             // Also expect every number between two received ones, and from 0 if the receiver read from the beginning.
             let beginning = (receiver.duty == Duty::All).then_some(0..0);
-            let spans = owed.into_iter().chain(numbers.span()).chain(beginning);
+            let spans = expected_range
+                .into_iter()
+                .chain(numbers.span())
+                .chain(beginning);
             let Some(all) = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {
                 continue;
             };
@@ -112,7 +116,7 @@ impl Tally {
             let first = (missing > 0).then_some(Number { partition, number });
             delivery.first_missing = delivery.first_missing.or(first);
         }
-        let is_in_order = heard.duplicated == 0 && heard.reordered == 0;
+        let is_in_order = by_sender.duplicated == 0 && by_sender.reordered == 0;
         delivery.correct = delivery.missing == 0
             && delivery.never_sent == 0
             && (is_in_order || receiver.duty == Duty::Group);

@@ -8,7 +8,7 @@ const WAIT_MAX: u64 = 3_600_000_000;
 
 /// A latency histogram in microseconds, with 1 % precision. Allocated on first use.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Waits(Option<Histogram<u64>>);
+pub(crate) struct LatencyHistogram(Option<Histogram<u64>>);
 
 /// Latency percentiles in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -20,7 +20,7 @@ pub(crate) struct Percentiles {
     pub max: f64,
 }
 
-impl Waits {
+impl LatencyHistogram {
     pub(crate) fn note(&mut self, waits: &[u64]) {
         if self.0.is_none() && !waits.is_empty() {
             self.0 = Histogram::new(2).ok();

@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::Ranges;
 use crate::delivery::Delivery;
 use crate::event::Strange;
-use crate::latency::{Percentiles, Waits};
+use crate::latency::{LatencyHistogram, Percentiles};
 use crate::tally::{Id, Receiver, Sender, Tally};
 use crate::timeline::Point;
 
@@ -37,7 +37,7 @@ pub struct Report {
     pub(crate) timeline: Vec<Point>,
     /// Acknowledgement and delivery latencies, for the percentile plot.
     #[serde(skip)]
-    pub(crate) waits: [Waits; 2],
+    pub(crate) waits: [LatencyHistogram; 2],
 }
 
 /// The overall result.
@@ -111,7 +111,7 @@ impl Tally {
             sending.insert(active);
         }
         let seconds = sending.count().max(1) as f64 / 1e6;
-        let mut waits = [Waits::default(), Waits::default()];
+        let mut waits = [LatencyHistogram::default(), LatencyHistogram::default()];
         let [acknowledgements, deliveries] = &mut waits;
         senders().for_each(|it| acknowledgements.add(&it.waits));
         self.receivers
@@ -216,7 +216,10 @@ impl Tally {
     }
 
     fn receiver_row(&self, id: Id, receiver: &Receiver) -> ReceiverRow {
-        let numbers = receiver.heard.values().flat_map(|it| it.numbers.values());
+        let numbers = receiver
+            .by_sender
+            .values()
+            .flat_map(|it| it.numbers.values());
         ReceiverRow {
             name: self.name(id, "receiver", &receiver.name),
             received: numbers.map(Ranges::count).fold(0, u64::saturating_add),

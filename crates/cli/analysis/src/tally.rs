@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::event::{Acknowledged, Duty, Event, FORMAT, Received, Start, Strange};
-use crate::latency::Waits;
+use crate::latency::LatencyHistogram;
 use crate::timeline::Timeline;
 use crate::{LogError, OUTAGE_MIN, Ranges};
 
 /// Allowance for clock skew between machines and for replication lag, in microseconds.
 const MARGIN: u64 = 1_000_000;
 /// Interval at which a series' batches are sampled, in microseconds.
-const MARK_INTERVAL: u64 = 250_000;
+const SAMPLE_INTERVAL: u64 = 250_000;
 /// Maximum number of examples kept of corrupted messages, and of foreign ones.
 const EXAMPLES_MAX: usize = 10;
 
@@ -53,7 +53,7 @@ pub(crate) struct Sender {
     pub bytes: u64,
     /// From the creation of the first acknowledged message to the last acknowledgement.
     pub active: Option<Range<u64>>,
-    pub waits: Waits,
+    pub waits: LatencyHistogram,
     pub series: BTreeMap<u32, Series>,
 }
 
@@ -65,11 +65,11 @@ pub(crate) struct Series {
     /// Number of messages after `end` with unknown outcome.
     pub unacknowledged: u64,
     /// A sample of the batches, in acknowledgement order.
-    marks: Vec<Mark>,
+    marks: Vec<BatchSample>,
 }
 
 #[derive(Debug)]
-struct Mark {
+struct BatchSample {
     sent: u64,
     acknowledged: u64,
     numbers: Range<u64>,
@@ -83,13 +83,13 @@ pub(crate) struct Receiver {
     pub stopped: Option<u64>,
     pub corrupted: u64,
     pub foreign: u64,
-    pub waits: Waits,
-    pub heard: BTreeMap<Id, Heard>,
+    pub waits: LatencyHistogram,
+    pub by_sender: BTreeMap<Id, ReceivedFromSender>,
 }
 
 /// The messages that one receiver got from one sender.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct ReceivedFromSender {
     pub numbers: BTreeMap<u32, Ranges>,
     /// One past the highest number, by partition and log. If a sender fails over to another node of a gossip topic, its
     /// messages are ordered within each origin log but not across logs.
@@ -189,8 +189,9 @@ impl Tally {
         let series = sender.series.entry(batch.partition).or_default();
         let numbers = batch.first..batch.first.saturating_add(count);
         series.end = series.end.max(numbers.end);
-        let is_due = |last: &Mark| batch.at.saturating_sub(last.acknowledged) >= MARK_INTERVAL;
-        let mark = Mark {
+        let is_due =
+            |last: &BatchSample| batch.at.saturating_sub(last.acknowledged) >= SAMPLE_INTERVAL;
+        let mark = BatchSample {
             sent: batch.since,
             acknowledged: batch.at,
             numbers,
@@ -211,20 +212,20 @@ impl Tally {
         }
         let receiver = self.receiver(run, messages.receiver);
         receiver.waits.note(&messages.waits);
-        let heard = receiver.heard.entry((messages.run, messages.sender));
-        let heard = heard.or_default();
+        let by_sender = receiver.by_sender.entry((messages.run, messages.sender));
+        let by_sender = by_sender.or_default();
         let (first, end) = (
             messages.first,
             messages.first.saturating_add(messages.count),
         );
-        let highest = heard.highest.entry((messages.partition, messages.log));
+        let highest = by_sender.highest.entry((messages.partition, messages.log));
         let highest = highest.or_default();
         let turn = (*highest).clamp(first, end);
         *highest = end.max(*highest);
-        let numbers = heard.numbers.entry(messages.partition).or_default();
+        let numbers = by_sender.numbers.entry(messages.partition).or_default();
         let (late, timely) = (numbers.insert(first..turn), numbers.insert(turn..end));
-        add(&mut heard.reordered, late);
-        add(&mut heard.duplicated, end - first - late - timely);
+        add(&mut by_sender.reordered, late);
+        add(&mut by_sender.duplicated, end - first - late - timely);
     }
 
     fn on_strange(&mut self, run: u32, messages: &Strange) {
@@ -274,14 +275,14 @@ impl Receiver {
             stopped: None,
             corrupted: 0,
             foreign: 0,
-            waits: Waits::default(),
-            heard: BTreeMap::new(),
+            waits: LatencyHistogram::default(),
+            by_sender: BTreeMap::new(),
         }
     }
 
     /// Returns the sequence numbers of `series` that this receiver must have got. Returns `None` if that is unknown,
     /// for example because the receiver never stopped and may have been lagging.
-    pub(crate) fn owed(&self, series: &Series, is_own: bool) -> Option<Range<u64>> {
+    pub(crate) fn expected_range(&self, series: &Series, is_own: bool) -> Option<Range<u64>> {
         let stopped = self.stopped?;
         let marks = series.marks.iter();
         let start = match self.duty {

@@ -100,12 +100,12 @@ fn judged(report: &Report) -> (Verdict, [u64; 3]) {
 }
 
 /// Received ranges, as (log, first number, exclusive end).
-type Came = &'static [(u32, u64, u64)];
+type ReceivedRanges = &'static [(u32, u64, u64)];
 
 #[test]
-fn each_way_to_go_wrong_is_found_and_counted() {
+fn each_kind_of_error_is_counted() {
     use Verdict::{Correct, Wrong};
-    let cases: [(Duty, Came, _); 11] = [
+    let cases: [(Duty, ReceivedRanges, _); 11] = [
         (Duty::Own, &[(0, 0, 40), (0, 40, 100)], (Correct, [0, 0, 0])),
         (Duty::Own, &[], (Wrong, [100, 0, 0])),
         (Duty::Own, &[(0, 3, 100)], (Wrong, [3, 0, 0])),
@@ -133,10 +133,10 @@ fn each_way_to_go_wrong_is_found_and_counted() {
 }
 
 #[test]
-fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
+fn a_receiver_of_another_run_must_get_messages_sent_while_it_read() {
     use Verdict::{Correct, Partial, Unchecked, Wrong};
     // Topic, duty, start second, stop second, received ranges, expected result.
-    let cases: [(_, _, _, _, Came, _); 11] = [
+    let cases: [(_, _, _, _, ReceivedRanges, _); 11] = [
         ("t", Duty::New, 3, Some(8), &[(0, 30, 80)], (Partial, 0)),
         ("t", Duty::New, 3, Some(8), &[(0, 45, 60)], (Wrong, 15)),
         ("t", Duty::All, 3, Some(20), &[(0, 30, 100)], (Wrong, 30)),
@@ -170,7 +170,7 @@ fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
 }
 
 /// Returns the log of a receiver that reads the whole topic.
-fn reading(run: u32, came: Came, end: Option<u64>) -> Vec<Event> {
+fn reading(run: u32, came: ReceivedRanges, end: Option<u64>) -> Vec<Event> {
     let events = came.iter().map(received).chain(end.map(stopped));
     let beginning = [start(run, "t"), receiver(Duty::All, 0)];
     beginning.into_iter().chain(events).collect()
@@ -188,9 +188,9 @@ fn only_what_was_checked_is_called_correct() {
         partition: 0,
         count: 10,
     });
-    let mut with_stranger = whole();
-    with_stranger.push(received(&(0, 0, 5)));
-    if let Some(Event::Received(messages)) = with_stranger.last_mut() {
+    let mut with_unknown_sender = whole();
+    with_unknown_sender.push(received(&(0, 0, 5)));
+    if let Some(Event::Received(messages)) = with_unknown_sender.last_mut() {
         messages.run = 9;
     }
     let unread = vec![start(3, "other"), batch(0, 1), Event::End { at: T }];
@@ -201,7 +201,7 @@ fn only_what_was_checked_is_called_correct() {
         vec![sending(), whole(), reading(3, &[(0, 0, 50)], None)],
         vec![sending(), whole(), reading(3, &[], None)],
         vec![sending(), whole(), unread],
-        vec![sending(), with_stranger],
+        vec![sending(), with_unknown_sender],
         vec![killed_sender(), too_many()],
         vec![sending(), too_many()],
         vec![vec![start(1, "t"), Event::End { at: T }], whole()],
@@ -237,7 +237,7 @@ fn the_rate_counts_only_the_time_in_which_senders_were_active() {
 }
 
 #[test]
-fn times_without_service_count_once_and_belong_to_the_fault_before() {
+fn outages_count_once_and_belong_to_the_preceding_fault() {
     let fault = |second, what: &str| Event::Fault {
         at: T + second * SECOND,
         what: what.to_owned(),

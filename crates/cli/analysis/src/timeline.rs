@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::latency::Waits;
+use crate::latency::LatencyHistogram;
 
 /// The initial bucket width in microseconds, chosen so that doubling it reaches whole seconds.
 const STEP_MIN: u64 = 125_000;
@@ -26,7 +26,7 @@ pub(crate) struct Step {
 #[derive(Debug, Default)]
 pub(crate) struct Flow {
     count: u64,
-    waits: Waits,
+    waits: LatencyHistogram,
 }
 
 /// One bucket in the report.

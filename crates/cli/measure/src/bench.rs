@@ -6,7 +6,6 @@
 mod cluster;
 mod connection;
 mod consume;
-mod copies;
 mod failover;
 mod grow;
 mod http;
@@ -17,6 +16,7 @@ mod machine;
 mod nodes;
 mod partitions;
 mod produce;
+mod replicas;
 mod report;
 mod scratch;
 mod start;
@@ -35,8 +35,8 @@ use terminal::stop::StopSignal;
 use terminal::units::{Size, Span};
 
 use self::machine::Limits;
+pub(crate) use self::report::LatencyHistogram;
 use self::report::Report;
-pub(crate) use self::report::Times;
 use self::scratch::Scratch;
 
 #[derive(Debug, Args)]
@@ -60,15 +60,15 @@ pub struct BenchArgs {
         env = "HARK_BENCH_LIMITS_FOR",
         value_name = "DURATION",
         default_value = "2s",
-        value_parser = some_time
+        value_parser = nonzero_duration
     )]
     limits_for: Span,
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Benchmark {
     /// Measure only the baseline: synced writes of 1 MiB and 4 KiB, and a memory copy.
     Disk,
     /// Produce in process: 1 KB records in 64 KB batches, many in flight, each synced before its
@@ -111,7 +111,7 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
         note("warning: this is a debug build; its numbers mean nothing (use --release)");
     }
     if let Some(path) = &args.json {
-        check_place(path)?;
+        check_parent_exists(path)?;
     }
     // Declared before the runtime so that it is dropped after it, when no task can write to it any more.
     let scratch = Scratch::outer(&args.dir)?;
@@ -138,7 +138,7 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
 }
 
 /// Fails early if the results file's directory does not exist.
-fn check_place(file: &Path) -> Outcome {
+fn check_parent_exists(file: &Path) -> Outcome {
     match file.parent() {
         Some(parent) if parent != Path::new("") && !parent.is_dir() => Err(Failure::config(
             format!("--json {}: no such directory", file.display()),
@@ -156,18 +156,18 @@ async fn measure(args: &BenchArgs, dir: &Path, settings: &Settings) -> Outcome<R
         server: settings.server_on_command_line.clone(),
     };
     match &args.what {
-        What::Disk => {}
-        What::Produce(args) => produce::run(&mut session, args).await?,
-        What::Http(args) => http::run(&mut session, args).await?,
-        What::Consume(args) => consume::run(&mut session, args).await?,
-        What::Latency(args) => latency::run(&mut session, args).await?,
-        What::Partitions(args) => partitions::run(&mut session, args).await?,
-        What::Idle(args) => idle::run(&mut session, args).await?,
-        What::Start(args) => start::run(&mut session, args).await?,
-        What::Cluster(args) => cluster::run(&mut session, args).await?,
-        What::Failover(args) => failover::run(&mut session, args).await?,
-        What::Grow(args) => grow::run(&mut session, args).await?,
-        What::All => all(&mut session).await?,
+        Benchmark::Disk => {}
+        Benchmark::Produce(args) => produce::run(&mut session, args).await?,
+        Benchmark::Http(args) => http::run(&mut session, args).await?,
+        Benchmark::Consume(args) => consume::run(&mut session, args).await?,
+        Benchmark::Latency(args) => latency::run(&mut session, args).await?,
+        Benchmark::Partitions(args) => partitions::run(&mut session, args).await?,
+        Benchmark::Idle(args) => idle::run(&mut session, args).await?,
+        Benchmark::Start(args) => start::run(&mut session, args).await?,
+        Benchmark::Cluster(args) => cluster::run(&mut session, args).await?,
+        Benchmark::Failover(args) => failover::run(&mut session, args).await?,
+        Benchmark::Grow(args) => grow::run(&mut session, args).await?,
+        Benchmark::All => all(&mut session).await?,
     }
     Ok(session.report)
 }
@@ -201,14 +201,14 @@ where
     RangedU64ValueParser::new().range(1..)
 }
 
-fn some_bytes(text: &str) -> Result<Size, String> {
+fn nonzero_size(text: &str) -> Result<Size, String> {
     match text.parse()? {
         Size(0) => Err("there is nothing to measure in 0 bytes".to_owned()),
         size => Ok(size),
     }
 }
 
-fn some_time(text: &str) -> Result<Span, String> {
+fn nonzero_duration(text: &str) -> Result<Span, String> {
     match text.parse()? {
         Span(Duration::ZERO) => Err("nothing can be measured in no time".to_owned()),
         time => Ok(time),

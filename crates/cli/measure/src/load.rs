@@ -28,13 +28,13 @@ pub use self::options::LoadArgs;
 use self::receiver::Receiver;
 use crate::analyze;
 use crate::traffic::log::Log;
-use crate::traffic::message::{Series, Shape};
+use crate::traffic::message::{MessageTemplate, Series};
 use crate::traffic::nodes::{self, Node};
 use crate::traffic::progress::Bar;
 use crate::traffic::{Traffic, random, sender};
 
 /// Time allowed for creating the topic.
-const START_PATIENCE: Duration = Duration::from_secs(15);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 struct Run {
@@ -66,9 +66,9 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     };
     if let Err(failure) = &outcome {
         let what = format!("the run has failed: {failure}");
-        run.tell(&Event::Problem { what });
+        run.emit(&Event::Problem { what });
     }
-    run.tell(&Event::End {
+    run.emit(&Event::End {
         at: run.traffic.now(),
     });
     let logged = run.log.into_inner().finish();
@@ -100,7 +100,7 @@ async fn routes(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
 impl Run {
     async fn begin(args: LoadArgs, log: Log, client: &Client) -> Outcome<Self> {
         let retry = Retry {
-            time: START_PATIENCE,
+            time: CREATE_TIMEOUT,
             is_asked_for: false,
         };
         let partitions = match args.senders {
@@ -112,7 +112,7 @@ impl Run {
                     .partitions
             }
         };
-        let mut shape = Shape::new(random(), partitions, args.size()?);
+        let mut shape = MessageTemplate::new(random(), partitions, args.size()?);
         shape.key.clone_from(&args.key);
         shape.text = args.message.clone().unwrap_or_default();
         let duration = args.duration.map(|span| span.0);
@@ -130,7 +130,7 @@ impl Run {
             acknowledged: Cell::new(0),
             received: Cell::new(0),
         };
-        run.tell(&run.traffic.start("load", run.args.setup()?));
+        run.emit(&run.traffic.start("load", run.args.setup()?));
         Ok(run)
     }
 
@@ -161,12 +161,12 @@ impl Run {
     async fn send(&self, id: u32, nodes: &[Node]) -> Outcome {
         let (node, client) = nodes::beginning_at(nodes, id as usize)?;
         let node = node.name.clone();
-        self.tell(&Event::Sender { sender: id, node });
+        self.emit(&Event::Sender { sender: id, node });
         let share = self.args.share(id);
-        sender::send(&self.traffic, id, share, &client, &|event| self.tell(event)).await
+        sender::send(&self.traffic, id, share, &client, &|event| self.emit(event)).await
     }
 
-    fn tell(&self, event: &Event) {
+    fn emit(&self, event: &Event) {
         self.log.borrow_mut().write(event);
         let taken = self.tally.borrow_mut().take(event);
         debug_assert!(taken.is_ok(), "a run begins once, and with its start");

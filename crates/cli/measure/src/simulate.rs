@@ -21,7 +21,7 @@ use terminal::units::Span;
 const NODES_MAX: u32 = 1_000_000;
 const MESSAGES_MAX: u32 = 10_000;
 /// Simulated time allowed for a message to reach all nodes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SPREAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The legend appended to `--help`.
 const COLUMNS: &str = "\
@@ -151,7 +151,7 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     }
     for number in 0..args.messages {
         let from = args.next_alive(&swarm, args.origin(seed, number));
-        let spreading = swarm.publish(from, PATIENCE);
+        let spreading = swarm.publish(from, SPREAD_TIMEOUT);
         if let Some(path) = args.picture.as_ref().filter(|_| number == 0) {
             let drawn = picture::draw(&swarm, from, &spreading);
             let what = format!("write {}", path.display());
@@ -176,7 +176,7 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
         true => Ok(()),
         false => Err(Failure::failed(format!(
             "not all nodes were reached within {} s",
-            PATIENCE.as_secs()
+            SPREAD_TIMEOUT.as_secs()
         ))),
     }
 }
@@ -187,14 +187,11 @@ impl SimulateArgs {
         let wrong = [
             (
                 !(2..=NODES_MAX).contains(&self.nodes),
-                format!("--nodes {}: there are 2 to {NODES_MAX}", self.nodes),
+                format!("--nodes {}: must be 2 to {NODES_MAX}", self.nodes),
             ),
             (
                 !(1..=MESSAGES_MAX).contains(&self.messages),
-                format!(
-                    "--messages {}: there are 1 to {MESSAGES_MAX}",
-                    self.messages
-                ),
+                format!("--messages {}: must be 1 to {MESSAGES_MAX}", self.messages),
             ),
             (
                 !is_share(self.loss),
@@ -213,7 +210,7 @@ impl SimulateArgs {
             ),
             (
                 self.patience.0.is_zero(),
-                "--patience: more than nothing".to_owned(),
+                "--patience: must be greater than zero".to_owned(),
             ),
         ];
         match wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {

@@ -20,7 +20,7 @@ use terminal::output::note;
 use terminal::stop::StopSignal;
 use tokio::time::Instant;
 
-use self::message::Shape;
+use self::message::MessageTemplate;
 
 pub(crate) const SENDERS_MAX: u32 = 1_000;
 /// The duration of an unlimited run.
@@ -30,7 +30,7 @@ const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 #[derive(Debug)]
 pub(crate) struct Traffic {
     pub topic: TopicName,
-    pub shape: Rc<Shape>,
+    pub shape: Rc<MessageTemplate>,
     pub acks: Option<Acks>,
     /// Interval between one sender's messages. Zero means no rate limit.
     pub interval: Duration,
@@ -47,7 +47,7 @@ pub(crate) struct Traffic {
 impl Traffic {
     pub(crate) fn new(
         topic: TopicName,
-        shape: Shape,
+        shape: MessageTemplate,
         interval: Duration,
         duration: Option<Duration>,
     ) -> Self {
@@ -93,7 +93,7 @@ impl Traffic {
         stop.next().await;
         self.ends.set(self.ends.get().min(Instant::now()));
         self.is_interrupted.set(true);
-        note("hark: checking what was written; once more to end without a report");
+        note("hark: checking what was written; interrupt again to exit without a report");
         stop.again().await;
     }
 }

@@ -30,14 +30,14 @@ use terminal::stop::StopSignal;
 use terminal::text::counted;
 use tokio::time::Instant;
 
-use self::check::Check;
+use self::check::ReadChecker;
 use self::faults::Plan;
-use self::findings::Reading;
+use self::findings::ReaderKind;
 pub use self::options::VerifyArgs;
 use self::report::{Layout, Report};
 use self::run::{Run, State};
 use crate::traffic::log::Log;
-use crate::traffic::message::{Shape, checked_size};
+use crate::traffic::message::{MessageTemplate, checked_size};
 use crate::traffic::nodes::{self, Node};
 use crate::traffic::progress::Bar;
 use crate::traffic::{Traffic, random, sender};
@@ -101,7 +101,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
 }
 
 fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
-    let shape = Shape::new(
+    let shape = MessageTemplate::new(
         random(),
         args.partitions_to_choose(),
         checked_size(args.size, "")?,
@@ -120,7 +120,7 @@ fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
         "{senders}, messages of {}, {} per second",
         args.size, args.rate
     );
-    run.tell(&run.traffic.start("verify", setup));
+    run.emit(&run.traffic.start("verify", setup));
     Ok(run)
 }
 
@@ -132,9 +132,9 @@ fn end(run: Run, outcome: &Outcome<Report>) -> Outcome {
         Err(failure) => Some(format!("the run has failed: {failure}")),
     };
     if let Some(what) = problem {
-        run.tell(&Event::Problem { what });
+        run.emit(&Event::Problem { what });
     }
-    run.tell(&Event::End {
+    run.emit(&Event::End {
         at: run.traffic.now(),
     });
     run.log.into_inner().finish()
@@ -173,7 +173,9 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
 }
 
 fn strange_name(error: model::TopicNameError) -> Failure {
-    Failure::failed(format!("the server made a topic of another name: {error}"))
+    Failure::failed(format!(
+        "the server returned an invalid topic name: {error}"
+    ))
 }
 
 async fn write_and_read(
@@ -194,10 +196,14 @@ async fn write_and_read(
             None => Ok(()),
         }
     };
-    let along = checks(run, Reading::Along, nodes.iter().map(|it| it.name.clone()));
+    let along = checks(
+        run,
+        ReaderKind::Live,
+        nodes.iter().map(|it| it.name.clone()),
+    );
     let group = checks(
         run,
-        Reading::Group,
+        ReaderKind::Group,
         (args.members > 0).then(|| "group".to_owned()),
     );
     let followers = along.iter().enumerate();
@@ -224,7 +230,7 @@ async fn write_and_read(
 
     let again = checks(
         run,
-        Reading::AtEnd,
+        ReaderKind::AtEnd,
         nodes.iter().map(|it| format!("{}, again", it.name)),
     );
     let readers = nodes.iter().zip(&again);
@@ -237,9 +243,9 @@ async fn write_and_read(
 async fn write(run: &Run, id: u32, nodes: &[Node]) -> Outcome {
     let (node, client) = nodes::beginning_at(nodes, id as usize)?;
     let node = node.name.clone();
-    run.tell(&Event::Sender { sender: id, node });
+    run.emit(&Event::Sender { sender: id, node });
     sender::send(&run.traffic, id, u64::MAX, &client, &|event| {
-        run.tell(event);
+        run.emit(event);
     })
     .await
 }
@@ -247,19 +253,19 @@ async fn write(run: &Run, id: u32, nodes: &[Node]) -> Outcome {
 /// Creates a checker for each named reader and logs the reader.
 fn checks(
     run: &Run,
-    reading: Reading,
+    reading: ReaderKind,
     names: impl IntoIterator<Item = String>,
-) -> Vec<RefCell<Check>> {
+) -> Vec<RefCell<ReadChecker>> {
     let new = |name| {
-        let mut check = Check::new(&run.traffic.shape, reading);
+        let mut check = ReadChecker::new(&run.traffic.shape, reading);
         check.receiver = run.receivers.replace(run.receivers.get() + 1);
-        run.tell(&Event::Receiver(Receiver {
+        run.emit(&Event::Receiver(Receiver {
             at: run.traffic.now(),
             receiver: check.receiver,
             name,
             duty: match reading {
-                Reading::Group => Duty::Group,
-                Reading::Along | Reading::AtEnd => Duty::Own,
+                ReaderKind::Group => Duty::Group,
+                ReaderKind::Live | ReaderKind::AtEnd => Duty::Own,
             },
         }));
         RefCell::new(match run.is_gossiped {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use model::Rng;
 use simdisk::{Crash, OpKind, SimDisk};
 
-use crate::check::recovery::Found;
+use crate::check::recovery::StoreContents;
 use crate::check::{S3, Violation};
 use crate::driver::Driver;
 use crate::engine;
@@ -203,7 +203,7 @@ fn revive(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<u64, Vi
 /// Cuts the power, and sometimes cuts it again during recovery.
 fn power_cut(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<(), Violation> {
     let mut found = driver.disk.crash(pick(rng), rng.next());
-    driver.bury()?;
+    driver.kill_process()?;
     while rng.chance(25) {
         found.crash_at(found.op_count() + rng.below(30));
         drop(engine::open(&found));
@@ -231,7 +231,7 @@ fn pick(rng: &mut Rng) -> Crash {
 }
 
 /// Flips random bits under the open store, to check that S3 also holds without a restart.
-fn rot(driver: &Driver, found: &Found, rng: &mut Rng) -> Result<(), Violation> {
+fn rot(driver: &Driver, found: &StoreContents, rng: &mut Rng) -> Result<(), Violation> {
     let files = driver.disk.files();
     for _ in 0..4 {
         if let Some((path, len)) = rng.pick(&files) {
@@ -240,8 +240,8 @@ fn rot(driver: &Driver, found: &Found, rng: &mut Rng) -> Result<(), Violation> {
                 .flip_bit(path, rng.below(*len), rng.below(8) as u8);
         }
     }
-    let told = driver.with_open(|log| flip::s3_damage_is_told_never_served(log, found));
-    told.map_err(|violation| {
+    let reported = driver.with_open(|log| flip::s3_damage_is_reported_never_served(log, found));
+    reported.map_err(|violation| {
         Violation {
             invariant: S3,
             ..violation

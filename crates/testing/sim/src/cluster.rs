@@ -7,11 +7,11 @@
 
 mod check;
 mod clocks;
-mod due;
-mod gossips;
+mod commands;
 mod ledger;
 mod links;
+mod membership;
 pub mod pure;
 pub mod replicas;
-mod whims;
+mod timer;
 pub mod whole;

@@ -9,7 +9,7 @@ use model::Rng;
 use parking_lot::Mutex;
 use simdisk::{Crash, Op, SimDisk};
 
-use crate::check::recovery::{self, Found};
+use crate::check::recovery::{self, StoreContents};
 use crate::check::{S2, Violation};
 use crate::driver::Driver;
 use crate::engine;
@@ -109,7 +109,7 @@ fn cut(
     let copy = rng
         .chance(DEEPER_PERCENT)
         .then(|| engine::copy(&found_disk));
-    let (log, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(&found_disk)?;
+    let (log, found) = recovery::s3_torn_tail_is_truncated(&found_disk)?;
     recovery::s2_recovery_is_a_prefix_with_every_ack(&found, history)?;
     let Some(copy) = copy else { return Ok(()) };
     let times = recovery::find_times(&log, &found)?;
@@ -128,7 +128,7 @@ fn cut(
 /// Checks S2: a second crash during recovery does not change the recovered contents.
 fn crash_during_recovery(
     disk: &SimDisk,
-    expected: &Found,
+    expected: &StoreContents,
     history: &History,
     rng: &mut Rng,
 ) -> Result<(), Violation> {
@@ -145,7 +145,7 @@ fn crash_during_recovery(
                 crash.as_str()
             )
         };
-        let (_, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(&found_disk)
+        let (_, found) = recovery::s3_torn_tail_is_truncated(&found_disk)
             .map_err(|violation| violation.at(place()))?;
         recovery::s2_recovery_is_a_prefix_with_every_ack(&found, history)
             .map_err(|violation| violation.at(place()))?;

@@ -33,7 +33,7 @@ pub(crate) struct Driver {
     /// Number of disk operations already written to the trace.
     ops_seen: u64,
     /// The disk's operation count when the current process started.
-    born_at: u64,
+    process_start_op: u64,
     trace: String,
 }
 
@@ -54,7 +54,7 @@ impl Driver {
             slots: [None; SLOTS],
             now_ms: EPOCH_MS,
             ops_seen: 0,
-            born_at: 0,
+            process_start_op: 0,
             trace: String::new(),
         }
     }
@@ -115,7 +115,7 @@ impl Driver {
             Step::Create { slot } => self.create(slot),
             Step::Drop { slot } => self.drop_partition(slot),
             Step::DeleteBefore { slot, percent } => self.delete_before(slot, percent),
-            Step::Cut { slot, percent } => self.cut(slot, percent),
+            Step::Truncate { slot, percent } => self.truncate(slot, percent),
             Step::Rewrite { slot, percent } => self.rewrite(slot, percent),
             Step::Retain { advance_ms } => self.retain(advance_ms),
             Step::Read { slot, percent } => self.read(slot, percent),
@@ -230,7 +230,7 @@ impl Driver {
     }
 
     /// Truncates a partition. Records past the new end may survive a crash only until the call returns.
-    fn cut(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
+    fn truncate(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
         let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
             return Ok(());
         };
@@ -243,11 +243,11 @@ impl Driver {
         let end = {
             let mut history = self.history.lock();
             let wanted = share(history.at(place), percent).max(bounds.start);
-            history.cutting(place, wanted, bounds.start)
+            history.truncating(place, wanted, bounds.start)
         };
         match log.set_end(id, end) {
             Ok(bounds) => {
-                self.history.lock().cut(place);
+                self.history.lock().truncate(place);
                 ensure(bounds.end == end, S2, || {
                     format!("{id}: cut at {end}, ends at {}", bounds.end)
                 })

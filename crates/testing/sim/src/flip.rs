@@ -8,7 +8,7 @@ use model::Rng;
 use seglog::{ReadError, StoreError};
 use simdisk::{Crash, SimDisk};
 
-use crate::check::recovery::{self, Found, FoundPartition, end_of};
+use crate::check::recovery::{self, PartitionContents, StoreContents, end_of};
 use crate::check::{S3, Violation, ensure};
 use crate::driver::Driver;
 use crate::engine::{self, Log};
@@ -24,7 +24,7 @@ pub struct FlipReport {
     /// Flips after which the store refused to open.
     pub refused: u64,
     /// Flips that a read reported as damage.
-    pub told: u64,
+    pub reported: u64,
     /// Flips with no effect.
     pub harmless: u64,
 }
@@ -83,8 +83,8 @@ fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
     Ok(driver.disk.crash(Crash::KeepAll, seed))
 }
 
-fn baseline(disk: &SimDisk) -> Result<Found, Violation> {
-    let (_, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(&engine::copy(disk))?;
+fn baseline(disk: &SimDisk) -> Result<StoreContents, Violation> {
+    let (_, found) = recovery::s3_torn_tail_is_truncated(&engine::copy(disk))?;
     Ok(found)
 }
 
@@ -108,14 +108,14 @@ fn flip(
     path: &str,
     byte: u64,
     bit: u8,
-    expected: &Found,
+    expected: &StoreContents,
     report: &mut FlipReport,
 ) -> Result<(), Violation> {
     let flipped = engine::copy(disk);
     flipped.flip_bit(path, byte, bit);
     report.flips += 1;
     match engine::open(&flipped) {
-        Ok(log) if s3_damage_is_told_never_served(&log, expected)? => report.told += 1,
+        Ok(log) if s3_damage_is_reported_never_served(&log, expected)? => report.reported += 1,
         Ok(_) => report.harmless += 1,
         Err(error) => {
             s3_a_refused_start_changes_nothing(&flipped, &error, expected, || {
@@ -128,9 +128,9 @@ fn flip(
 }
 
 /// Checks S3: every read returns exact records or reports damage. Returns whether any damage was reported.
-pub(crate) fn s3_damage_is_told_never_served(
+pub(crate) fn s3_damage_is_reported_never_served(
     log: &Log,
-    expected: &Found,
+    expected: &StoreContents,
 ) -> Result<bool, Violation> {
     let ids: Vec<_> = expected
         .partitions
@@ -140,20 +140,23 @@ pub(crate) fn s3_damage_is_told_never_served(
     ensure(log.partitions() == ids, S3, || {
         format!("partitions are {:?}", log.partitions())
     })?;
-    let mut told = false;
+    let mut reported = false;
     for partition in &expected.partitions {
-        told |= reads_are_exact_or_damaged(log, partition)?;
+        reported |= reads_are_exact_or_damaged(log, partition)?;
     }
-    Ok(told)
+    Ok(reported)
 }
 
-fn reads_are_exact_or_damaged(log: &Log, expected: &FoundPartition) -> Result<bool, Violation> {
+fn reads_are_exact_or_damaged(log: &Log, expected: &PartitionContents) -> Result<bool, Violation> {
     let id = expected.id;
     let bounds = log.bounds(id).map_err(|error| Violation::new(S3, error))?;
     ensure(bounds == expected.bounds, S3, || {
-        format!("{id}: {bounds:?} without a word, was {:?}", expected.bounds)
+        format!(
+            "{id}: {bounds:?} with no error reported, was {:?}",
+            expected.bounds
+        )
     })?;
-    let (mut at, mut told) = (bounds.start, false);
+    let (mut at, mut reported) = (bounds.start, false);
     while at < bounds.end {
         match log.read(id, at, 3_000) {
             Ok(batches) => {
@@ -173,20 +176,20 @@ fn reads_are_exact_or_damaged(log: &Log, expected: &FoundPartition) -> Result<bo
                 ensure(sane, S3, || {
                     format!("{id} at {at}: damaged {from}..{resume_at}")
                 })?;
-                told = true;
+                reported = true;
                 at = resume_at;
             }
             Err(error) => return Err(Violation::new(S3, format!("{id} at {at}: {error}"))),
         }
     }
-    Ok(told)
+    Ok(reported)
 }
 
 /// Checks S3: a failed open leaves the disk unchanged, so all records are readable after `repair`.
 fn s3_a_refused_start_changes_nothing(
     disk: &SimDisk,
     error: &StoreError,
-    expected: &Found,
+    expected: &StoreContents,
     repair: impl FnOnce(),
 ) -> Result<(), Violation> {
     let honest = matches!(error, StoreError::Damaged(_) | StoreError::Format(_));
@@ -194,7 +197,7 @@ fn s3_a_refused_start_changes_nothing(
         format!("refused for the wrong reason: {error}")
     })?;
     repair();
-    let (_, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(disk)
+    let (_, found) = recovery::s3_torn_tail_is_truncated(disk)
         .map_err(|violation| violation.at(format!("after repairing \"{error}\"")))?;
     ensure(found == *expected, S3, || {
         format!("\"{error}\", and then something is missing")

@@ -108,7 +108,7 @@ impl History {
 
     /// Records a truncation request and returns its target: `end` rounded up to a batch boundary, or the target of an
     /// earlier unconfirmed truncation. `start` is the current log start offset.
-    pub(crate) fn cutting(&mut self, place: usize, end: Offset, start: Offset) -> Offset {
+    pub(crate) fn truncating(&mut self, place: usize, end: Offset, start: Offset) -> Offset {
         let partition = self.at(place);
         match partition.new_end.take() {
             Some(end) if end >= start => {
@@ -135,7 +135,7 @@ impl History {
     }
 
     /// Records that the truncation completed.
-    pub(crate) fn cut(&mut self, place: usize) {
+    pub(crate) fn truncate(&mut self, place: usize) {
         let partition = self.at(place);
         partition.new_end = None;
         let gone = partition

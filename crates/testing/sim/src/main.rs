@@ -15,26 +15,26 @@ const USAGE: &str =
     "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
-flip    turn bits over in every file
+flip    flip bits in every file
 chaos   mixed faults, COUNT seeds from N on
-all     the three of them (default)
+all     crash, flip and chaos (default)
 quick   a sample of the three, in about five seconds
-pure    the pure machines of a cluster, COUNT seeds from N on
-cluster whole nodes with their consensus, COUNT seeds from N on
-scripts named situations of whole nodes, on COUNT seeds from N on
+pure    the control plane's state machines on a mock of Raft, COUNT seeds from N on
+cluster the full control plane, including Raft, COUNT seeds from N on
+scripts scripted leader failures, on COUNT seeds from N on
 quick-cluster
-        a sample of these three
+        a sample of pure, cluster and scripts
 replicas
-        whole brokers with replicated partitions, COUNT seeds from N on
+        brokers with replicated partitions, COUNT seeds from N on
 quick-replicas
-        a sample of them
-gossip  whole brokers with a gossiped topic, COUNT seeds from N on
+        a sample of replicas
+gossip  brokers with a gossiped topic, COUNT seeds from N on
 new-topics
-        whole brokers that create topics without a majority, COUNT seeds from N on
-access  whole brokers whose users lose their rights, COUNT seeds from N on
-epochs  where a node's log of a gossiped topic goes on after crashes and lost disks, COUNT schedules from N on
+        brokers that create topics without a majority, COUNT seeds from N on
+access  brokers whose users lose their rights, COUNT seeds from N on
+epochs  origin log offsets after crashes and lost disks, COUNT schedules from N on
 --op N  cuts the power at that operation only, and shows what led to a violation
---per-page N  turns over that many random bits in each 4 KiB
+--per-page N  flips that many random bits in each 4 KiB
 --trace prints the trace of the seed and does nothing else";
 
 const CHAOS_SEEDS: u64 = 200;
@@ -174,8 +174,8 @@ fn every_flip(args: &Args) -> Result<(), String> {
     let report = flip::explore(seed, steps, per_page);
     let report = report.map_err(|violation| failed(&violation, &command))?;
     println!(
-        "flip: {} bits, {} refused, {} told, {} harmless",
-        report.flips, report.refused, report.told, report.harmless
+        "flip: {} bits, {} refused, {} reported, {} harmless",
+        report.flips, report.refused, report.reported, report.harmless
     );
     Ok(())
 }
@@ -258,7 +258,7 @@ fn every_gossip(args: &Args) -> Result<(), String> {
         slowest = slowest.max(report.convergence);
     }
     println!(
-        "gossip: {} seeds, {starts} starts, {acknowledged} batches acknowledged, the same everywhere after at most {slowest:?}",
+        "gossip: {} seeds, {starts} starts, {acknowledged} batches acknowledged, converged within {slowest:?}",
         args.seeds
     );
     Ok(())
@@ -318,7 +318,7 @@ fn every_script(args: &Args) -> Result<(), String> {
         }
     }
     println!(
-        "scripts: {} situations on {} seeds",
+        "scripts: {} scenarios on {} seeds",
         whole::SCRIPTS.len(),
         args.seeds
     );

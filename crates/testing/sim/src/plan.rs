@@ -34,7 +34,7 @@ pub(crate) enum Step {
         slot: usize,
         percent: u64,
     },
-    Cut {
+    Truncate {
         slot: usize,
         percent: u64,
     },
@@ -61,14 +61,16 @@ pub(crate) fn steps(seed: u64, count: usize) -> Vec<Step> {
     // Start with two partitions, so that early steps have an effect.
     let opening = [Step::Create { slot: 0 }, Step::Create { slot: 1 }];
     let rest = std::iter::repeat_with(|| match draw(&mut rng) {
-        Step::Cut { slot, percent } if !cuts(seed) => Step::DeleteBefore { slot, percent },
+        Step::Truncate { slot, percent } if !truncates(seed) => {
+            Step::DeleteBefore { slot, percent }
+        }
         step => step,
     });
     opening.into_iter().chain(rest).take(count).collect()
 }
 
 /// Returns whether a seed truncates logs. Most do not, because truncation keeps the logs short.
-const fn cuts(seed: u64) -> bool {
+const fn truncates(seed: u64) -> bool {
     seed % 4 == 2
 }
 
@@ -91,7 +93,7 @@ fn draw(rng: &mut Rng) -> Step {
             slot,
             percent: rng.below(101),
         },
-        910..920 => Step::Cut {
+        910..920 => Step::Truncate {
             slot,
             percent: rng.below(101),
         },
@@ -139,7 +141,7 @@ impl fmt::Display for Step {
             Self::Create { slot } => write!(f, "create {slot}"),
             Self::Drop { slot } => write!(f, "drop {slot}"),
             Self::DeleteBefore { slot, percent } => write!(f, "delete-before {slot} {percent}%"),
-            Self::Cut { slot, percent } => write!(f, "cut {slot} {percent}%"),
+            Self::Truncate { slot, percent } => write!(f, "cut {slot} {percent}%"),
             Self::Rewrite { slot, percent } => write!(f, "rewrite {slot} {percent}%"),
             Self::Retain { advance_ms } => write!(f, "retain +{advance_ms}ms"),
             Self::Read { slot, percent } => write!(f, "read {slot} {percent}%"),

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use self::usage::Usage;
 use super::connection::{Connection, request};
 use super::nodes;
-use super::report::Times;
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
@@ -74,7 +74,7 @@ pub(super) async fn run(session: &mut Session, args: &ClusterArgs) -> Outcome {
         idle(session, args, &cluster).await?;
         topics(session, args, &cluster).await?;
         if *count >= NODES_TO_KILL_ONE {
-            deaths(session, args, &mut cluster).await?;
+            failures(session, args, &mut cluster).await?;
         }
     }
     Ok(())
@@ -121,7 +121,7 @@ async fn topics(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) ->
     let count = cluster.nodes.len();
     let asked = cluster.nth(cluster.agreed().await? + 1)?.http;
     let started = Instant::now();
-    make_topics(vec![asked], "one", args.topics).await?;
+    create_topics(vec![asked], "one", args.topics).await?;
     let name = format!("{count} nodes: {} topics, one after the other", args.topics);
     let beside = "asked of a node that is not the controller";
     session.report.millis(&name, millis(started), beside);
@@ -130,7 +130,7 @@ async fn topics(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) ->
         .map(|n| Ok(cluster.nth(n as usize)?.http))
         .collect::<Outcome<_>>()?;
     let started = Instant::now();
-    make_topics(everyone, "many", args.topics).await?;
+    create_topics(everyone, "many", args.topics).await?;
     let name = format!("{count} nodes: {} topics, {AT_ONCE} at a time", args.topics);
     session
         .report
@@ -139,7 +139,7 @@ async fn topics(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) ->
 }
 
 /// Creates `count` topics over one connection to each address.
-pub(super) async fn make_topics(
+pub(super) async fn create_topics(
     addresses: Vec<std::net::SocketAddr>,
     prefix: &str,
     count: u32,
@@ -161,16 +161,20 @@ pub(super) async fn make_topics(
         });
     }
     while let Some(made) = makers.join_next().await {
-        made.while_doing("make topics")??;
+        made.while_doing("create topics")??;
     }
     bar.finish_and_clear();
     Ok(())
 }
 
 /// Measures failure detection and controller failover. Each round kills a follower, then the controller.
-async fn deaths(session: &mut Session, args: &ClusterArgs, cluster: &mut Cluster) -> Outcome {
+async fn failures(session: &mut Session, args: &ClusterArgs, cluster: &mut Cluster) -> Outcome {
     let count = cluster.nodes.len();
-    let (mut noticed, mut elected, mut decided) = (Times::new(), Times::new(), Times::new());
+    let (mut noticed, mut elected, mut decided) = (
+        LatencyHistogram::new(),
+        LatencyHistogram::new(),
+        LatencyHistogram::new(),
+    );
     for round in 0..args.rounds {
         let controller = cluster.agreed().await?;
         let victim = (controller + 1) % count;

@@ -59,7 +59,9 @@ impl Connection {
                 let head = self.received.split_to(end);
                 self.received.advance(4);
                 let parsed = parse_head(&String::from_utf8_lossy(&head));
-                return parsed.ok_or_else(|| Failure::failed("an answer without status or length"));
+                return parsed.ok_or_else(|| {
+                    Failure::failed("the response has no status or content length")
+                });
             }
             self.receive().await?;
         }
@@ -73,7 +75,7 @@ impl Connection {
             .while_doing("read an answer")?;
         if count == 0 || self.received.len() > ANSWER_BYTES_MAX {
             return Err(Failure::failed(
-                "the node closed the connection, or answers without end",
+                "the node closed the connection, or its response is too large",
             ));
         }
         Ok(())

@@ -13,7 +13,7 @@ use terminal::units::Size;
 
 use super::produce::{Load, produce};
 use super::scratch::Scratch;
-use super::{Session, at_least_one, byte_bar, local, some_bytes};
+use super::{Session, at_least_one, byte_bar, local, nonzero_size};
 
 const FETCH_BYTES: usize = 4 << 20;
 /// Batches per burst at the tail. A burst must still be in memory when it is read.
@@ -27,7 +27,7 @@ pub(super) struct ConsumeArgs {
         env = "HARK_BENCH_CONSUME_BYTES",
         value_name = "SIZE",
         default_value = "4GB",
-        value_parser = some_bytes
+        value_parser = nonzero_size
     )]
     bytes: Size,
     /// Number of bursts to write and read at the tail.
@@ -89,7 +89,7 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
 }
 
 /// Read throughput through the broker and from plain files.
-struct Flushed {
+struct FlushedReads {
     hark: Pace,
     files: Pace,
     end: Offset,
@@ -114,7 +114,7 @@ impl Pace {
 
 /// Reads even segments through the broker and odd segments as plain files. Alternating exposes both to the same disk
 /// conditions, and neither benefits from data that the other has cached.
-async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flushed> {
+async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<FlushedReads> {
     let bar = byte_bar("read", load.batches * load.batch.bytes().len() as u64);
     let (mut hark, mut files) = (Pace::default(), Pace::default());
     let segments = files::segments(dir).while_doing("list the segment files")?;
@@ -142,7 +142,7 @@ async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flush
         }
     }
     bar.finish_and_clear();
-    Ok(Flushed { hark, files, end })
+    Ok(FlushedReads { hark, files, end })
 }
 
 /// Writes bursts, and reads each as soon as it is acknowledged; only the reading is timed.

@@ -7,9 +7,9 @@ use harness::Signal;
 use terminal::exit::{Failure, Outcome};
 
 use super::connection::{Connection, request};
-use super::copies::{Led, PATIENCE, whole};
 use super::nodes;
-use super::report::Times;
+use super::replicas::{PartitionLeader, WAIT_TIMEOUT, wait_in_sync};
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 use super::{Session, count_bar};
 
@@ -35,18 +35,18 @@ pub(super) struct FailoverArgs {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     rounds: u32,
-    /// How the leader fails.
+    /// Kind of leader failure.
     #[arg(
         long,
         env = "HARK_BENCH_FAILOVER_BY",
         value_name = "HOW",
         default_value = "kill"
     )]
-    by: By,
+    by: FailureMode,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum By {
+enum FailureMode {
     /// Its process is killed.
     Kill,
     /// Its process is paused with SIGSTOP; its machine stays reachable.
@@ -63,16 +63,16 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     cluster.up().await?;
     nodes::create_topic(cluster.any()?, TOPIC, args.nodes.into()).await?;
     let mut waits = Waits {
-        all: Times::new(),
-        of_controller: Times::new(),
+        all: LatencyHistogram::new(),
+        of_controller: LatencyHistogram::new(),
         refused: 0,
     };
     let bar = count_bar("failover", u64::from(args.rounds));
     for round in 0..args.rounds {
         let controller = cluster.agreed().await?;
-        let partitions = whole(cluster.any()?, TOPIC, cluster.nodes.len()).await?;
-        let wanted = |led: &&Led| (led.leader == controller) == (round % 2 == 0);
-        let Some(Led { partition, leader }) = partitions
+        let partitions = wait_in_sync(cluster.any()?, TOPIC, cluster.nodes.len()).await?;
+        let wanted = |led: &&PartitionLeader| (led.leader == controller) == (round % 2 == 0);
+        let Some(PartitionLeader { partition, leader }) = partitions
             .iter()
             .find(wanted)
             .or_else(|| partitions.first())
@@ -85,14 +85,16 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
         publish(&mut connection, partition).await?;
         let gone = Instant::now();
         match args.by {
-            By::Kill => cluster.node(leader).kill(),
-            By::Pause => cluster.node(leader).signal(Signal::STOP)?,
-            By::Stop => cluster.node(leader).signal(Signal::TERM)?,
+            FailureMode::Kill => cluster.node(leader).kill(),
+            FailureMode::Pause => cluster.node(leader).signal(Signal::STOP)?,
+            FailureMode::Stop => cluster.node(leader).signal(Signal::TERM)?,
         }
         while publish(&mut connection, partition).await.is_err() {
             waits.refused += 1;
-            if gone.elapsed() > PATIENCE {
-                return Err(Failure::failed("nothing is taken any more"));
+            if gone.elapsed() > WAIT_TIMEOUT {
+                return Err(Failure::failed(
+                    "publishing did not recover after the leader failed",
+                ));
             }
             connection = Connection::open(other).await?;
         }
@@ -114,9 +116,9 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
 /// Outage durations.
 #[derive(Debug)]
 struct Waits {
-    all: Times,
+    all: LatencyHistogram,
     /// The rounds in which the leader was also the controller.
-    of_controller: Times,
+    of_controller: LatencyHistogram,
     /// Number of publishes that failed during outages.
     refused: u32,
 }
@@ -124,9 +126,9 @@ struct Waits {
 impl Waits {
     fn report(&self, session: &mut Session, args: &FailoverArgs) {
         let how = match args.by {
-            By::Kill => "killed",
-            By::Pause => "paused",
-            By::Stop => "stopped",
+            FailureMode::Kill => "killed",
+            FailureMode::Pause => "paused",
+            FailureMode::Stop => "stopped",
         };
         let beside = format!("until the next acknowledgement, {} nodes", args.nodes);
         let kinds = [

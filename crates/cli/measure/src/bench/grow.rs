@@ -7,14 +7,14 @@ use harness::Cluster;
 use terminal::exit::Outcome;
 use terminal::units::Size;
 
-use super::cluster::make_topics;
+use super::cluster::create_topics;
 use super::connection::{Connection, request};
-use super::copies::whole;
 use super::http::{Flood, publish};
 use super::nodes;
-use super::report::Times;
+use super::replicas::wait_in_sync;
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
-use super::{Session, count_bar, some_bytes};
+use super::{Session, count_bar, nonzero_size};
 
 /// Number of connections used to create topics.
 const CONNECTIONS: usize = 16;
@@ -46,7 +46,7 @@ pub(super) struct GrowArgs {
         env = "HARK_BENCH_GROW_BYTES",
         value_name = "SIZE",
         default_value = "1GB",
-        value_parser = some_bytes
+        value_parser = nonzero_size
     )]
     bytes: Size,
 }
@@ -58,7 +58,7 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     cluster.node(0).options(["--bootstrap"]);
     cluster.node(0).up().await?;
     let first = cluster.any()?.http;
-    make_topics(vec![first; CONNECTIONS], TOPICS, args.topics).await?;
+    create_topics(vec![first; CONNECTIONS], TOPICS, args.topics).await?;
     for topic in 0..args.topics {
         let flood = Flood {
             topic: &name(topic),
@@ -69,14 +69,14 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     }
 
     let mut writes = Writes {
-        times: Times::new(),
+        times: LatencyHistogram::new(),
         refused: 0,
     };
     let started = Instant::now();
     cluster.start()?;
     tokio::select! {
-        grown = all_whole(&cluster, args.topics) => grown?,
-        stopped = writes.go_on(first, args.topics) => stopped?,
+        grown = wait_all_in_sync(&cluster, args.topics) => grown?,
+        stopped = writes.publish_forever(first, args.topics) => stopped?,
     }
     let (count, topics) = (args.nodes, args.topics);
     let what = format!("1 node becomes {count}: until {topics} topics have all copies in sync");
@@ -92,11 +92,11 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     Ok(())
 }
 
-async fn all_whole(cluster: &Cluster, topics: u32) -> Outcome {
+async fn wait_all_in_sync(cluster: &Cluster, topics: u32) -> Outcome {
     cluster.agreed().await?;
     let bar = count_bar("topics", u64::from(topics));
     for topic in 0..topics {
-        whole(cluster.any()?, &name(topic), cluster.nodes.len()).await?;
+        wait_in_sync(cluster.any()?, &name(topic), cluster.nodes.len()).await?;
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -106,13 +106,13 @@ async fn all_whole(cluster: &Cluster, topics: u32) -> Outcome {
 /// Results of the publishes during replication.
 #[derive(Debug)]
 struct Writes {
-    times: Times,
+    times: LatencyHistogram,
     refused: u64,
 }
 
 impl Writes {
     /// Publishes one message at a time, round-robin over the topics, forever.
-    async fn go_on(&mut self, address: std::net::SocketAddr, topics: u32) -> Outcome {
+    async fn publish_forever(&mut self, address: std::net::SocketAddr, topics: u32) -> Outcome {
         let mut connection = Connection::open(address).await?;
         for topic in (0..topics).cycle() {
             let target = format!("/topics/{}/records", name(topic));
@@ -128,7 +128,7 @@ impl Writes {
     }
 }
 
-/// Returns the name that [`make_topics`] gives to this topic number.
+/// Returns the name that [`create_topics`] gives to this topic number.
 fn name(topic: u32) -> String {
     format!("{TOPICS}-{topic}")
 }

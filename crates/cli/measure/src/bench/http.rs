@@ -17,7 +17,7 @@ use super::local::RECORD_BYTES;
 use super::nodes;
 use super::produce::{Load, produce};
 use super::scratch::Scratch;
-use super::{Session, at_least_one, byte_bar, local, some_bytes};
+use super::{Session, at_least_one, byte_bar, local, nonzero_size};
 
 /// Messages per request.
 const LINES: usize = 1024;
@@ -30,7 +30,7 @@ pub(super) struct HttpArgs {
         env = "HARK_BENCH_HTTP_BYTES",
         value_name = "SIZE",
         default_value = "2GB",
-        value_parser = some_bytes
+        value_parser = nonzero_size
     )]
     bytes: Size,
     /// Number of concurrent connections.

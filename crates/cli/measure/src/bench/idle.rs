@@ -10,14 +10,14 @@ use tokio::sync::{mpsc, watch};
 
 use super::connection::{Connection, request};
 use super::nodes;
-use super::report::Times;
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
 /// Limit on concurrent connection attempts, so that the node's accept queue does not overflow.
 const CONNECTING_AT_ONCE: usize = 200;
 /// Time allowed for all polls to start waiting, and for each to wake.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct IdleArgs {
@@ -61,13 +61,13 @@ pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     let beside = format!("{} before", terminal::units::Size(before));
     session.report.bytes(&name, each, beside);
 
-    let mut times = Times::new();
+    let mut times = LatencyHistogram::new();
     for _ in 0..args.rounds {
         wait_until_all_wait(&node, args.count).await?;
         let started = Instant::now();
         wake(&mut publisher).await?;
         for _ in 0..args.count {
-            let arrival = tokio::time::timeout(PATIENCE, arrivals.recv()).await;
+            let arrival = tokio::time::timeout(WAIT_TIMEOUT, arrivals.recv()).await;
             let at: Instant = arrival
                 .while_doing("wake every poll")?
                 .ok_or_else(|| Failure::failed("a poll failed"))?;
@@ -144,8 +144,10 @@ async fn wake(publisher: &mut Connection) -> Outcome {
 async fn wait_until_all_wait(node: &Node, count: u32) -> Outcome {
     let started = Instant::now();
     while node.status().await?.counters.polls_waiting < u64::from(count) {
-        if started.elapsed() > PATIENCE {
-            return Err(Failure::failed("not all polls came to wait"));
+        if started.elapsed() > WAIT_TIMEOUT {
+            return Err(Failure::failed(
+                "timed out waiting for all polls to reach the node",
+            ));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

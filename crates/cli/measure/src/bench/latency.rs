@@ -23,10 +23,10 @@ use self::delivery::Reader;
 use self::disk::DiskProbe;
 use self::neighbour::Neighbour;
 use self::publisher::{Publisher, lateness};
-use super::copies::whole;
 use super::machine::SmallWrites;
 use super::nodes;
-use super::report::{Report, Times};
+use super::replicas::wait_in_sync;
+use super::report::{LatencyHistogram, Report};
 use super::scratch::Scratch;
 use super::{Session, at_least_one};
 
@@ -95,12 +95,12 @@ pub(super) struct LatencyArgs {
 pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let cluster = start(scratch.path(), args).await?;
-    let address = make_topic(&cluster, TOPIC, args.mode).await?;
+    let address = create_topic(&cluster, TOPIC, args.mode).await?;
     let mut publisher = Publisher::connect(address, TOPIC, args.every()).await?;
     let writes = SmallWrites::new(&session.dir)?;
     let mut neighbour = None;
     if args.beside.0 > 0 {
-        let address = make_topic(&cluster, OTHER_TOPIC, args.mode).await?;
+        let address = create_topic(&cluster, OTHER_TOPIC, args.mode).await?;
         neighbour = Some(Neighbour::start(address, OTHER_TOPIC, args.beside.0).await?);
     }
     publisher
@@ -122,12 +122,12 @@ pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     }
     let syncs = disk.stop()?;
     if let Some(neighbour) = neighbour {
-        tell_rate(&mut session.report, neighbour.stop().await?, args.beside);
+        report_rate(&mut session.report, neighbour.stop().await?, args.beside);
     }
-    tell(&mut session.report, "publish over HTTP", &times, &syncs);
+    report_latencies(&mut session.report, "publish over HTTP", &times, &syncs);
     if let Some(reader) = reader {
         let times = reader.times(&published).await?;
-        tell(&mut session.report, "publish to delivery", &times, &syncs);
+        report_latencies(&mut session.report, "publish to delivery", &times, &syncs);
     }
     Ok(())
 }
@@ -153,7 +153,7 @@ async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Cluster> {
 }
 
 /// Creates a topic and returns the address to publish to: its leader, or any node for a gossip topic.
-async fn make_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<SocketAddr> {
+async fn create_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<SocketAddr> {
     let node = cluster.any()?;
     if mode == ModeArg::Gossip {
         let target = format!("/admin/topics?name={name}&mode=gossip");
@@ -161,13 +161,13 @@ async fn make_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<Soc
         return Ok(node.http);
     }
     nodes::create_topic(node, name, 1).await?;
-    let partitions = whole(node, name, cluster.nodes.len()).await?;
+    let partitions = wait_in_sync(node, name, cluster.nodes.len()).await?;
     let leader = partitions.first().map_or(0, |partition| partition.leader);
     Ok(cluster.nth(leader)?.http)
 }
 
 /// Reports the background client's rate, and warns if it missed its target.
-fn tell_rate(report: &mut Report, rate: f64, wanted: Size) {
+fn report_rate(report: &mut Report, rate: f64, wanted: Size) {
     let share = rate / wanted.0 as f64;
     let mut beside = format!("{:.0} % of {}", 100.0 * share, super::rate(wanted.0 as f64));
     if share < RATE_MIN {
@@ -179,7 +179,12 @@ fn tell_rate(report: &mut Report, rate: f64, wanted: Size) {
     report.rate("another client, to another topic", rate, beside);
 }
 
-fn tell(report: &mut Report, what: &str, times: &Times, syncs: &Times) {
+fn report_latencies(
+    report: &mut Report,
+    what: &str,
+    times: &LatencyHistogram,
+    syncs: &LatencyHistogram,
+) {
     for (quantile, name) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9"), (1.0, "max")] {
         let (time, sync) = (times.quantile_ms(quantile), syncs.quantile_ms(quantile));
         let beside = format!("{:.2} x a 4 KiB sync meanwhile ({sync:.3} ms)", time / sync);

@@ -20,7 +20,7 @@ pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outco
     broker
         .create_topic(topic)
         .await
-        .while_doing("make a topic")?;
+        .while_doing("create a topic")?;
     Ok(name)
 }
 

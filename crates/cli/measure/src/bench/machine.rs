@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use terminal::exit::{Outcome, While as _};
 use tokio::task::yield_now;
 
-use super::report::Times;
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 
 const LARGE: usize = 1 << 20;
@@ -105,7 +105,7 @@ async fn large(file: &File, time: Duration) -> std::io::Result<f64> {
 async fn small(file: &File, bytes: usize, time: Duration) -> std::io::Result<f64> {
     let block = noise(SMALL);
     let started = Instant::now();
-    let mut times = Times::new();
+    let mut times = LatencyHistogram::new();
     let mut written = 0_usize;
     while started.elapsed() < time {
         times.note(small_write(file, &block, written % bytes)?);

@@ -6,7 +6,7 @@ use terminal::units::Size;
 
 use super::produce::{Load, Rates, produce};
 use super::scratch::Scratch;
-use super::{Session, at_least_one, local, some_bytes};
+use super::{Session, at_least_one, local, nonzero_size};
 
 /// Unmeasured writes that grow the journal ring to full size, so that the result is the steady-state rate.
 const WARM_UP_BYTES: u64 = 1 << 30;
@@ -19,7 +19,7 @@ pub(super) struct PartitionsArgs {
         env = "HARK_BENCH_PARTITIONS_BYTES",
         value_name = "SIZE",
         default_value = "1GB",
-        value_parser = some_bytes
+        value_parser = nonzero_size
     )]
     bytes: Size,
     /// Number of partitions in the second run.

@@ -14,9 +14,9 @@ use terminal::units::Size;
 use tokio::task::JoinSet;
 use wire::Batch;
 
-use super::report::Times;
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
-use super::{Session, at_least_one, byte_bar, local, some_bytes};
+use super::{Session, at_least_one, byte_bar, local, nonzero_size};
 
 /// A run is split into this many parts. The slowest part shows whether the rate was sustained.
 const PARTS: u64 = 10;
@@ -29,7 +29,7 @@ pub(super) struct ProduceArgs {
         env = "HARK_BENCH_PRODUCE_BYTES",
         value_name = "SIZE",
         default_value = "4GB",
-        value_parser = some_bytes
+        value_parser = nonzero_size
     )]
     bytes: Size,
     /// Number of partitions.
@@ -69,7 +69,7 @@ pub(super) struct Rates {
     /// Bytes per second in the slowest tenth of the run.
     pub slowest: f64,
     /// Acknowledgement latency per batch.
-    pub times: Times,
+    pub times: LatencyHistogram,
 }
 
 pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
@@ -145,7 +145,7 @@ pub(super) async fn produce(broker: &Broker, load: Load, what: &str) -> Outcome<
         );
         producers.spawn(work);
     }
-    let mut times = Times::new();
+    let mut times = LatencyHistogram::new();
     while let Some(outcome) = producers.join_next().await {
         times.add(&outcome.while_doing("produce")??);
     }
@@ -160,7 +160,7 @@ async fn work(
     pace: Arc<Pace>,
     bar: indicatif::ProgressBar,
     tasks: usize,
-) -> Outcome<Times> {
+) -> Outcome<LatencyHistogram> {
     let numbers = std::iter::from_fn(|| {
         let number = next.fetch_add(1, Ordering::Relaxed);
         (number < load.batches).then_some(number)
@@ -176,7 +176,7 @@ async fn work(
     });
     let mut done = appends.buffer_unordered((load.in_flight / tasks).max(1));
     let size = load.batch.bytes().len() as u64;
-    let mut times = Times::new();
+    let mut times = LatencyHistogram::new();
     while let Some(waited) = done.next().await {
         times.note(waited.while_doing("append a batch")?);
         pace.one_more();
@@ -212,7 +212,7 @@ impl Pace {
         }
     }
 
-    fn rates(&self, bytes: u64, times: Times) -> Rates {
+    fn rates(&self, bytes: u64, times: LatencyHistogram) -> Rates {
         let mut marks = self.marks.lock().clone();
         marks.sort_unstable();
         let batch = bytes as f64 / self.batches as f64;

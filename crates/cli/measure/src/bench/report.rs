@@ -31,7 +31,7 @@ struct Row {
 
 /// A latency histogram in microseconds, with three significant digits and a maximum of one hour.
 #[derive(Debug)]
-pub(crate) struct Times(Histogram<u64>);
+pub(crate) struct LatencyHistogram(Histogram<u64>);
 
 impl Report {
     pub(super) fn new(limits: &Limits) -> Self {
@@ -105,12 +105,9 @@ impl Report {
     }
 }
 
-impl Times {
+impl LatencyHistogram {
     pub(crate) fn new() -> Self {
-        #[expect(
-            clippy::unwrap_used,
-            reason = "these constants are in the range that is taken"
-        )]
+        #[expect(clippy::unwrap_used, reason = "these constant bounds are valid")]
         Self(Histogram::new_with_bounds(1, 3_600_000_000, 3).unwrap())
     }
 

@@ -32,7 +32,7 @@ impl Scratch {
         let path = parent.join(format!("hark-bench-{}-{number}", std::process::id()));
         fs::create_dir_all(parent)
             .and_then(|()| fs::create_dir(&path))
-            .while_doing(format_args!("make {}", path.display()))?;
+            .while_doing(format_args!("create {}", path.display()))?;
         Ok(Self { path, is_inner })
     }
 

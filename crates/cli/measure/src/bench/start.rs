@@ -12,7 +12,7 @@ use super::connection::{Connection, request};
 use super::http::{Flood, publish};
 use super::nodes;
 use super::scratch::Scratch;
-use super::{Session, at_least_one, some_bytes};
+use super::{Session, at_least_one, nonzero_size};
 
 /// Idle time before a node's memory is sampled.
 const IDLE: Duration = Duration::from_secs(2);
@@ -28,7 +28,7 @@ pub(super) struct StartArgs {
         env = "HARK_BENCH_START_BYTES",
         value_name = "SIZE",
         default_value = "10GB",
-        value_parser = some_bytes
+        value_parser = nonzero_size
     )]
     bytes: Size,
     /// Number of partitions.

@@ -87,7 +87,7 @@ impl LoadArgs {
                 "without senders and receivers there is nothing to do",
             )),
             (_, Some(time)) if time.0.is_zero() => {
-                Err(Failure::usage("--duration: more than nothing"))
+                Err(Failure::usage("--duration: must be greater than zero"))
             }
             _ => Ok(()),
         }

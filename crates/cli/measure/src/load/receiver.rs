@@ -44,7 +44,7 @@ impl<'a> Receiver<'a> {
         let request = receive::poll(&run.traffic.topic, Duration::ZERO).query("from", from);
         let first = client.call(&request).await?;
         client.keep_learning();
-        run.tell(&Event::Receiver(event::Receiver {
+        run.emit(&Event::Receiver(event::Receiver {
             at: run.traffic.now(),
             receiver: id,
             name: node.name.clone(),
@@ -85,7 +85,7 @@ impl<'a> Receiver<'a> {
                 Err(error) => return Err(error.into()),
             }
             if is_over && (is_silent || self.has_caught_up && self.has_own()) {
-                self.run.tell(&Event::Stopped {
+                self.run.emit(&Event::Stopped {
                     at: asked,
                     receiver: self.id,
                 });
@@ -102,7 +102,7 @@ impl<'a> Receiver<'a> {
                 self.count += messages.count;
                 self.note(messages);
             }
-            run.tell(&event);
+            run.emit(&event);
         }
         let bytes = records
             .iter()

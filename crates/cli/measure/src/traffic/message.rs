@@ -46,7 +46,7 @@ pub(crate) struct Message {
 
 /// Builds and parses the messages of one run.
 #[derive(Debug)]
-pub(crate) struct Shape {
+pub(crate) struct MessageTemplate {
     pub run: u32,
     /// A fixed key for all messages. If `None`, keys vary to reach all partitions.
     pub key: Option<String>,
@@ -58,7 +58,7 @@ pub(crate) struct Shape {
     filler: Vec<u8>,
 }
 
-impl Shape {
+impl MessageTemplate {
     /// Creates a template for messages of `size` bytes. `run` distinguishes them from those of other runs.
     pub(crate) fn new(run: u32, partitions: u32, size: usize) -> Self {
         let letter = |at: usize| {
@@ -152,7 +152,7 @@ pub(crate) fn texts<'a>(record: &'a RecordAnswer<'_>) -> (&'a str, &'a str) {
 }
 
 /// Returns whether `value` starts with the test message prefix.
-pub(crate) fn is_meant(value: &str) -> bool {
+pub(crate) fn has_test_prefix(value: &str) -> bool {
     value
         .strip_prefix(MAGIC)
         .is_some_and(|rest| rest.starts_with(' '))
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn a_message_is_read_as_it_was_written_and_has_the_size_asked_for() {
         for size in [SIZE_MIN, 256, 5000] {
-            let shape = Shape::new(7, 6, size);
+            let shape = MessageTemplate::new(7, 6, size);
             let record = shape.record("k".to_owned(), &MESSAGE);
             let (key, value) = text(&record);
             assert_eq!(value.len(), size);
@@ -221,13 +221,13 @@ mod tests {
             number: 999_999_999_999,
             micros: 9_999_999_999_999_999,
         };
-        let record = Shape::new(u32::MAX, 6, SIZE_MIN).record("k".to_owned(), &largest);
+        let record = MessageTemplate::new(u32::MAX, 6, SIZE_MIN).record("k".to_owned(), &largest);
         assert_eq!(text(&record).1.len(), SIZE_MIN);
     }
 
     #[test]
     fn every_changed_byte_is_noticed_and_so_is_another_run() {
-        let shape = Shape::new(7, 6, SIZE_MIN);
+        let shape = MessageTemplate::new(7, 6, SIZE_MIN);
         let record = shape.record("key".to_owned(), &MESSAGE);
         let (key, value) = text(&record);
         for at in 0..value.len() {
@@ -239,13 +239,13 @@ mod tests {
         assert_eq!(shape.read("kez", value), None);
         assert_eq!(shape.read(key, &value[..50]), None);
         assert_eq!(shape.read(key, ""), None);
-        assert_eq!(Shape::new(8, 6, SIZE_MIN).read(key, value), None);
+        assert_eq!(MessageTemplate::new(8, 6, SIZE_MIN).read(key, value), None);
     }
 
     #[test]
     fn every_partition_has_keys_of_every_writer() {
         for partitions in [1, 6, 100] {
-            let shape = Shape::new(7, partitions, SIZE_MIN);
+            let shape = MessageTemplate::new(7, partitions, SIZE_MIN);
             for writer in 0..4 {
                 let mut met: Vec<_> = (0..shape.keys)
                     .map(|count| shape.partition_of(shape.key(writer, count).as_bytes()))

@@ -49,7 +49,7 @@ pub(crate) async fn find(client: &Client) -> Outcome<Vec<Node>> {
     let nodes = Vec::from_iter(join_all(found).await.into_iter().flatten());
     if nodes.is_empty() {
         return Err(Failure::failed(
-            "none of the cluster's nodes can be reached where they say they are",
+            "none of the cluster's nodes can be reached at their advertised addresses",
         ));
     }
     Ok(nodes)

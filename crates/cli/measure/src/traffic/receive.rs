@@ -45,7 +45,7 @@ pub(crate) fn events(
     for record in records {
         let (key, value) = message::texts(record);
         let Some((run, message)) = message::read(key, value) else {
-            let is_corrupted = message::is_meant(value);
+            let is_corrupted = message::has_test_prefix(value);
             let first = || example(receiver, is_corrupted, record);
             strange.entry(is_corrupted).or_insert_with(first).count += 1;
             continue;

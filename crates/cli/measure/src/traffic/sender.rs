@@ -37,20 +37,20 @@ struct Sender<'a> {
     id: u32,
     /// Maximum number of messages to send.
     share: u64,
-    tell: &'a dyn Fn(&Event),
+    emit: &'a dyn Fn(&Event),
     producer: &'a Producer<'a>,
     lanes: Batcher,
-    under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
+    in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     /// Messages generated so far, across partitions.
     count: u64,
-    sent: BTreeMap<u32, Sent>,
+    sent: BTreeMap<u32, PartitionProgress>,
     /// The scheduled time of the next message.
     due: Instant,
 }
 
 /// A sender's state for one partition.
 #[derive(Default)]
-struct Sent {
+struct PartitionProgress {
     /// Number of messages generated.
     made: u64,
     /// Creation times of unacknowledged messages, by sequence number.
@@ -71,7 +71,7 @@ pub(crate) async fn send(
     id: u32,
     share: u64,
     client: &Client,
-    tell: &dyn Fn(&Event),
+    emit: &dyn Fn(&Event),
 ) -> Outcome {
     let retry = Retry {
         time: DRAIN,
@@ -84,10 +84,10 @@ pub(crate) async fn send(
         run,
         id,
         share,
-        tell,
+        emit,
         lanes: Batcher::new(producer.terms(), None),
         producer: &producer,
-        under_way: FuturesUnordered::new(),
+        in_flight: FuturesUnordered::new(),
         count: 0,
         sent: BTreeMap::new(),
         due: Instant::now(),
@@ -112,11 +112,11 @@ impl Sender<'_> {
             self.send();
             let may_make =
                 has_room && self.count < self.share && Instant::now() < self.run.ends.get();
-            if self.under_way.is_empty() && !may_make {
+            if self.in_flight.is_empty() && !may_make {
                 return Ok(());
             }
             tokio::select! {
-                Some(delivery) = self.under_way.next() => self.on_delivery(delivery)?,
+                Some(delivery) = self.in_flight.next() => self.on_delivery(delivery)?,
                 () = pause_until(self.due.min(self.run.ends.get())), if may_make => {}
             }
         }
@@ -167,12 +167,12 @@ impl Sender<'_> {
     }
 
     fn send(&mut self) {
-        while self.under_way.len() < SENDS_MAX
+        while self.in_flight.len() < SENDS_MAX
             && let Some(load) = self.lanes.next(true)
         {
             let producer = self.producer;
             let since = self.run.now();
-            self.under_way.push(Box::pin(async move {
+            self.in_flight.push(Box::pin(async move {
                 let outcome = producer.deliver(&load).await;
                 Delivery {
                     load,
@@ -193,15 +193,14 @@ impl Sender<'_> {
         let (id, partition) = (self.id, load.partition.0);
         let receipt = outcome.map_err(|undelivered| {
             let mut failure = Failure::from(undelivered);
-            failure.message =
-                format!("sender {id} cannot go on in partition {partition}: {failure}");
+            failure.message = format!("sender {id} failed in partition {partition}: {failure}");
             failure
         })?;
         self.lanes.done(&load);
         let (at, first) = (self.run.now(), load.lines.first());
         let waiting = &mut self.sent.entry(partition).or_default().waiting;
         let made = (first..first + load.lines.count()).filter_map(|number| waiting.remove(&number));
-        (self.tell)(&Event::Acknowledged(Acknowledged {
+        (self.emit)(&Event::Acknowledged(Acknowledged {
             at,
             since,
             sender: id,
@@ -229,7 +228,7 @@ impl Drop for Sender<'_> {
     fn drop(&mut self) {
         for (&partition, sent) in &self.sent {
             if let Some((_, &since)) = sent.waiting.first_key_value() {
-                (self.tell)(&Event::Unacknowledged {
+                (self.emit)(&Event::Unacknowledged {
                     at: self.run.now(),
                     since,
                     sender: self.id,

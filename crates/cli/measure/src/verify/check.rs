@@ -7,18 +7,18 @@ use std::rc::Rc;
 
 use http_api::RecordAnswer;
 
-use super::findings::{Findings, Location, Problem, Reading};
-use crate::traffic::message::{Message, Series, Shape, texts};
+use super::findings::{Findings, Location, Problem, ReaderKind};
+use crate::traffic::message::{Message, MessageTemplate, Series, texts};
 
 /// Maximum gaps tracked per series. Beyond that, the oldest gap counts as lost immediately.
 const GAPS_MAX: usize = 1_000;
 
 /// The messages that must exist, by series.
 #[derive(Debug, Default)]
-pub(super) struct Written(BTreeMap<Series, Known>);
+pub(super) struct ExpectedMessages(BTreeMap<Series, ExpectedSeries>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct ExpectedSeries {
     /// One past the last sequence number that must exist.
     end: u64,
     /// A digest of the acknowledged messages and their offsets.
@@ -34,9 +34,9 @@ struct Locations {
 
 /// The checker for one reader's messages.
 #[derive(Debug)]
-pub(super) struct Check {
-    shape: Rc<Shape>,
-    pub reading: Reading,
+pub(super) struct ReadChecker {
+    shape: Rc<MessageTemplate>,
+    pub reading: ReaderKind,
     /// The reader's id in the event log.
     pub receiver: u32,
     /// Set for a gossip topic.
@@ -83,7 +83,7 @@ enum Order {
     Again,
 }
 
-impl Written {
+impl ExpectedMessages {
     /// Records that all messages of the series below `end` must exist.
     pub(super) fn reach(&mut self, series: Series, end: u64) {
         let known = self.0.entry(series).or_default();
@@ -100,8 +100,8 @@ impl Written {
     }
 }
 
-impl Check {
-    pub(super) fn new(shape: &Rc<Shape>, reading: Reading) -> Self {
+impl ReadChecker {
+    pub(super) fn new(shape: &Rc<MessageTemplate>, reading: ReaderKind) -> Self {
         Self {
             shape: Rc::clone(shape),
             reading,
@@ -162,7 +162,7 @@ impl Check {
         let problem = match order {
             Order::Forward => None,
             // After a rebalance, a member rereads records that were not committed.
-            _ if self.reading == Reading::Group => None,
+            _ if self.reading == ReaderKind::Group => None,
             Order::Late => Some(Problem::Reordered),
             Order::Again => Some(Problem::Duplicated),
         };
@@ -178,20 +178,20 @@ impl Check {
     }
 
     /// Returns whether the last message of every series has arrived.
-    pub(super) fn has_reached(&self, written: &Written) -> bool {
+    pub(super) fn has_reached(&self, written: &ExpectedMessages) -> bool {
         let mut series = written.0.iter();
         series.all(|(series, known)| self.next(*series) >= known.end)
     }
 
     /// Adds this reader's progress to `written`: a message that one reader saw must exist for all.
-    pub(super) fn tell(&self, written: &mut Written) {
+    pub(super) fn add_to(&self, written: &mut ExpectedMessages) {
         for (series, track) in &self.tracks {
             written.reach(*series, track.next);
         }
     }
 
     /// Reports messages that never arrived, and messages at another offset than acknowledged.
-    pub(super) fn finish(&self, written: &Written, findings: &mut Findings) {
+    pub(super) fn finish(&self, written: &ExpectedMessages, findings: &mut Findings) {
         let nothing = Track::default();
         for (&series, known) in &written.0 {
             let track = self.tracks.get(&series).unwrap_or(&nothing);
@@ -245,7 +245,7 @@ impl Check {
             number: Some(number),
         };
         let problem = match self.reading {
-            Reading::Group => Problem::Skipped,
+            ReaderKind::Group => Problem::Skipped,
             _ => Problem::Lost,
         };
         // `all` stops early when the findings reach their limit.

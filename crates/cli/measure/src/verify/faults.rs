@@ -24,10 +24,10 @@ use super::run::Run;
 use local::forming;
 use local::{LocalNode, Roster};
 
-const WHOLE_WITHIN: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for a node to exit after a signal.
-const END_WITHIN: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(50);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time that a node stays killed or paused.
 const AWAY_MILLIS_MAX: u64 = 8_000;
 
@@ -55,7 +55,7 @@ impl Fault {
 
 /// A fault that was injected.
 #[derive(Debug, Clone, Serialize)]
-pub(super) struct Injected {
+pub(super) struct InjectedFault {
     /// Time since the start of the run.
     #[serde(serialize_with = "millis", rename = "at_ms")]
     pub at: Duration,
@@ -79,7 +79,7 @@ pub(super) struct Plan {
 }
 
 /// A guard that resumes or restarts a node on drop, so that an interrupted or failed run does not leave it down.
-struct Unavailable<'a> {
+struct RestoreGuard<'a> {
     plan: &'a Plan,
     node: NodeId,
     fault: Fault,
@@ -136,18 +136,18 @@ impl Plan {
         let nodes: Vec<NodeId> = roster.nodes().map(LocalNode::id).collect();
         let (fault, node, away) = self.choose(step, &nodes);
         let begun = Instant::now();
-        run.state.borrow_mut().faults.push(Injected {
+        run.state.borrow_mut().faults.push(InjectedFault {
             at: run.elapsed(),
             fault,
             node: node.0,
             outage: Duration::ZERO,
             whole_after: Duration::ZERO,
         });
-        run.tell(&Event::Fault {
+        run.emit(&Event::Fault {
             at: run.traffic.now(),
             what: format!("{} node {}", fault.done(), node.0),
         });
-        let mut gone = Unavailable {
+        let mut gone = RestoreGuard {
             plan: self,
             node,
             fault,
@@ -169,7 +169,7 @@ impl Plan {
             }
         }
         gone.bring_back()?;
-        self.until_whole(run, client).await?;
+        self.until_recovered(run, client).await?;
         if let Some(injected) = run.state.borrow_mut().faults.last_mut() {
             injected.whole_after = begun.elapsed();
         }
@@ -201,9 +201,9 @@ impl Plan {
     }
 
     /// Waits until all nodes are alive, the voter set is complete and all replicas are in sync.
-    async fn until_whole(&self, run: &Run, client: &Client) -> Outcome {
-        let deadline = Instant::now() + WHOLE_WITHIN;
-        forming::wait(&mut Roster::open(&self.dir)?, WHOLE_WITHIN).await?;
+    async fn until_recovered(&self, run: &Run, client: &Client) -> Outcome {
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
+        forming::wait(&mut Roster::open(&self.dir)?, RECOVERY_TIMEOUT).await?;
         let request = Request::get(&["admin", "topics", run.traffic.topic.as_str()]);
         loop {
             let topic = client.ask::<TopicAnswer>(&request).await;
@@ -217,10 +217,10 @@ impl Plan {
             if Instant::now() >= deadline {
                 return Err(Failure::new(
                     Exit::Timeout,
-                    format!("the cluster was not whole again within {WHOLE_WITHIN:?}: {lack}"),
+                    format!("the cluster did not recover within {RECOVERY_TIMEOUT:?}: {lack}"),
                 ));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -240,16 +240,16 @@ fn lack(topic: &TopicAnswer) -> Option<String> {
 async fn until_ended(node: &LocalNode) -> Outcome {
     let begun = Instant::now();
     while node.is_running() {
-        if begun.elapsed() >= END_WITHIN {
-            let why = format!("node {} has not stopped within {END_WITHIN:?}", node.id());
+        if begun.elapsed() >= EXIT_TIMEOUT {
+            let why = format!("node {} has not stopped within {EXIT_TIMEOUT:?}", node.id());
             return Err(Failure::new(Exit::Timeout, why));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-impl Unavailable<'_> {
+impl RestoreGuard<'_> {
     /// Resumes or restarts the node. Idempotent.
     fn bring_back(&mut self) -> Outcome {
         if std::mem::replace(&mut self.is_back, true) {
@@ -261,15 +261,15 @@ impl Unavailable<'_> {
             return node.signal(Signal::CONT);
         }
         // The node has normally exited already, unless the run was just interrupted.
-        if !node.ended_within(END_WITHIN) {
+        if !node.ended_within(EXIT_TIMEOUT) {
             node.signal(Signal::KILL)?;
-            node.ended_within(END_WITHIN);
+            node.ended_within(EXIT_TIMEOUT);
         }
         roster.start(self.node)
     }
 }
 
-impl Drop for Unavailable<'_> {
+impl Drop for RestoreGuard<'_> {
     fn drop(&mut self) {
         if let Err(failure) = self.bring_back() {
             note(&format!(

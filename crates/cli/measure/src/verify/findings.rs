@@ -44,9 +44,9 @@ pub(super) struct Location {
 
 /// The kind of reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum ReaderKind {
     /// Follows the topic while the writers run.
-    Along,
+    Live,
     /// Follows the topic as a group member, and so may see duplicates.
     Group,
     /// Rereads the topic after the writers have finished.
@@ -67,7 +67,7 @@ pub(super) struct Example {
 
 /// The number of records with one kind of problem, and some examples.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Found {
+pub(super) struct ProblemSummary {
     /// Capped at 100,000.
     pub count: usize,
     pub examples: Vec<Example>,
@@ -99,12 +99,12 @@ impl Problem {
 
 impl Findings {
     /// Records a problem. Returns false if its kind has reached the limit.
-    pub(super) fn note(&mut self, problem: Problem, place: Location, reading: Reading) -> bool {
+    pub(super) fn note(&mut self, problem: Problem, place: Location, reading: ReaderKind) -> bool {
         let found = self.0.entry(problem).or_default();
         if found.len() >= COUNTED_MAX && !found.contains_key(&place) {
             return false;
         }
-        *found.entry(place).or_default() |= reading == Reading::AtEnd;
+        *found.entry(place).or_default() |= reading == ReaderKind::AtEnd;
         true
     }
 
@@ -113,11 +113,11 @@ impl Findings {
         self.0.values().map(BTreeMap::len).sum()
     }
 
-    pub(super) fn of(&self, problem: Problem) -> Found {
+    pub(super) fn of(&self, problem: Problem) -> ProblemSummary {
         let found = self.0.get(&problem);
         let example = |(&place, &at_end): (&Location, &bool)| Example { place, at_end };
         let examples = found.into_iter().flatten().take(EXAMPLES_MAX).map(example);
-        Found {
+        ProblemSummary {
             count: found.map_or(0, BTreeMap::len),
             examples: examples.collect(),
         }
@@ -129,18 +129,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_counts_once_and_the_count_has_an_end() {
+    fn findings_are_deduplicated_and_capped() {
         let mut findings = Findings::default();
         let at = |offset| Location {
             offset: Some(offset),
             ..Location::default()
         };
-        for reading in [Reading::AtEnd, Reading::Along] {
+        for reading in [ReaderKind::AtEnd, ReaderKind::Live] {
             for offset in 0..20 {
                 assert!(findings.note(Problem::Lost, at(offset), reading));
             }
         }
-        findings.note(Problem::Corrupted, at(7), Reading::Along);
+        findings.note(Problem::Corrupted, at(7), ReaderKind::Live);
         assert_eq!(findings.count(), 21);
         let lost = findings.of(Problem::Lost);
         assert_eq!((lost.count, lost.examples.len()), (20, EXAMPLES_MAX));
@@ -150,7 +150,7 @@ mod tests {
 
         let offsets = 0..COUNTED_MAX as u64 + 5;
         let taken =
-            offsets.filter(|&offset| findings.note(Problem::Lost, at(offset), Reading::Along));
+            offsets.filter(|&offset| findings.note(Problem::Lost, at(offset), ReaderKind::Live));
         assert_eq!(taken.count(), COUNTED_MAX);
     }
 }

@@ -142,7 +142,7 @@ impl VerifyArgs {
         let wrong = [
             (
                 !(1..=SENDERS_MAX).contains(&self.writers),
-                format!("--writers {}: there are 1 to {SENDERS_MAX}", self.writers),
+                format!("--writers {}: must be 1 to {SENDERS_MAX}", self.writers),
             ),
             (
                 self.members > MEMBERS_MAX,
@@ -159,7 +159,7 @@ impl VerifyArgs {
             ),
             (
                 self.duration.0.is_zero(),
-                "--duration: more than nothing".to_owned(),
+                "--duration: must be greater than zero".to_owned(),
             ),
         ];
         match wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {

@@ -9,14 +9,14 @@ use http_api::PollAnswer;
 use terminal::exit::Outcome;
 use tokio::time::Instant;
 
-use super::check::Check;
-use super::findings::Reading;
+use super::check::ReadChecker;
+use super::findings::ReaderKind;
 use super::run::Run;
 use crate::traffic::nodes::Node;
 use crate::traffic::receive::{self, PAUSE, POLL_WAIT, SILENCE_MAX};
 
 /// Time after a failover at which a reader tries its preferred node again.
-const AWAY: Duration = Duration::from_secs(5);
+const FAILBACK_DELAY: Duration = Duration::from_secs(5);
 
 struct Reader<'a> {
     run: &'a Run,
@@ -29,14 +29,14 @@ struct Reader<'a> {
     consumer: Option<String>,
     cursor: Option<String>,
     /// Shared by all members of a group.
-    check: &'a RefCell<Check>,
-    reading: Reading,
+    check: &'a RefCell<ReadChecker>,
+    reading: ReaderKind,
     /// The last time that the reader made progress.
     moved: Instant,
 }
 
 /// Follows the topic until all written messages have arrived. Prefers the first node and fails over to the others.
-pub(super) async fn follow(run: &Run, nodes: Vec<&Node>, check: &RefCell<Check>) -> Outcome {
+pub(super) async fn follow(run: &Run, nodes: Vec<&Node>, check: &RefCell<ReadChecker>) -> Outcome {
     Reader::new(run, nodes, check).read().await
 }
 
@@ -45,7 +45,7 @@ pub(super) async fn follow_in_group(
     run: &Run,
     nodes: Vec<&Node>,
     consumer: String,
-    check: &RefCell<Check>,
+    check: &RefCell<ReadChecker>,
 ) -> Outcome {
     let mut reader = Reader::new(run, nodes, check);
     reader.consumer = Some(consumer);
@@ -53,13 +53,13 @@ pub(super) async fn follow_in_group(
 }
 
 /// Reads the whole topic through one node.
-pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<Check>) -> Outcome {
+pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<ReadChecker>) -> Outcome {
     let reader = Reader::new(run, vec![node], check);
     reader.read().await
 }
 
 impl<'a> Reader<'a> {
-    fn new(run: &'a Run, nodes: Vec<&'a Node>, check: &'a RefCell<Check>) -> Self {
+    fn new(run: &'a Run, nodes: Vec<&'a Node>, check: &'a RefCell<ReadChecker>) -> Self {
         let now = Instant::now();
         Self {
             run,
@@ -79,7 +79,7 @@ impl<'a> Reader<'a> {
             match self.poll().await {
                 Ok(answer) => {
                     if self.take(answer) {
-                        self.run.tell(&Event::Stopped {
+                        self.run.emit(&Event::Stopped {
                             at: self.run.traffic.now(),
                             receiver: self.check.borrow().receiver,
                         });
@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
     }
 
     async fn poll(&mut self) -> Result<PollAnswer<'static>, CallError> {
-        if self.current != 0 && self.since.elapsed() >= AWAY {
+        if self.current != 0 && self.since.elapsed() >= FAILBACK_DELAY {
             self.turn_to(0);
         }
         let request = receive::poll(&self.run.traffic.topic, POLL_WAIT);
@@ -120,18 +120,18 @@ impl<'a> Reader<'a> {
         let now = self.run.traffic.now();
         let mut log = self.run.log.borrow_mut();
         if log.is_wanted() {
-            let is_timed = self.reading == Reading::Along;
+            let is_timed = self.reading == ReaderKind::Live;
             let events = receive::events(check.receiver, now, is_timed, &answer.records);
             events.iter().for_each(|event| log.write(event));
         }
         for record in &answer.records {
             let message = check.take(record, &mut state.findings);
             match self.reading {
-                Reading::AtEnd => state.counts.read_again += 1,
-                Reading::Group => state.counts.delivered_to_group += 1,
-                Reading::Along => state.counts.delivered += 1,
+                ReaderKind::AtEnd => state.counts.read_again += 1,
+                ReaderKind::Group => state.counts.delivered_to_group += 1,
+                ReaderKind::Live => state.counts.delivered += 1,
             }
-            if let (Some(message), Reading::Along) = (message, self.reading) {
+            if let (Some(message), ReaderKind::Live) = (message, self.reading) {
                 let time = Duration::from_micros(now.saturating_sub(message.micros));
                 state.delivered_after.note(time);
             }

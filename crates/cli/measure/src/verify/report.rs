@@ -8,11 +8,11 @@ use terminal::output::Table;
 use terminal::text::counted;
 use terminal::units::Size;
 
-use super::faults::Injected;
-use super::findings::{Example, Found, Problem};
+use super::faults::InjectedFault;
+use super::findings::{Example, Problem, ProblemSummary};
 use super::outages::{Outage, millis};
 use super::run::{Counts, Run, State};
-use crate::bench::Times;
+use crate::bench::LatencyHistogram;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
@@ -33,7 +33,7 @@ pub(super) struct Report {
     unanswered: u64,
     /// Acknowledged messages per second.
     per_second: f64,
-    problems: BTreeMap<Problem, Found>,
+    problems: BTreeMap<Problem, ProblemSummary>,
     /// Problems that do not concern a single record.
     remarks: Vec<String>,
     publish_to_acknowledgement_ms: Quantiles,
@@ -48,7 +48,7 @@ pub(super) struct Report {
     /// Total time in which some batch was in an acknowledgement wait longer than half a second.
     #[serde(serialize_with = "millis", rename = "unavailable_ms")]
     unavailable: Duration,
-    faults: Vec<Injected>,
+    faults: Vec<InjectedFault>,
 }
 
 /// The parameters of a run.
@@ -189,7 +189,7 @@ impl Report {
 }
 
 impl Quantiles {
-    fn of(times: &Times) -> Self {
+    fn of(times: &LatencyHistogram) -> Self {
         Self {
             p50: times.quantile_ms(0.5),
             p90: times.quantile_ms(0.9),
@@ -219,7 +219,7 @@ fn shown(example: &Example) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-fn described(fault: &Injected) -> String {
+fn described(fault: &InjectedFault) -> String {
     format!(
         "{} node {} after {:.0} s: longest wait {:.1} s, whole again after {:.1} s",
         fault.fault.done(),

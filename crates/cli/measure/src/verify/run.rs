@@ -6,11 +6,11 @@ use std::time::Duration;
 use analysis::event::Event;
 use serde::Serialize;
 
-use super::check::{Check, Written};
-use super::faults::Injected;
+use super::check::{ExpectedMessages, ReadChecker};
+use super::faults::InjectedFault;
 use super::findings::Findings;
 use super::outages::{OUTAGE_MIN, Outage, Outages};
-use crate::bench::Times;
+use crate::bench::LatencyHistogram;
 use crate::traffic::Traffic;
 use crate::traffic::log::Log;
 use crate::traffic::message::Series;
@@ -31,13 +31,13 @@ pub(super) struct Run {
 /// The results collected so far.
 #[derive(Debug)]
 pub(super) struct State {
-    pub written: Written,
+    pub written: ExpectedMessages,
     pub findings: Findings,
     pub counts: Counts,
-    pub acknowledged_after: Times,
-    pub delivered_after: Times,
+    pub acknowledged_after: LatencyHistogram,
+    pub delivered_after: LatencyHistogram,
     pub outages: Outages,
-    pub faults: Vec<Injected>,
+    pub faults: Vec<InjectedFault>,
     /// Problems that do not concern a single record.
     pub remarks: Vec<String>,
     /// Time from the last write until all live readers had caught up.
@@ -70,7 +70,7 @@ impl Run {
     }
 
     /// Logs an event and, if it comes from a writer, updates the state.
-    pub(super) fn tell(&self, event: &Event) {
+    pub(super) fn emit(&self, event: &Event) {
         self.log.borrow_mut().write(event);
         let wait = |writer, partition, from, to| Outage {
             writer,
@@ -133,19 +133,21 @@ impl Run {
     }
 
     /// Reports the messages that these readers missed. A message that one of them saw must exist for all.
-    pub(super) fn finish(&self, checks: &[RefCell<Check>]) {
+    pub(super) fn finish(&self, checks: &[RefCell<ReadChecker>]) {
         let mut state = self.state.borrow_mut();
         let State {
             written, findings, ..
         } = &mut *state;
-        checks.iter().for_each(|check| check.borrow().tell(written));
+        checks
+            .iter()
+            .for_each(|check| check.borrow().add_to(written));
         checks
             .iter()
             .for_each(|check| check.borrow().finish(written, findings));
     }
 
     /// Checks that all nodes returned the same records at the same offsets.
-    pub(super) fn compare(&self, nodes: &[Node], checks: &[RefCell<Check>]) {
+    pub(super) fn compare(&self, nodes: &[Node], checks: &[RefCell<ReadChecker>]) {
         let mut read = nodes.iter().zip(checks);
         let Some((first, expected)) = read.next() else {
             return;
@@ -163,11 +165,11 @@ impl Run {
 impl State {
     pub(super) fn new() -> Self {
         Self {
-            written: Written::default(),
+            written: ExpectedMessages::default(),
             findings: Findings::default(),
             counts: Counts::default(),
-            acknowledged_after: Times::new(),
-            delivered_after: Times::new(),
+            acknowledged_after: LatencyHistogram::new(),
+            delivered_after: LatencyHistogram::new(),
             outages: Outages::default(),
             faults: Vec::new(),
             remarks: Vec::new(),

@@ -12,7 +12,7 @@ use crate::history::{Entry, History};
 
 /// The write that carried a batch and the sync that made it durable.
 #[derive(Debug, Clone, Copy)]
-struct Cover {
+struct WriteAndSync {
     write: u64,
     sync: Option<u64>,
     inode: u64,
@@ -77,7 +77,7 @@ pub(crate) fn s6_acked_files_have_durable_names(
     let named = durable_names(ops);
     let covers = covers(ops, history);
     for ack in &history.acks {
-        let reachable = |cover: &Cover| {
+        let reachable = |cover: &WriteAndSync| {
             // A file that was created before the operation log began already has a durable name.
             named
                 .get(&cover.inode)
@@ -95,19 +95,19 @@ pub(crate) fn s6_acked_files_have_durable_names(
 }
 
 /// Maps each batch id to the writes that contained the whole batch, each with the file's next sync.
-fn covers(ops: &[Op], history: &History) -> BTreeMap<u64, Vec<Cover>> {
+fn covers(ops: &[Op], history: &History) -> BTreeMap<u64, Vec<WriteAndSync>> {
     let entries: BTreeMap<u64, &Entry> = history
         .partitions
         .iter()
         .flat_map(|p| &p.entries)
         .map(|entry| (entry.id, entry))
         .collect();
-    let mut covers: BTreeMap<u64, Vec<Cover>> = BTreeMap::new();
+    let mut covers: BTreeMap<u64, Vec<WriteAndSync>> = BTreeMap::new();
     for op in ops {
         match op.kind {
             OpKind::Write if op.ok() => {
                 for id in whole_batches(&op.data, &entries) {
-                    let cover = Cover {
+                    let cover = WriteAndSync {
                         write: op.number,
                         sync: None,
                         inode: op.inode,
@@ -123,9 +123,9 @@ fn covers(ops: &[Op], history: &History) -> BTreeMap<u64, Vec<Cover>> {
 }
 
 /// Records a sync for the file's unsynced writes. If the sync failed, those writes never count as durable.
-fn note_sync(op: &Op, covers: &mut BTreeMap<u64, Vec<Cover>>) {
+fn note_sync(op: &Op, covers: &mut BTreeMap<u64, Vec<WriteAndSync>>) {
     for list in covers.values_mut() {
-        let open = |cover: &Cover| cover.inode == op.inode && cover.sync.is_none();
+        let open = |cover: &WriteAndSync| cover.inode == op.inode && cover.sync.is_none();
         if op.ok() {
             list.iter_mut()
                 .filter(|cover| open(cover))

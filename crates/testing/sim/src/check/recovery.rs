@@ -11,22 +11,22 @@ use crate::history::{Entry, History, Outcome, PartitionHistory, Presence};
 
 /// The full contents of a store.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub(crate) partitions: Vec<FoundPartition>,
+pub(crate) struct StoreContents {
+    pub(crate) partitions: Vec<PartitionContents>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct FoundPartition {
+pub(crate) struct PartitionContents {
     pub(crate) id: PartitionId,
     pub(crate) bounds: Bounds,
     pub(crate) batches: Vec<Batch>,
 }
 
-impl Found {
+impl StoreContents {
     /// Reads every partition. A read error violates S3, because no corruption was injected.
     pub(crate) fn read(log: &Log) -> Result<Self, Violation> {
         let ids = log.partitions();
-        let partitions = ids.into_iter().map(|id| FoundPartition::read(log, id));
+        let partitions = ids.into_iter().map(|id| PartitionContents::read(log, id));
         Ok(Self {
             partitions: partitions.collect::<Result<_, _>>()?,
         })
@@ -39,12 +39,12 @@ impl Found {
             .collect()
     }
 
-    fn get(&self, id: PartitionId) -> Option<&FoundPartition> {
+    fn get(&self, id: PartitionId) -> Option<&PartitionContents> {
         self.partitions.iter().find(|found| found.id == id)
     }
 }
 
-impl FoundPartition {
+impl PartitionContents {
     pub(crate) fn read(log: &Log, id: PartitionId) -> Result<Self, Violation> {
         let bounds = log
             .bounds(id)
@@ -82,7 +82,7 @@ pub(crate) fn end_of(batch: &Batch) -> Offset {
 /// Checks S2. Created partitions exist and dropped partitions do not. Each partition holds a byte-exact prefix of its
 /// appends, including all acked ones. Across partitions, no append survives if an earlier append was lost.
 pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
-    found: &Found,
+    found: &StoreContents,
     history: &History,
 ) -> Result<(), Violation> {
     for partition in &history.partitions {
@@ -90,13 +90,13 @@ pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
             (Presence::Present, None) => {
                 return Err(Violation::new(
                     S2,
-                    format!("partition {} is lost", partition.id),
+                    format!("partition {} is missing after recovery", partition.id),
                 ));
             }
             (Presence::Gone, Some(_)) => {
                 return Err(Violation::new(
                     S2,
-                    format!("partition {} is back", partition.id),
+                    format!("dropped partition {} exists again", partition.id),
                 ));
             }
             (_, Some(found)) => holds_a_prefix(found, partition)?,
@@ -111,12 +111,15 @@ pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
     };
     let invented = found.partitions.iter().find(|found| !known(found.id));
     ensure(invented.is_none(), S2, || {
-        format!("partition {invented:?} was never made")
+        format!("partition {invented:?} was never created")
     })?;
     groups_come_in_order(found, history)
 }
 
-fn holds_a_prefix(found: &FoundPartition, partition: &PartitionHistory) -> Result<(), Violation> {
+fn holds_a_prefix(
+    found: &PartitionContents,
+    partition: &PartitionHistory,
+) -> Result<(), Violation> {
     let (id, bounds) = (found.id, found.bounds);
     let acked_end = partition.acked_end();
     ensure(bounds.end >= acked_end, S2, || {
@@ -165,7 +168,7 @@ pub(crate) fn holds_exactly(
 }
 
 /// Checks that the surviving unacked appends are a prefix in append order, since group commits are serial.
-fn groups_come_in_order(found: &Found, history: &History) -> Result<(), Violation> {
+fn groups_come_in_order(found: &StoreContents, history: &History) -> Result<(), Violation> {
     let mut open: Vec<(u64, bool)> = Vec::new();
     for partition in &history.partitions {
         let Some(found) = found.get(partition.id) else {
@@ -185,19 +188,17 @@ fn groups_come_in_order(found: &Found, history: &History) -> Result<(), Violatio
 }
 
 /// Checks S3: after a plain power cut the store opens and no read reports corruption.
-pub(crate) fn s3_a_torn_tail_is_cut_without_complaint(
-    disk: &SimDisk,
-) -> Result<(Log, Found), Violation> {
+pub(crate) fn s3_torn_tail_is_truncated(disk: &SimDisk) -> Result<(Log, StoreContents), Violation> {
     let log = engine::open(disk)
         .map_err(|error| Violation::new(S3, format!("the store does not open: {error}")))?;
-    let found = Found::read(&log)?;
+    let found = StoreContents::read(&log)?;
     Ok((log, found))
 }
 
 /// Checks S7: with all index files deleted, the store opens and lookups by offset and time give the same results.
 pub(crate) fn s7_indexes_are_derivable(
     disk: &SimDisk,
-    expected: &Found,
+    expected: &StoreContents,
     by_time: &[Option<Offset>],
 ) -> Result<(), Violation> {
     let bare = engine::copy(disk);
@@ -211,7 +212,7 @@ pub(crate) fn s7_indexes_are_derivable(
     }
     let log = engine::open(&bare)
         .map_err(|error| Violation::new(S7, format!("without indexes: {error}")))?;
-    let found = Found::read(&log).map_err(|v| Violation::new(S7, v.detail))?;
+    let found = StoreContents::read(&log).map_err(|v| Violation::new(S7, v.detail))?;
     ensure(found == *expected, S7, || {
         "reads differ without indexes".to_owned()
     })?;
@@ -222,7 +223,10 @@ pub(crate) fn s7_indexes_are_derivable(
 }
 
 /// Looks up the timestamp of every third batch, checks the offsets found and returns them.
-pub(crate) fn find_times(log: &Log, found: &Found) -> Result<Vec<Option<Offset>>, Violation> {
+pub(crate) fn find_times(
+    log: &Log,
+    found: &StoreContents,
+) -> Result<Vec<Option<Offset>>, Violation> {
     let mut answers = Vec::new();
     for partition in &found.partitions {
         for batch in partition.batches.iter().step_by(3) {

@@ -14,39 +14,39 @@ const PARTS: u64 = 1000;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Clocks {
     /// Drift of the monotonic clock in thousandths. Positive means fast.
-    pace: i64,
+    drift: i64,
     /// Sum of the monotonic clock's forward jumps.
-    leapt: Duration,
+    jumped: Duration,
     /// Offset of the wall clock, in milliseconds.
-    civil_off: i64,
+    wall_offset_ms: i64,
 }
 
 impl Clocks {
     /// Resets the monotonic clock and sets its drift, in thousandths.
-    pub(super) const fn start_over(&mut self, pace: i64) {
-        self.pace = pace;
-        self.leapt = Duration::ZERO;
+    pub(super) const fn reset(&mut self, drift: i64) {
+        self.drift = drift;
+        self.jumped = Duration::ZERO;
     }
 
     /// Jumps the monotonic clock forward.
     pub(super) fn leap(&mut self, ahead: Duration) {
-        self.leapt += ahead;
+        self.jumped += ahead;
     }
 
     /// Sets the wall clock's offset.
-    pub(super) const fn set_civil(&mut self, off_ms: i64) {
-        self.civil_off = off_ms;
+    pub(super) const fn set_wall_offset(&mut self, off_ms: i64) {
+        self.wall_offset_ms = off_ms;
     }
 
     /// Converts true time to a reading of the monotonic clock.
     pub(super) fn shows(&self, now: Instant) -> Instant {
-        scaled(now, self.parts(), PARTS).after(self.leapt)
+        scaled(now, self.parts(), PARTS).after(self.jumped)
     }
 
     /// Returns the earliest true time at which the monotonic clock reads `shown`.
     pub(super) fn when(&self, shown: Instant) -> Instant {
-        let unleapt = Instant::ZERO.after(shown.since(Instant::ZERO.after(self.leapt)));
-        let early = scaled(unleapt, PARTS, self.parts());
+        let without_jumps = Instant::ZERO.after(shown.since(Instant::ZERO.after(self.jumped)));
+        let early = scaled(without_jumps, PARTS, self.parts());
         if self.shows(early) < shown {
             early.after(Duration::from_nanos(1))
         } else {
@@ -60,9 +60,9 @@ impl Clocks {
     }
 
     /// Converts true time to a reading of the wall clock.
-    pub(super) fn civil(&self, now: Instant) -> Timestamp {
+    pub(super) fn wall(&self, now: Instant) -> Timestamp {
         let passed = now.since(Instant::ZERO).as_millis();
-        let millis = EPOCH_MS + self.civil_off + i64::try_from(passed).unwrap_or(0);
+        let millis = EPOCH_MS + self.wall_offset_ms + i64::try_from(passed).unwrap_or(0);
         Timestamp::from_millis(millis).unwrap_or_default()
     }
 
@@ -85,7 +85,7 @@ impl Clocks {
     }
 
     const fn parts(&self) -> u64 {
-        PARTS.saturating_add_signed(self.pace)
+        PARTS.saturating_add_signed(self.drift)
     }
 }
 
@@ -99,10 +99,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_comes_when_the_clock_shows_it_and_not_before() {
-        for pace in [-20, -7, 0, 5, 20] {
+    fn when_is_the_inverse_of_shows() {
+        for drift in [-20, -7, 0, 5, 20] {
             let mut clocks = Clocks::default();
-            clocks.start_over(pace);
+            clocks.reset(drift);
             clocks.leap(Duration::from_millis(1234));
             for nanos in [
                 2_000_000_000,
@@ -119,9 +119,9 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_clock_makes_times_short() {
+    fn a_fast_clock_shortens_timeouts() {
         let mut clocks = Clocks::default();
-        clocks.start_over(20);
+        clocks.reset(20);
         let timings = clocks.timings(&Timings::product());
         assert_eq!(timings.election_max.as_micros(), 980_392);
         assert_eq!(timings.steady, Timings::product().steady);

@@ -14,7 +14,7 @@ use crate::Violation;
 use crate::check::ensure;
 
 /// Number of commands between encode/decode round trips of the catalog.
-const LOOK_EVERY: u64 = 16;
+const SNAPSHOT_INTERVAL: u64 = 16;
 
 /// The reference catalog, and the history needed to check its transitions.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(super) struct Ledger {
     /// A second catalog that is periodically restored from a snapshot. It must always equal `catalog`.
     restored: Catalog,
     commands: u64,
-    starts: BTreeMap<BootId, Start>,
+    starts: BTreeMap<BootId, BootHistory>,
     /// The name of every topic ever created.
     topics: BTreeMap<TopicId, TopicName>,
     deleted: BTreeSet<TopicId>,
@@ -38,7 +38,7 @@ pub(super) struct Ledger {
 
 /// The true history of a boot.
 #[derive(Debug, Clone)]
-pub(super) struct Start {
+pub(super) struct BootHistory {
     /// Earlier boots on this disk, or on the disk that it was copied from.
     pub(super) ancestors: Vec<BootId>,
 }
@@ -56,7 +56,7 @@ impl Ledger {
         &self.catalog
     }
 
-    pub(super) fn note_start(&mut self, boot: BootId, start: Start) {
+    pub(super) fn note_start(&mut self, boot: BootId, start: BootHistory) {
         self.starts.insert(boot, start);
     }
 
@@ -76,24 +76,24 @@ impl Ledger {
         };
         let checked = m7_all_or_nothing(&step)
             .and_then(|()| self.m2_topics_are_used_once(&step))
-            .and_then(|()| self.m3_a_node_is_one_line_of_starts(&step))
-            .and_then(|()| topics::m8_places_are_fit(&step))
-            .and_then(|()| topics::m9_changes_hit_what_they_saw(&step))
-            .and_then(|()| nodes::m9_fences_hit_what_they_saw(&step))
+            .and_then(|()| self.m3_boot_history_is_linear(&step))
+            .and_then(|()| topics::m8_placement_is_valid(&step))
+            .and_then(|()| topics::m9_changes_match_expected_epoch(&step))
+            .and_then(|()| nodes::m9_fences_match_incarnation(&step))
             .and_then(|()| self.e6_producer_ids_are_given_once(&answer))
-            .and_then(|()| self.m1_bytes_tell_everything(command));
+            .and_then(|()| self.m1_snapshot_round_trips(command));
         checked.map_err(|violation| violation.at(format!("{command:?}, answered {answer:?}")))?;
         Ok(answer)
     }
 
-    fn m1_bytes_tell_everything(&mut self, command: &Command) -> Result<(), Violation> {
+    fn m1_snapshot_round_trips(&mut self, command: &Command) -> Result<(), Violation> {
         let again = self.restored.apply(command);
         drop(again);
         ensure(self.restored == self.catalog, M1, || {
-            "a snapshot and the rest of the log lead elsewhere".to_owned()
+            "a snapshot plus the log tail gives a different catalog".to_owned()
         })?;
         self.commands += 1;
-        if self.commands.is_multiple_of(LOOK_EVERY) {
+        if self.commands.is_multiple_of(SNAPSHOT_INTERVAL) {
             let restored = Catalog::decode(&self.catalog.encode());
             self.restored = restored.map_err(|error| Violation::new(M1, error))?;
         }
@@ -111,7 +111,7 @@ impl Ledger {
         let next = self.next_producer_id;
         self.next_producer_id = first + u64::from(*count);
         ensure(*first >= next, super::check::E6, || {
-            format!("producer id {first} was given before, and so were all below {next}")
+            format!("producer id {first} was allocated twice: all ids below {next} are in use")
         })
     }
 }
@@ -120,10 +120,10 @@ fn m7_all_or_nothing(step: &Step<'_>) -> Result<(), Violation> {
     let (before, after) = (step.before.revision(), step.after.revision());
     if step.answer.is_err() || before == after {
         return ensure(step.before == step.after, M7, || {
-            format!("something has changed at revision {before}")
+            format!("the catalog changed without a new revision, at {before}")
         });
     }
     ensure(after == before + 1 && step.before != step.after, M7, || {
-        format!("one change leads from revision {before} to {after}")
+        format!("one command moved the revision from {before} to {after}")
     })
 }

@@ -44,7 +44,7 @@ impl Quality {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Weather {
+pub(super) enum NetworkFault {
     /// A partition into two sides. The vector gives each machine's side.
     Halves(Vec<bool>),
     /// The machine is isolated in both directions.
@@ -107,7 +107,7 @@ impl Links {
     }
 
     /// Returns whether the link is up in both directions.
-    pub(super) fn are_joined(&self, a: Machine, b: Machine) -> bool {
+    pub(super) fn are_connected(&self, a: Machine, b: Machine) -> bool {
         !self.is_cut(a, b) && !self.is_cut(b, a)
     }
 
@@ -132,40 +132,40 @@ impl Links {
     }
 
     /// Restores all cut links, then applies a random fault. Single-machine faults hit `one`.
-    pub(super) fn worsen(&mut self, one: Machine, rng: &mut Rng) -> Weather {
+    pub(super) fn inject_network_fault(&mut self, one: Machine, rng: &mut Rng) -> NetworkFault {
         self.cut.clear();
-        let weather = match rng.below(9) {
-            0 => Weather::Halves((0..self.machines).map(|_| rng.chance(50)).collect()),
-            1 => Weather::Alone(one),
-            2 => Weather::Deaf(one),
-            3 => Weather::Mute(one),
-            4 => Weather::OneWay(one, rng.below(self.machines as u64) as Machine),
-            5 => Weather::Bridge(one),
-            6 => Weather::Ring,
-            7 => Weather::Bad(Quality::draw(rng)),
-            _ => Weather::Good,
+        let network_fault = match rng.below(9) {
+            0 => NetworkFault::Halves((0..self.machines).map(|_| rng.chance(50)).collect()),
+            1 => NetworkFault::Alone(one),
+            2 => NetworkFault::Deaf(one),
+            3 => NetworkFault::Mute(one),
+            4 => NetworkFault::OneWay(one, rng.below(self.machines as u64) as Machine),
+            5 => NetworkFault::Bridge(one),
+            6 => NetworkFault::Ring,
+            7 => NetworkFault::Bad(Quality::draw(rng)),
+            _ => NetworkFault::Good,
         };
-        self.set(&weather);
-        weather
+        self.set(&network_fault);
+        network_fault
     }
 
     /// Applies a fault on top of the existing ones.
-    pub(super) fn set(&mut self, weather: &Weather) {
+    pub(super) fn set(&mut self, network_fault: &NetworkFault) {
         let machines = self.machines;
-        match weather {
-            Weather::Halves(side) => self.cut_where(|a, b| side.get(a) != side.get(b)),
-            Weather::Alone(one) => self.isolate(*one),
-            Weather::Deaf(one) => self.cut_where(|_, to| to == *one),
-            Weather::Mute(one) => self.cut_where(|from, _| from == *one),
-            Weather::OneWay(one, other) => self.cut(*one, *other),
-            Weather::Bridge(bridge) => {
+        match network_fault {
+            NetworkFault::Halves(side) => self.cut_where(|a, b| side.get(a) != side.get(b)),
+            NetworkFault::Alone(one) => self.isolate(*one),
+            NetworkFault::Deaf(one) => self.cut_where(|_, to| to == *one),
+            NetworkFault::Mute(one) => self.cut_where(|from, _| from == *one),
+            NetworkFault::OneWay(one, other) => self.cut(*one, *other),
+            NetworkFault::Bridge(bridge) => {
                 self.cut_where(|a, b| a != *bridge && b != *bridge && a % 2 != b % 2);
             }
-            Weather::Ring => {
+            NetworkFault::Ring => {
                 self.cut_where(|a, b| (a + 1) % machines != b && (b + 1) % machines != a);
             }
-            Weather::Bad(quality) => self.quality = *quality,
-            Weather::Good => self.heal(),
+            NetworkFault::Bad(quality) => self.quality = *quality,
+            NetworkFault::Good => self.heal(),
         }
     }
 

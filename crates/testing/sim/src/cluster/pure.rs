@@ -7,8 +7,8 @@
 mod agreement;
 mod chaos;
 mod converge;
-mod enter;
 mod process;
+mod register;
 mod world;
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::Violation;
 use world::World;
 
-const STORM: Duration = Duration::from_secs(60);
+const FAULT_PHASE: Duration = Duration::from_secs(60);
 
 /// Counters for one seed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub fn trace(seed: u64) -> String {
 }
 
 fn live(world: &mut World) -> Result<(), Violation> {
-    let lived = world.form().and_then(|()| world.storm(STORM));
+    let lived = world.form().and_then(|()| world.storm(FAULT_PHASE));
     let lived = lived.and_then(|()| world.converge());
     lived.map_err(|violation| violation.at(world.clock()))
 }

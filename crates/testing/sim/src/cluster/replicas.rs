@@ -9,10 +9,10 @@ mod agreement;
 mod check;
 mod contents;
 mod converge;
-mod copies;
 pub mod gossip;
 mod groups;
 mod history;
+mod in_sync;
 mod life;
 mod machine;
 mod member;
@@ -21,7 +21,7 @@ mod operator;
 mod origins;
 mod publishers;
 mod readers;
-mod starting;
+mod startup;
 mod store;
 mod storm;
 mod view;
@@ -38,7 +38,7 @@ use self::publishers::Topic;
 use self::world::World;
 use crate::Violation;
 
-const STORM: Duration = Duration::from_secs(40);
+const FAULT_PHASE: Duration = Duration::from_secs(40);
 
 /// Counters for one seed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -84,10 +84,10 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
 /// Returns the events of one seed, one per line. The trace is deterministic.
 #[must_use]
 pub fn trace(seed: u64) -> String {
-    told(simulate(seed, true, Scenario::Replicated, live))
+    format_trace(simulate(seed, true, Scenario::Replicated, live))
 }
 
-fn told((lived, trace): (Result<Report, Violation>, String)) -> String {
+fn format_trace((lived, trace): (Result<Report, Violation>, String)) -> String {
     let end = lived.map_or_else(
         |violation| violation.to_string(),
         |report| format!("{report:?}"),
@@ -147,9 +147,9 @@ async fn live(world: &World) -> Result<(), Violation> {
         3 + state.rng.below(others) as usize
     };
     (0..first).for_each(|machine| world.start(machine));
-    let topic = world.make_topic().await?;
+    let topic = world.create_workload_topic().await?;
     let clients = world.clients(&topic);
-    world.storm(STORM).await?;
+    world.storm(FAULT_PHASE).await?;
     world.converge_replicas(&topic).await?;
     clients.iter().for_each(JoinHandle::abort);
     world.read_all(&topic).await?;
@@ -159,7 +159,7 @@ async fn live(world: &World) -> Result<(), Violation> {
 
 impl World {
     /// Creates the workload's topic as soon as enough nodes are up.
-    async fn make_topic(&self) -> Result<Topic, Violation> {
+    async fn create_workload_topic(&self) -> Result<Topic, Violation> {
         let partitions = 1 + self.lock().rng.below(3) as u32;
         let name: TopicName = "t"
             .parse()

@@ -7,12 +7,12 @@
 mod bytes;
 mod converge;
 mod disk;
+mod environment;
 mod faults;
 mod history;
 mod life;
 mod process;
 mod scripts;
-mod senses;
 mod storm;
 mod watch;
 mod wire;
@@ -32,7 +32,7 @@ use world::World;
 
 use super::check;
 
-const STORM: Duration = Duration::from_secs(45);
+const FAULT_PHASE: Duration = Duration::from_secs(45);
 /// Time allowed for the initial cluster to form.
 const FORM: Duration = Duration::from_secs(6);
 const CLIENTS: u64 = 3;
@@ -121,7 +121,7 @@ async fn live(world: &World) -> Result<(), Violation> {
     let clients: Vec<_> = (0..CLIENTS)
         .map(|number| spawn(world.clone().run_client(number)))
         .collect();
-    world.storm(STORM).await?;
+    world.storm(FAULT_PHASE).await?;
     if world.lock().rng.chance(50) {
         world.converge_core().await?;
     }

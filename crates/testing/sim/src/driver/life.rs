@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use simdisk::SimDisk;
 
 use super::Driver;
-use crate::check::recovery::{self, Found};
+use crate::check::recovery::{self, StoreContents};
 use crate::check::{S2, S10, Violation, acks, ensure};
 use crate::history::Presence;
 use crate::plan::{SLOTS, Step};
@@ -25,12 +25,12 @@ impl Driver {
 
     /// Simulates a process crash and restart. The page cache survives.
     pub(crate) fn restart(&mut self) -> Result<(), Violation> {
-        self.bury()?;
+        self.kill_process()?;
         self.open()
     }
 
     /// Checks the acks so far, then drops the log without closing it.
-    pub(crate) fn bury(&mut self) -> Result<(), Violation> {
+    pub(crate) fn kill_process(&mut self) -> Result<(), Violation> {
         self.check_acks()?;
         self.log = None;
         Ok(())
@@ -45,17 +45,17 @@ impl Driver {
 
     /// Simulates a power cut and recovers from `disk`, the post-crash disk.
     pub(crate) fn crash_to(&mut self, disk: SimDisk) -> Result<(), Violation> {
-        self.bury()?;
+        self.kill_process()?;
         self.disk = disk;
-        (self.ops_seen, self.born_at) = (0, 0);
+        (self.ops_seen, self.process_start_op) = (0, 0);
         self.history.lock().acks.clear();
         let _ = writeln!(self.trace, "power cut");
         self.open()
     }
 
     pub(crate) fn open(&mut self) -> Result<(), Violation> {
-        self.born_at = self.disk.op_count();
-        let (log, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(&self.disk)?;
+        self.process_start_op = self.disk.op_count();
+        let (log, found) = recovery::s3_torn_tail_is_truncated(&self.disk)?;
         recovery::s2_recovery_is_a_prefix_with_every_ack(&found, &self.history.lock())?;
         self.history.lock().adopt(&found.bounds());
         for slot in &mut self.slots {
@@ -71,11 +71,11 @@ impl Driver {
     // -- checks ----------------------------------------------------------------
 
     /// Checks that the store holds exactly the acked records.
-    pub(crate) fn check_now(&self) -> Result<Option<Found>, Violation> {
+    pub(crate) fn check_now(&self) -> Result<Option<StoreContents>, Violation> {
         let Some(log) = &self.log else {
             return Ok(None);
         };
-        let found = Found::read(log)?;
+        let found = StoreContents::read(log)?;
         let history = self.history.lock();
         recovery::s2_recovery_is_a_prefix_with_every_ack(&found, &history)?;
         drop(history);
@@ -105,14 +105,14 @@ impl Driver {
         let ops = self.disk.ops_since(0);
         let history = self.history.lock();
         acks::s1_acked_bytes_were_synced(&ops, &history)?;
-        let life = self.disk.ops_since(self.born_at);
+        let life = self.disk.ops_since(self.process_start_op);
         acks::s4_a_failed_write_or_sync_stops_the_store(&life, &history)?;
         acks::s6_acked_files_have_durable_names(&ops, &history)
     }
 
     /// Checks S10: only an I/O error may stop the store, never a full disk.
     pub(crate) fn check_why_stopped(&self) -> Result<(), Violation> {
-        let life = self.disk.ops_since(self.born_at);
+        let life = self.disk.ops_since(self.process_start_op);
         let failed = life.iter().any(|op| op.error == Some(ErrorKind::Other));
         ensure(failed, S10, || {
             "the store has stopped, and nothing had failed".to_owned()
@@ -121,13 +121,13 @@ impl Driver {
 
     /// Checks S10: appends are acked again once there is space.
     pub(crate) fn check_takes_appends(&mut self) -> Result<(), Violation> {
-        self.make_way()?;
+        self.drain_queue()?;
         let Some(slot) = (0..SLOTS).find(|slot| self.partition(*slot).is_some()) else {
             return Ok(());
         };
         // A partition with an unfinished truncation rejects appends, so finish it first.
-        self.step(Step::Cut { slot, percent: 100 })?;
-        self.make_way()?;
+        self.step(Step::Truncate { slot, percent: 100 })?;
+        self.drain_queue()?;
         let before = self.history.lock().acks.len();
         self.step(Step::Append {
             slot,
@@ -135,7 +135,7 @@ impl Driver {
             value_bytes: 100,
         })?;
         // The journal file may be full, and only a checkpoint frees the next one.
-        self.make_way()?;
+        self.drain_queue()?;
         let after = self.history.lock().acks.len();
         ensure(after > before, S10, || {
             "there is space, and appends are still refused".to_owned()
@@ -143,7 +143,7 @@ impl Driver {
     }
 
     /// Runs background steps until all queued appends have completed.
-    fn make_way(&mut self) -> Result<(), Violation> {
+    fn drain_queue(&mut self) -> Result<(), Violation> {
         for _ in 0..8 {
             for step in [
                 Step::Commit,

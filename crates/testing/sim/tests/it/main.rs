@@ -48,7 +48,7 @@ fn a_flipped_bit_is_found_and_never_served() {
     let report = flip::explore(1, 150, 8).unwrap();
     assert!(report.flips > 2_000, "{report:?}");
     assert!(
-        report.refused > 10 && report.told > 100 && report.harmless > 100,
+        report.refused > 10 && report.reported > 100 && report.harmless > 100,
         "{report:?}"
     );
 }

@@ -8,8 +8,8 @@ use terminal::exit::{Failure, Outcome, While as _};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::bench::copies::PATIENCE;
-use crate::bench::report::Times;
+use crate::bench::replicas::WAIT_TIMEOUT;
+use crate::bench::report::LatencyHistogram;
 
 /// A task that follows a topic over server-sent events.
 #[derive(Debug)]
@@ -36,12 +36,12 @@ impl Reader {
     }
 
     /// Waits for all messages and returns their delivery latencies. `published` holds their publish times, in order.
-    pub(super) async fn times(self, published: &[Instant]) -> Outcome<Times> {
-        let arrivals = timeout(PATIENCE, self.0).await;
+    pub(super) async fn times(self, published: &[Instant]) -> Outcome<LatencyHistogram> {
+        let arrivals = timeout(WAIT_TIMEOUT, self.0).await;
         let arrivals = arrivals
             .while_doing("read every message")?
             .while_doing("read every message")??;
-        let mut times = Times::new();
+        let mut times = LatencyHistogram::new();
         for (published, arrived) in published.iter().zip(arrivals) {
             times.note(arrived - *published);
         }
@@ -61,7 +61,11 @@ impl Stream {
         while arrivals.len() < count {
             match self.events.next_event() {
                 Some(event) if event.kind.is_empty() => arrivals.push(Instant::now()),
-                Some(event) => return Err(Failure::failed(format!("the node says {event:?}"))),
+                Some(event) => {
+                    return Err(Failure::failed(format!(
+                        "unexpected event from the node: {event:?}"
+                    )));
+                }
                 None => self.receive().await?,
             }
         }
@@ -72,6 +76,6 @@ impl Stream {
         let bytes = self.answer.chunk().await.while_doing("follow the topic")?;
         let bytes = bytes.ok_or_else(|| Failure::failed("the node has ended the stream"))?;
         let taken = self.events.push(&bytes);
-        taken.map_err(|_| Failure::failed("the node sends a line without end"))
+        taken.map_err(|_| Failure::failed("the node sent an event line that is too long"))
     }
 }

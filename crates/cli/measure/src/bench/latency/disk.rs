@@ -7,7 +7,7 @@ use std::time::Duration;
 use terminal::exit::{Failure, Outcome};
 
 use crate::bench::machine::SmallWrites;
-use crate::bench::report::Times;
+use crate::bench::report::LatencyHistogram;
 
 /// Interval between writes, long enough to add little disk load.
 const EVERY: Duration = Duration::from_millis(10);
@@ -16,15 +16,15 @@ const EVERY: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(super) struct DiskProbe {
     /// Dropping the sender stops the thread.
-    go_on: Option<Sender<()>>,
-    thread: Option<JoinHandle<Outcome<Times>>>,
+    stop_sender: Option<Sender<()>>,
+    thread: Option<JoinHandle<Outcome<LatencyHistogram>>>,
 }
 
 impl DiskProbe {
     pub(super) fn start(mut writes: SmallWrites) -> Self {
-        let (go_on, ended) = channel();
+        let (stop_sender, ended) = channel();
         let thread = spawn(move || {
-            let mut times = Times::new();
+            let mut times = LatencyHistogram::new();
             loop {
                 times.note_paced(writes.sample()?, EVERY);
                 if ended.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout) {
@@ -33,19 +33,19 @@ impl DiskProbe {
             }
         });
         Self {
-            go_on: Some(go_on),
+            stop_sender: Some(stop_sender),
             thread: Some(thread),
         }
     }
 
     /// Stops the thread and returns its samples. There is always at least one.
-    pub(super) fn stop(mut self) -> Outcome<Times> {
+    pub(super) fn stop(mut self) -> Outcome<LatencyHistogram> {
         self.end()
             .unwrap_or_else(|| Err(Failure::failed("cannot measure the disk")))
     }
 
-    fn end(&mut self) -> Option<Outcome<Times>> {
-        drop(self.go_on.take());
+    fn end(&mut self) -> Option<Outcome<LatencyHistogram>> {
+        drop(self.stop_sender.take());
         self.thread.take()?.join().ok()
     }
 }

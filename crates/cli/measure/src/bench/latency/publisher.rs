@@ -12,7 +12,7 @@ use super::schedule::Schedule;
 use crate::bench::connection::{Connection, request};
 use crate::bench::count_bar;
 use crate::bench::local::RECORD_BYTES;
-use crate::bench::report::Times;
+use crate::bench::report::LatencyHistogram;
 
 /// A client that repeatedly publishes one message over one connection.
 #[derive(Debug)]
@@ -38,10 +38,13 @@ impl Publisher {
     }
 
     /// Publishes `count` messages. Returns their start times and latencies.
-    pub(super) async fn publish(&mut self, count: u32) -> Outcome<(Vec<Instant>, Times)> {
+    pub(super) async fn publish(
+        &mut self,
+        count: u32,
+    ) -> Outcome<(Vec<Instant>, LatencyHistogram)> {
         let bar = count_bar("latency", u64::from(count));
         let mut published = Vec::with_capacity(count as usize);
-        let mut times = Times::new();
+        let mut times = LatencyHistogram::new();
         let mut schedule = Schedule::new(self.every);
         for _ in 0..count {
             let due = schedule.next().await;
@@ -72,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pace_that_is_not_reached_is_told() {
+    fn warns_when_the_target_rate_is_missed() {
         let ms = Duration::from_millis;
         assert_eq!(lateness(ms(5), ms(5)), None);
         assert_eq!(lateness(ms(0), ms(5)), None);

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_had_to_wait_counts_from_when_it_was_due() {
+    async fn late_requests_are_timed_from_their_scheduled_time() {
         let began = Instant::now();
         let mut schedule = Schedule::new(ms(5));
         // Each pair is a request's duration and its expected start time.
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_a_pace_each_follows_the_one_before() {
+    async fn a_zero_interval_runs_back_to_back() {
         let began = Instant::now();
         let mut schedule = Schedule::new(Duration::ZERO);
         for expected in [0, 7, 14] {

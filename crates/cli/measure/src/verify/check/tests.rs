@@ -9,15 +9,15 @@ const MESSAGES: u64 = 300;
 
 /// A correct topic, with the records of all writers.
 struct Topic {
-    shape: Rc<Shape>,
+    shape: Rc<MessageTemplate>,
     records: Vec<RecordAnswer<'static>>,
-    written: Written,
+    written: ExpectedMessages,
 }
 
 impl Topic {
     fn new() -> Self {
-        let shape = Rc::new(Shape::new(1, PARTITIONS, 120));
-        let mut written = Written::default();
+        let shape = Rc::new(MessageTemplate::new(1, PARTITIONS, 120));
+        let mut written = ExpectedMessages::default();
         let mut next: BTreeMap<Series, u64> = BTreeMap::new();
         let mut ends = [0; PARTITIONS as usize];
         let mut records = Vec::new();
@@ -64,7 +64,7 @@ impl Topic {
     /// Runs the checker. Returns the count for each problem kind, and the first location of the last kind found.
     fn checked(&self) -> ([usize; 7], Option<Location>) {
         let mut findings = Findings::default();
-        let mut check = Check::new(&self.shape, Reading::Along);
+        let mut check = ReadChecker::new(&self.shape, ReaderKind::Live);
         for record in &self.records {
             check.take(record, &mut findings);
         }
@@ -98,7 +98,7 @@ fn place(seed: u64) -> usize {
 const SEEDS: Range<u64> = 0..50;
 
 #[test]
-fn a_topic_as_it_should_be_has_no_problem() {
+fn a_correct_topic_has_no_problems() {
     assert_eq!(Topic::new().checked(), ([0; 7], None));
 }
 
@@ -177,7 +177,7 @@ fn a_receipt_that_names_another_offset_is_noticed() {
     for seed in SEEDS {
         let topic = Topic::new();
         let said = topic.say(place(seed)).series;
-        let mut written = Written::default();
+        let mut written = ExpectedMessages::default();
         for (at, record) in topic.records.iter().enumerate() {
             let Message { series, number, .. } = topic.say(at);
             let is_wrong = at == place(seed);
@@ -194,26 +194,26 @@ fn a_receipt_that_names_another_offset_is_noticed() {
 }
 
 #[test]
-fn what_was_never_acknowledged_may_be_missing_and_what_was_read_may_not() {
+fn only_acknowledged_or_previously_read_messages_must_exist() {
     let mut topic = Topic::new();
     let last = topic.records.pop().unwrap();
     assert_eq!(topic.checked().0, [1, 0, 0, 0, 0, 0, 0]);
-    topic.written = Written::default();
+    topic.written = ExpectedMessages::default();
     assert_eq!(topic.checked().0, [0; 7]);
 
     let mut findings = Findings::default();
-    let mut other = Check::new(&topic.shape, Reading::Along);
+    let mut other = ReadChecker::new(&topic.shape, ReaderKind::Live);
     assert!(other.has_reached(&topic.written));
     other.take(&last, &mut findings);
-    other.tell(&mut topic.written);
+    other.add_to(&mut topic.written);
     let (counts, _) = topic.checked();
     assert_eq!(counts, [1, 0, 0, 0, 0, 0, 0], "another reader has read it");
-    let fresh = Check::new(&topic.shape, Reading::AtEnd);
+    let fresh = ReadChecker::new(&topic.shape, ReaderKind::AtEnd);
     assert!(!fresh.has_reached(&topic.written));
 }
 
 #[test]
-fn a_gap_is_filled_from_any_side_and_takes_room_only_while_it_is_there() {
+fn gaps_fill_in_any_order_and_are_bounded() {
     let mut track = Track::default();
     assert_eq!(track.meet(0), Order::Forward);
     assert_eq!(track.meet(10), Order::Forward);
@@ -225,7 +225,7 @@ fn a_gap_is_filled_from_any_side_and_takes_room_only_while_it_is_there() {
 
     let topic = Topic::new();
     let mut findings = Findings::default();
-    let mut check = Check::new(&topic.shape, Reading::Along);
+    let mut check = ReadChecker::new(&topic.shape, ReaderKind::Live);
     let series = topic.say(0).series;
     let key = topic.records[0].key.as_deref().unwrap();
     for number in (0..10 * GAPS_MAX as u64).map(|number| 2 * number) {
@@ -243,7 +243,7 @@ fn a_gap_is_filled_from_any_side_and_takes_room_only_while_it_is_there() {
         check.take(&answer, &mut findings);
     }
     assert_eq!(check.tracks[&series].gaps.len(), GAPS_MAX);
-    let mut written = Written::default();
+    let mut written = ExpectedMessages::default();
     written.reach(series, 1);
     check.finish(&written, &mut findings);
     assert_eq!(findings.of(Problem::Lost).count, 10 * GAPS_MAX - 1);
@@ -253,7 +253,7 @@ fn a_gap_is_filled_from_any_side_and_takes_room_only_while_it_is_there() {
 fn readers_that_saw_the_same_agree() {
     let topic = Topic::new();
     let read = |records: &[RecordAnswer<'_>]| {
-        let mut check = Check::new(&topic.shape, Reading::AtEnd);
+        let mut check = ReadChecker::new(&topic.shape, ReaderKind::AtEnd);
         for record in records {
             check.take(record, &mut Findings::default());
         }
@@ -269,10 +269,10 @@ fn readers_that_saw_the_same_agree() {
 }
 
 #[test]
-fn a_group_may_be_given_a_record_again_and_must_be_given_each() {
+fn groups_get_at_least_once_delivery() {
     let topic = Topic::new();
     let mut findings = Findings::default();
-    let mut check = Check::new(&topic.shape, Reading::Group);
+    let mut check = ReadChecker::new(&topic.shape, ReaderKind::Group);
     for record in topic.records.iter().skip(1).chain(&topic.records[5..9]) {
         check.take(record, &mut findings);
     }
@@ -282,9 +282,9 @@ fn a_group_may_be_given_a_record_again_and_must_be_given_each() {
 }
 
 #[test]
-fn in_a_gossiped_topic_each_log_has_an_order_and_the_logs_have_none_between_them() {
+fn gossip_topics_are_ordered_per_origin_log_only() {
     let topic = Topic::new();
-    let shape = Rc::new(Shape::new(1, 1, 120));
+    let shape = Rc::new(MessageTemplate::new(1, 1, 120));
     /// One writer's messages in arrival order, as (origin log, sequence number).
     type Arrivals = &'static [(u32, u64)];
     // Each case has the problem expected for its last message.
@@ -296,7 +296,7 @@ fn in_a_gossiped_topic_each_log_has_an_order_and_the_logs_have_none_between_them
     ];
     for (come, problem) in cases {
         let (mut check, mut findings) = (
-            Check::new(&shape, Reading::Along).of_logs(),
+            ReadChecker::new(&shape, ReaderKind::Live).of_logs(),
             Findings::default(),
         );
         for &(log, number) in come {

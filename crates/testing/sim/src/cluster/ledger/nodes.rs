@@ -11,10 +11,7 @@ use crate::Violation;
 use crate::check::ensure;
 
 impl Ledger {
-    pub(super) fn m3_a_node_is_one_line_of_starts(
-        &mut self,
-        step: &Step<'_>,
-    ) -> Result<(), Violation> {
+    pub(super) fn m3_boot_history_is_linear(&mut self, step: &Step<'_>) -> Result<(), Violation> {
         for node in step.after.nodes() {
             let before = step.before.node(node.id);
             if before == Some(node) {
@@ -23,7 +20,7 @@ impl Ledger {
             self.check_disk(node)?;
             let holder = self.slots.entry(node.slot).or_insert(node.id);
             ensure(*holder == node.id, M3, || {
-                format!("slot {} was that of node {holder}", node.slot)
+                format!("slot {} already belonged to node {holder}", node.slot)
             })?;
             self.check_start(before, node)?;
         }
@@ -59,7 +56,7 @@ impl Ledger {
         };
         if before.boot == node.boot && before.storage == node.storage {
             return ensure(before.incarnation == node.incarnation, M3, || {
-                format!("one start is two incarnations: {node:?}")
+                format!("one boot has two incarnations: {node:?}")
             });
         }
         ensure(node.incarnation.0 == before.incarnation.0 + 1, M3, || {
@@ -67,14 +64,14 @@ impl Ledger {
         })?;
         if before.storage != node.storage {
             return ensure(before.awaits_disk, M3, || {
-                format!("another disk was let in as node {}: {node:?}", node.id)
+                format!("a different disk registered as node {}: {node:?}", node.id)
             });
         }
         ensure(!self.forgotten.contains(&node.storage), M3, || {
-            format!("a disk that was given up was let in: {node:?}")
+            format!("a retired disk registered again: {node:?}")
         })?;
         ensure(self.descends(node.boot, before.boot), M3, || {
-            format!("an old copy was let in: {node:?} does not follow {before:?}")
+            format!("a stale copy of a disk registered: {node:?} does not follow {before:?}")
         })
     }
 
@@ -99,7 +96,7 @@ impl Ledger {
 }
 
 /// Checks M9: a `Fence` command for an earlier incarnation has no effect.
-pub(super) fn m9_fences_hit_what_they_saw(step: &Step<'_>) -> Result<(), Violation> {
+pub(super) fn m9_fences_match_incarnation(step: &Step<'_>) -> Result<(), Violation> {
     let Command::Fence {
         id, incarnation, ..
     } = step.command
@@ -109,6 +106,6 @@ pub(super) fn m9_fences_hit_what_they_saw(step: &Step<'_>) -> Result<(), Violati
     let (before, after) = (step.before.node(*id), step.after.node(*id));
     let seen = before.map(|node| node.incarnation);
     ensure(before == after || seen == Some(*incarnation), M9, || {
-        format!("node {id} is fenced for what {incarnation} did, and is {seen:?}")
+        format!("node {id} was fenced for incarnation {incarnation}, but is at {seen:?}")
     })
 }

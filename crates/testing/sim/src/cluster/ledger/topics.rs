@@ -15,7 +15,7 @@ impl Ledger {
         for topic in step.after.topics() {
             let is_new = step.before.topic_by_id(topic.id).is_none();
             ensure(!is_new || !self.topics.contains_key(&topic.id), M2, || {
-                format!("topic {} was there before", topic.id)
+                format!("topic id {} was reused", topic.id)
             })?;
             let name = self
                 .topics
@@ -35,13 +35,13 @@ impl Ledger {
         }
         let forgotten = self.deleted.iter().find(|id| !step.after.is_deleted(**id));
         ensure(forgotten.is_none(), M2, || {
-            format!("it is forgotten that {forgotten:?} was deleted")
+            format!("the catalog forgot the deletion of {forgotten:?}")
         })
     }
 }
 
 /// Checks M8: new replicas go only to eligible nodes and are spread evenly.
-pub(super) fn m8_places_are_fit(step: &Step<'_>) -> Result<(), Violation> {
+pub(super) fn m8_placement_is_valid(step: &Step<'_>) -> Result<(), Violation> {
     let told = matches!(step.command, Command::CreateTopic { home: Some(_), .. });
     let mut fit = fit_for_partitions(step.before);
     fit.retain(|id| step.after.node(*id).is_some());
@@ -77,7 +77,7 @@ fn fit_for_partitions(catalog: &Catalog) -> Vec<NodeId> {
 }
 
 /// Checks M9, and that partition epochs only increase.
-pub(super) fn m9_changes_hit_what_they_saw(step: &Step<'_>) -> Result<(), Violation> {
+pub(super) fn m9_changes_match_expected_epoch(step: &Step<'_>) -> Result<(), Violation> {
     for (topic, index, after) in step.after.partitions() {
         let id = PartitionId {
             topic: topic.id,
@@ -90,7 +90,7 @@ pub(super) fn m9_changes_hit_what_they_saw(step: &Step<'_>) -> Result<(), Violat
         if let Command::AlterPartition { expected_epoch, .. } = step.command {
             ensure(before.epoch == *expected_epoch, M9, || {
                 format!(
-                    "{id} was at {}, and {expected_epoch} was seen",
+                    "{id} was at {}, but the command expected {expected_epoch}",
                     before.epoch
                 )
             })?;
@@ -114,6 +114,6 @@ fn check_change(before: &PartitionState, after: &PartitionState) -> Result<(), V
         .is_none_or(|leader| after.isr.contains(&leader));
     let kept = after.isr.iter().all(|node| after.is_held_by(*node));
     ensure(in_isr && kept && !after.isr.is_empty(), M9, || {
-        format!("a state that cannot be: {after:?}")
+        format!("invalid partition state: {after:?}")
     })
 }

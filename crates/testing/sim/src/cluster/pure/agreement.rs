@@ -11,7 +11,7 @@ use model::Instant;
 use peer::membership::Liveness;
 
 use super::super::check::{B1, B3};
-use super::super::gossips::Process;
+use super::super::membership::Process;
 use super::world::World;
 use crate::Violation;
 use crate::check::ensure;
@@ -20,7 +20,7 @@ use crate::check::ensure;
 const ELECTION: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, Default)]
-pub(super) struct Agreement {
+pub(super) struct MockRaft {
     pub(super) log: Vec<Command>,
     pub(super) term: u64,
     pub(super) leader: Option<Process>,
@@ -32,14 +32,14 @@ pub(super) struct Agreement {
     handed_at: Option<Instant>,
     transfer_seen: Option<Instant>,
     /// Set while a leadership transfer is incomplete. The leader then rejects commands.
-    promised: bool,
+    transfer_pending: bool,
     /// The current leader's view of its followers.
-    heard: BTreeMap<RaftId, Heard>,
+    heard: BTreeMap<RaftId, FollowerProgress>,
 }
 
 /// A follower's last response.
 #[derive(Debug, Clone, Copy)]
-struct Heard {
+struct FollowerProgress {
     at: Instant,
     /// Length of the follower's log.
     holds: usize,
@@ -56,8 +56,8 @@ impl World {
         let Some(leader) = self.agreement.leader else {
             return Ok(None);
         };
-        let takes = !self.agreement.promised && self.has_quorum(leader);
-        if !takes || !self.are_joined(from, leader) {
+        let takes = !self.agreement.transfer_pending && self.has_quorum(leader);
+        if !takes || !self.are_connected(from, leader) {
             return Ok(None);
         }
         let answer = self.agree(command)?;
@@ -80,14 +80,14 @@ impl World {
     pub(super) fn step_agreement(&mut self) {
         let leader = self.agreement.leader;
         match leader.filter(|leader| self.has_quorum(*leader)) {
-            None if leader.is_some() => self.fall_silent(),
+            None if leader.is_some() => self.lose_leader(),
             None => self.elect(),
             Some(leader) => self.replicate(leader),
         }
     }
 
     /// Drops the leader and starts the election delay.
-    fn fall_silent(&mut self) {
+    fn lose_leader(&mut self) {
         self.agreement.leader = None;
         self.agreement.lost_at = self.now;
     }
@@ -111,7 +111,7 @@ impl World {
 
     fn lead(&mut self, leader: Process) {
         self.agreement.leader = Some(leader);
-        self.agreement.promised = false;
+        self.agreement.transfer_pending = false;
         self.agreement.heard.clear();
         self.agreement.term += 1;
         self.report.terms += 1;
@@ -128,9 +128,9 @@ impl World {
             let Some(raft_id) = self.raft_id(id).filter(follows) else {
                 continue;
             };
-            if self.is_running(id) && self.are_joined(id, leader) && self.is_admitted(id) {
+            if self.is_running(id) && self.are_connected(id, leader) && self.is_admitted(id) {
                 self.catch_up(id);
-                let heard = Heard {
+                let heard = FollowerProgress {
                     at: self.now,
                     holds: self.agreement.log.len(),
                 };
@@ -154,7 +154,7 @@ impl World {
         let node = self.ledger.catalog().node_of_storage(disk.storage);
         disk.lacks &= node.is_some_and(|node| node.boot != process.boot);
         if news {
-            self.spread_roster(id);
+            self.update_members(id);
         }
     }
 
@@ -182,7 +182,7 @@ impl World {
 
     fn joined_voters(&self, with: Process) -> BTreeSet<RaftId> {
         let ids = self.processes.keys().copied();
-        let joined = ids.filter(|id| self.votes(*id) && self.are_joined(*id, with));
+        let joined = ids.filter(|id| self.votes(*id) && self.are_connected(*id, with));
         joined.filter_map(|id| self.raft_id(id)).collect()
     }
 
@@ -260,7 +260,7 @@ impl World {
             self.note(format_args!("process {leader} does {action:?}"));
         }
         match action {
-            Action::Silence(true) => self.fall_silent(),
+            Action::Silence(true) => self.lose_leader(),
             Action::Silence(false) | Action::Finish => {}
             Action::Fence {
                 id,
@@ -300,20 +300,22 @@ impl World {
             || format!("voters {before:?} are followed by {voters:?}"),
         )?;
         let known = &before | &self.agreement.learners;
-        let strange = voters.difference(&known).next();
-        ensure(strange.is_none(), B3, || {
-            format!("{strange:?} votes, and never followed")
+        let unknown = voters.difference(&known).next();
+        ensure(unknown.is_none(), B3, || {
+            format!("{unknown:?} became a voter without being a learner")
         })?;
         let answer = voters.iter().filter(|voter| self.answers(leader, **voter));
         ensure(answer.count() * 2 > voters.len(), B3, || {
-            format!("voters {before:?} are followed by {voters:?}, most of whom do not answer")
+            format!(
+                "voters {before:?} are followed by {voters:?}, which lack a responsive majority"
+            )
         })?;
         let gives = |raft_id: &RaftId| before.contains(raft_id) && !voters.contains(raft_id);
         if self.raft_id(leader).filter(gives).is_some() {
             let heirs = voters.difference(&before);
             heirs
                 .copied()
-                .try_for_each(|to| self.b1_quiet_and_to_the_steady(leader, to))?;
+                .try_for_each(|to| self.b1_rate_limited_and_target_stable(leader, to))?;
         }
         self.agreement.voters.clone_from(&voters);
         if !self.has_quorum(leader) {
@@ -334,7 +336,11 @@ impl World {
     /// Checks B1: leadership transfers are rate-limited and go to a node with enough uptime. Moving the only vote
     /// counts as a transfer. A leader that is draining, removed or no longer a voter is exempt. So is a target whose
     /// restart is not registered yet, because the leader cannot know about it.
-    fn b1_quiet_and_to_the_steady(&self, leader: Process, to: RaftId) -> Result<(), Violation> {
+    fn b1_rate_limited_and_target_stable(
+        &self,
+        leader: Process,
+        to: RaftId,
+    ) -> Result<(), Violation> {
         let has_vote = |raft_id: RaftId| self.agreement.voters.contains(&raft_id);
         if !self.is_active(leader) || !self.raft_id(leader).is_some_and(has_vote) {
             return Ok(());
@@ -342,14 +348,14 @@ impl World {
         let handed_at = self.agreement.handed_at;
         let early = handed_at.filter(|at| self.now.since(*at) < self.timings.between_transfers);
         ensure(early.is_none(), B1, || {
-            "handed over twice in a row".to_owned()
+            "two leadership transfers within the rate limit".to_owned()
         })?;
         let target = self.process_as(to).and_then(|id| self.processes.get(&id));
         let steady = target.is_none_or(|process| {
             process.serves.is_none() || self.now.since(process.started) >= self.timings.steady
         });
         ensure(steady, B1, || {
-            format!("handed over to {to:?}, who is not steady")
+            format!("leadership moved to {to:?}, which started too recently")
         })
     }
 
@@ -360,16 +366,16 @@ impl World {
     }
 
     fn transfer(&mut self, leader: Process, to: RaftId) -> Result<(), Violation> {
-        self.b1_quiet_and_to_the_steady(leader, to)?;
+        self.b1_rate_limited_and_target_stable(leader, to)?;
         ensure(self.agreement.voters.contains(&to), B1, || {
-            format!("handed over to {to:?}, who has no vote")
+            format!("leadership moved to {to:?}, which is not a voter")
         })?;
         let target = self.process_as(to);
         self.agreement.handed_at = Some(self.now);
         self.agreement.transfer_seen = Some(self.now);
-        self.agreement.promised = true;
+        self.agreement.transfer_pending = true;
         if let Some(target) =
-            target.filter(|id| self.has_quorum(*id) && self.are_joined(leader, *id))
+            target.filter(|id| self.has_quorum(*id) && self.are_connected(leader, *id))
         {
             self.catch_up(target);
             self.lead(target);

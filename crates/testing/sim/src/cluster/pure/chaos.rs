@@ -5,40 +5,40 @@ use std::time::Duration;
 use catalog::{Command, NodeState};
 use model::{NodeId, Rng};
 
-use super::super::due::Due;
-use super::super::gossips::Process;
 use super::super::links::Machine;
+use super::super::membership::Process;
+use super::super::timer::RandomTimer;
 use super::process::Disk;
 use super::world::{World, storage};
 use crate::Violation;
 
 /// The fault kinds that a seed enables (swarm testing), and the timers that trigger them.
-struct Storm {
-    weather: bool,
+struct FaultSchedule {
+    network_fault: bool,
     kills: bool,
     pauses: bool,
     disks: bool,
     copies: bool,
     operator: bool,
-    next_weather: Due,
-    next_fault: Due,
-    next_command: Due,
+    next_network_fault: RandomTimer,
+    next_fault: RandomTimer,
+    next_command: RandomTimer,
     rng: Rng,
 }
 
-impl Storm {
+impl FaultSchedule {
     fn draw(world: &mut World) -> Self {
         let mut rng = Rng::new(world.rng.next());
         Self {
-            weather: rng.chance(75),
+            network_fault: rng.chance(75),
             kills: rng.chance(75),
             pauses: rng.chance(50),
             disks: rng.chance(50),
             copies: rng.chance(50),
             operator: rng.chance(60),
-            next_weather: Due::now(world.now),
-            next_fault: Due::now(world.now),
-            next_command: Due::now(world.now),
+            next_network_fault: RandomTimer::now(world.now),
+            next_fault: RandomTimer::now(world.now),
+            next_command: RandomTimer::now(world.now),
             rng,
         }
     }
@@ -47,21 +47,21 @@ impl Storm {
 impl World {
     /// Injects random faults for `time`.
     pub(super) fn storm(&mut self, time: Duration) -> Result<(), Violation> {
-        let mut storm = Storm::draw(self);
+        let mut storm = FaultSchedule::draw(self);
         self.run(time, |world| world.storm_once(&mut storm))
     }
 
-    fn storm_once(&mut self, storm: &mut Storm) -> Result<(), Violation> {
+    fn storm_once(&mut self, storm: &mut FaultSchedule) -> Result<(), Violation> {
         let now = self.now;
-        if storm.next_weather.comes(now, 8_000, &mut storm.rng) && storm.weather {
+        if storm.next_network_fault.is_due(now, 8_000, &mut storm.rng) && storm.network_fault {
             let one = self.any_machine(&mut storm.rng);
-            let weather = self.links.worsen(one, &mut storm.rng);
-            self.note(format_args!("network: {weather:?}"));
+            let network_fault = self.links.inject_network_fault(one, &mut storm.rng);
+            self.note(format_args!("network: {network_fault:?}"));
         }
-        if storm.next_fault.comes(now, 1_500, &mut storm.rng) {
+        if storm.next_fault.is_due(now, 1_500, &mut storm.rng) {
             self.fault(storm)?;
         }
-        if storm.next_command.comes(now, 300, &mut storm.rng) {
+        if storm.next_command.is_due(now, 300, &mut storm.rng) {
             self.one_command()?;
         }
         Ok(())
@@ -76,11 +76,11 @@ impl World {
         let Some(process) = self.processes.get(&id).filter(|it| it.serves.is_some()) else {
             return Ok(());
         };
-        let command = self.whims.command(&process.catalog);
+        let command = self.generator.command(&process.catalog);
         self.propose(id, &command).map(drop)
     }
 
-    fn fault(&mut self, storm: &mut Storm) -> Result<(), Violation> {
+    fn fault(&mut self, storm: &mut FaultSchedule) -> Result<(), Violation> {
         let machine = self.any_machine(&mut storm.rng);
         match storm.rng.below(11) {
             0 | 1 if storm.kills => self.kill_on(machine),

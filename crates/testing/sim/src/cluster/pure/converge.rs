@@ -8,7 +8,7 @@ use model::{NodeId, limits};
 use peer::membership::Liveness;
 
 use super::super::check::{B3, E6, G1, M1, M3, V1, V2, V3};
-use super::super::gossips::Process;
+use super::super::membership::Process;
 use super::world::World;
 use crate::Violation;
 use crate::check::ensure;
@@ -16,7 +16,7 @@ use crate::check::ensure;
 /// Time within which a leader must be elected.
 const AVAILABLE: Duration = Duration::from_secs(10);
 /// Time allowed for convergence: failure detection, fencing, voter changes and a leadership transfer.
-const CALM: Duration = Duration::from_secs(70);
+const SETTLE_TIME: Duration = Duration::from_secs(70);
 
 impl World {
     /// Heals all links, resumes or restarts all processes, waits, and checks the final state.
@@ -33,11 +33,11 @@ impl World {
             }
         }
         self.run(AVAILABLE, |_| Ok(()))?;
-        let command = self.whims.topic();
+        let command = self.generator.topic();
         let leader = self.agreement.leader;
-        ensure(leader.is_some(), V1, || "nobody leads".to_owned())?;
+        ensure(leader.is_some(), V1, || "there is no leader".to_owned())?;
         self.command_of_operator(&command)?;
-        self.run(CALM, |_| Ok(()))?;
+        self.run(SETTLE_TIME, |_| Ok(()))?;
         self.check_end()
     }
 
@@ -50,10 +50,10 @@ impl World {
 
     fn check_end(&self) -> Result<(), Violation> {
         let serving = self.m3_one_process_serves_a_node()?;
-        self.v3_all_hold_the_same(&serving)?;
-        self.g1_all_see_what_is(&serving)?;
+        self.v3_catalogs_converge(&serving)?;
+        self.g1_membership_is_accurate(&serving)?;
         self.e6_the_log_is_whole()?;
-        self.b3_voters_are_the_best(&serving)?;
+        self.b3_voter_set_is_complete(&serving)?;
         self.v2_the_highest_leads(&serving)
     }
 
@@ -79,7 +79,7 @@ impl World {
     }
 
     /// Checks V3 and M1.
-    fn v3_all_hold_the_same(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
+    fn v3_catalogs_converge(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
         for id in serving.values() {
             let Some(process) = self.processes.get(id) else {
                 continue;
@@ -96,7 +96,10 @@ impl World {
     }
 
     /// Checks G1, and that exactly the stopped nodes are fenced.
-    fn g1_all_see_what_is(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
+    fn g1_membership_is_accurate(
+        &self,
+        serving: &BTreeMap<NodeId, Process>,
+    ) -> Result<(), Violation> {
         for node in self.ledger.catalog().nodes() {
             let is_up = serving.contains_key(&node.id);
             for by in serving.values() {
@@ -125,11 +128,14 @@ impl World {
             let _ = again.apply(command);
         }
         ensure(again == *self.ledger.catalog(), E6, || {
-            "the log leads elsewhere".to_owned()
+            "replaying the log gives a different catalog".to_owned()
         })
     }
 
-    fn b3_voters_are_the_best(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
+    fn b3_voter_set_is_complete(
+        &self,
+        serving: &BTreeMap<NodeId, Process>,
+    ) -> Result<(), Violation> {
         let voters = &self.agreement.voters;
         let fit = self.fit(serving);
         let names: BTreeSet<_> = self
@@ -138,9 +144,9 @@ impl World {
             .nodes()
             .map(|node| node.raft_id())
             .collect();
-        let strange = voters.difference(&names).next();
-        ensure(strange.is_none(), B3, || {
-            format!("{strange:?} votes, and is no node")
+        let unknown = voters.difference(&names).next();
+        ensure(unknown.is_none(), B3, || {
+            format!("{unknown:?} is a voter but not a registered node")
         })?;
         let live = fit
             .iter()

@@ -10,12 +10,12 @@ use control::decide::Memory;
 use model::{BootId, ClusterId, Instant, NodeId, Rng, StorageId};
 use peer::membership::Profile;
 
-use super::super::gossips::{Gossips, Process};
-use super::super::ledger::{Ledger, Start};
+use super::super::commands::CommandGenerator;
+use super::super::ledger::{BootHistory, Ledger};
 use super::super::links::{Links, Machine};
-use super::super::whims::Whims;
+use super::super::membership::{GossipNetwork, Process};
 use super::PureReport;
-use super::agreement::Agreement;
+use super::agreement::MockRaft;
 use super::process::{Disk, PureMachine, PureProcess};
 use crate::Violation;
 use crate::check::ensure;
@@ -30,12 +30,12 @@ pub(super) struct World {
     pub(super) now: Instant,
     pub(super) rng: Rng,
     pub(super) links: Links,
-    pub(super) gossips: Gossips,
+    pub(super) gossips: GossipNetwork,
     pub(super) machines: Vec<PureMachine>,
     pub(super) processes: BTreeMap<Process, PureProcess>,
-    pub(super) agreement: Agreement,
+    pub(super) agreement: MockRaft,
     pub(super) ledger: Ledger,
-    pub(super) whims: Whims,
+    pub(super) generator: CommandGenerator,
     pub(super) timings: Timings,
     pub(super) report: PureReport,
     pub(super) trace: String,
@@ -55,12 +55,12 @@ impl World {
         Self {
             now: Instant::from_nanos(1_000_000_000),
             links: Links::new(rng.next(), machines as usize),
-            gossips: Gossips::new(rng.next(), Profile::LAN),
+            gossips: GossipNetwork::new(rng.next(), Profile::LAN),
             machines: (0..machines).map(machine).collect(),
             processes: BTreeMap::new(),
-            agreement: Agreement::default(),
+            agreement: MockRaft::default(),
             ledger: Ledger::default(),
-            whims: Whims::new(rng.next()),
+            generator: CommandGenerator::new(rng.next()),
             timings: Timings {
                 steady: Duration::from_secs(10),
                 between_transfers: Duration::from_secs(20),
@@ -80,7 +80,7 @@ impl World {
         self.machines[0].disk.member = Some(RaftId::new(NodeId(0), 0));
         self.agreement.voters.insert(RaftId::new(NodeId(0), 0));
         self.agreement.leader = Some(founder);
-        let founded = self.agree(&Command::Found { cluster })?;
+        let founded = self.agree(&Command::StoreContents { cluster })?;
         ensure(founded.is_ok(), super::super::check::M3, || {
             format!("{founded:?}")
         })?;
@@ -145,7 +145,7 @@ impl World {
         let Some(leader) = self
             .agreement
             .leader
-            .filter(|leader| self.are_joined(id, *leader))
+            .filter(|leader| self.are_connected(id, *leader))
         else {
             return;
         };
@@ -179,7 +179,7 @@ impl World {
         let disk = &mut self.machines[on].disk;
         let ancestors = disk.ancestors.clone();
         disk.ancestors.push(boot);
-        self.ledger.note_start(boot, Start { ancestors });
+        self.ledger.note_start(boot, BootHistory { ancestors });
         let mut process = PureProcess {
             machine: on,
             boot,
@@ -216,12 +216,12 @@ impl World {
     }
 
     /// Updates a process's member list from its catalog.
-    pub(super) fn spread_roster(&mut self, id: Process) {
+    pub(super) fn update_members(&mut self, id: Process) {
         let Some(process) = self.processes.get(&id) else {
             return;
         };
         self.gossips
-            .set_roster(self.now, id, &process.catalog, &mut self.links);
+            .set_members(self.now, id, &process.catalog, &mut self.links);
     }
 
     /// Returns a process's Raft id, or `None` if it has not joined.
@@ -236,9 +236,9 @@ impl World {
             .is_some_and(|process| !process.paused)
     }
 
-    pub(super) fn are_joined(&self, a: Process, b: Process) -> bool {
+    pub(super) fn are_connected(&self, a: Process, b: Process) -> bool {
         match (self.processes.get(&a), self.processes.get(&b)) {
-            (Some(a), Some(b)) => self.links.are_joined(a.machine, b.machine),
+            (Some(a), Some(b)) => self.links.are_connected(a.machine, b.machine),
             _ => false,
         }
     }

@@ -19,11 +19,11 @@ use tokio::time::timeout;
 use super::super::links::Machine;
 use super::check::A1;
 use super::world::World;
-use super::{Report, Scenario, simulate, told};
+use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 use crate::check::ensure;
 
-const STORM: Duration = Duration::from_secs(20);
+const FAULT_PHASE: Duration = Duration::from_secs(20);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Clients use the tokens of this many users, of which only the last one may have rights.
 const TOKENS_IN_USE: usize = 3;
@@ -39,7 +39,7 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
 /// Returns the events of one seed, one in each line.
 #[must_use]
 pub fn trace(seed: u64) -> String {
-    told(simulate(seed, true, Scenario::Access, live))
+    format_trace(simulate(seed, true, Scenario::Access, live))
 }
 
 /// Checks a command that was applied to the catalog `before`.
@@ -82,7 +82,7 @@ async fn live(world: &World) -> Result<(), Violation> {
     let clients = (0..machines).map(|it| world.clone().change_cluster(it, Arc::clone(&tokens)));
     let mut tasks: Vec<_> = clients.map(tokio::spawn).collect();
     tasks.push(tokio::spawn(world.clone().replace_users(tokens)));
-    world.storm(STORM).await?;
+    world.storm(FAULT_PHASE).await?;
     world.heal();
     world.pass(Duration::from_secs(3)).await?;
     tasks.iter().for_each(JoinHandle::abort);
@@ -134,7 +134,7 @@ impl World {
     {
         loop {
             if let Some((_, life, broker)) = self.any_broker() {
-                match timeout(Duration::from_secs(1), life.lives_through(change(broker))).await {
+                match timeout(Duration::from_secs(1), life.run_until_exit(change(broker))).await {
                     Ok(Some(Ok(done))) => return Some(done),
                     Ok(Some(Err(error))) if error.fault() != Fault::Busy => return None,
                     _ => {}
@@ -165,7 +165,7 @@ impl World {
             });
             let world = self.clone();
             drop(tokio::spawn(async move {
-                let changed = life.lives_through(world.change_something(&client, number));
+                let changed = life.run_until_exit(world.change_something(&client, number));
                 if let Ok(Some(true)) = timeout(REQUEST_TIMEOUT, changed).await {
                     world.lock().history.acknowledged += 1;
                 }

@@ -19,7 +19,7 @@ const BEAT: Duration = Duration::from_millis(100);
 
 /// The committed catalog and the current controller.
 #[derive(Debug)]
-pub(super) struct Agreement {
+pub(super) struct MockRaft {
     pub(super) newest: Arc<Catalog>,
     pub(super) controller: Option<Machine>,
     /// The last time that the controller had a majority.
@@ -28,12 +28,12 @@ pub(super) struct Agreement {
     seen: Vec<Instant>,
 }
 
-impl Agreement {
+impl MockRaft {
     pub(super) fn new(machines: usize) -> Self {
         let mut catalog = Catalog::default();
         let cluster = ClusterId::from_bytes([1; 16]);
         // Cannot fail on an empty catalog.
-        let _ = catalog.apply(&Command::Found { cluster });
+        let _ = catalog.apply(&Command::StoreContents { cluster });
         Self {
             newest: Arc::new(catalog),
             controller: None,
@@ -56,13 +56,13 @@ impl World {
                 state.late()
             };
             for machine in late {
-                self.tell(machine);
+                self.send_catalog(machine);
             }
         }
     }
 
     /// Sends the latest catalog to a node, with network delay.
-    pub(super) fn tell(&self, machine: Machine) {
+    pub(super) fn send_catalog(&self, machine: Machine) {
         let (delay, catalog, process) = {
             let mut state = self.lock();
             let Some(controller) = state.agreement.controller else {
@@ -81,8 +81,8 @@ impl World {
         };
         drop(tokio::spawn(async move {
             sleep(delay).await;
-            if process.life.gets_time().await {
-                process.view.hear(&catalog);
+            if process.life.wait_while_paused().await {
+                process.view.install(&catalog);
             }
         }));
     }
@@ -108,7 +108,7 @@ impl World {
             state.machines[controller].process.as_ref()?.life.clone()
         };
         // A paused controller handles the request when it resumes.
-        if !life.gets_time().await {
+        if !life.wait_while_paused().await {
             return None;
         }
         let (catalog, outcome, delay) = {
@@ -122,7 +122,7 @@ impl World {
         };
         if outcome.is_ok() {
             let machines = self.lock().machines.len();
-            (0..machines).for_each(|machine| self.tell(machine));
+            (0..machines).for_each(|machine| self.send_catalog(machine));
         }
         sleep(delay?).await;
         Some((catalog, outcome))
@@ -150,7 +150,7 @@ impl State {
             self.violation.get_or_insert(violation);
         }
         self.agreement.newest = Arc::new(catalog);
-        self.look_at_copies();
+        self.check_replicas();
         Ok(outcome)
     }
 
@@ -158,7 +158,8 @@ impl State {
     fn has_majority(&self, of: Machine) -> bool {
         let is_there = |machine: Machine| {
             let process = self.machines[machine].process.as_ref();
-            process.is_some_and(|process| process.life.runs()) && self.links.are_joined(of, machine)
+            process.is_some_and(|process| process.life.runs())
+                && self.links.are_connected(of, machine)
         };
         let nodes = self.agreement.newest.nodes();
         let voters: Vec<Machine> = nodes.filter_map(|node| self.machine_of(node.id)).collect();
@@ -204,7 +205,7 @@ impl State {
             let process = self.machines[machine].process.as_ref();
             let is_seen = process.is_some_and(|process| process.life.runs())
                 && !self.machines[machine].is_cut_off
-                && self.links.are_joined(controller, machine);
+                && self.links.are_connected(controller, machine);
             if is_seen {
                 self.agreement.seen[machine] = now;
             }

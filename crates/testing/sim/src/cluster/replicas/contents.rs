@@ -19,7 +19,7 @@ pub(super) type BatchNumber = u64;
 
 /// A durable batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct StoredBatch {
     pub(super) base: Offset,
     /// Exclusive end offset.
     pub(super) end: Offset,
@@ -29,17 +29,17 @@ pub(super) struct Stored {
 
 /// The contents of one replica.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Held {
+pub(super) struct ReplicaContents {
     pub(super) start: Offset,
     pub(super) end: Offset,
     /// Keyed by base offset.
-    pub(super) batches: BTreeMap<Offset, Stored>,
+    pub(super) batches: BTreeMap<Offset, StoredBatch>,
     /// The base offset of each batch.
     places: BTreeMap<BatchNumber, Offset>,
     /// Number of truncations so far.
-    pub(super) cuts: u64,
+    pub(super) truncations: u64,
     /// Batches truncated since the last check.
-    pub(super) given_up: Vec<Stored>,
+    pub(super) truncated: Vec<StoredBatch>,
 }
 
 /// The replicas on one disk.
@@ -47,7 +47,7 @@ pub(super) struct Held {
 pub(super) struct Contents {
     /// Incremented each time the disk is opened or replaced.
     pub(super) number: u64,
-    pub(super) copies: BTreeMap<PartitionId, Held>,
+    pub(super) replicas: BTreeMap<PartitionId, ReplicaContents>,
     pub(super) violation: Option<Violation>,
 }
 
@@ -62,11 +62,11 @@ pub(super) struct Witness {
 
 /// The batch written at each partition, leader epoch and offset, on any disk. Clones share state.
 #[derive(Debug, Clone, Default)]
-struct Epochs(Arc<Mutex<BTreeMap<Written, BatchNumber>>>);
+struct Epochs(Arc<Mutex<BTreeMap<BatchKey, BatchNumber>>>);
 
-type Written = (PartitionId, LeaderEpoch, Offset);
+type BatchKey = (PartitionId, LeaderEpoch, Offset);
 
-impl Stored {
+impl StoredBatch {
     /// Returns `None` if the batch is not a workload batch.
     pub(super) fn of(batch: &Batch) -> Option<Self> {
         let header = batch.header();
@@ -90,8 +90,8 @@ pub(super) fn number_in(bytes: &[u8]) -> Option<BatchNumber> {
 
 impl Contents {
     /// Records and checks a batch that became durable.
-    pub(super) fn add(&mut self, partition: PartitionId, batch: Stored, witness: &Witness) {
-        let copy = self.copies.entry(partition).or_default();
+    pub(super) fn add(&mut self, partition: PartitionId, batch: StoredBatch, witness: &Witness) {
+        let copy = self.replicas.entry(partition).or_default();
         let noted = witness.note(partition, batch, copy);
         let added = noted.and_then(|()| copy.add(batch));
         if let Err(violation) = added {
@@ -102,18 +102,18 @@ impl Contents {
 
     /// Updates a replica's bounds after truncation or deletion.
     pub(super) fn moved(&mut self, partition: PartitionId, bounds: Bounds) {
-        let copy = self.copies.entry(partition).or_default();
+        let copy = self.replicas.entry(partition).or_default();
         copy.start = bounds.start;
         if bounds.end < copy.end {
             let lost = copy.batches.split_off(&bounds.end);
             lost.values().for_each(|batch| {
                 copy.places.remove(&batch.number);
             });
-            copy.given_up.extend(lost.into_values());
-            copy.cuts += 1;
+            copy.truncated.extend(lost.into_values());
+            copy.truncations += 1;
         }
         copy.end = bounds.end;
-        let gone: Vec<Stored> = copy
+        let gone: Vec<StoredBatch> = copy
             .batches
             .values()
             .copied()
@@ -126,8 +126,8 @@ impl Contents {
     }
 }
 
-impl Held {
-    fn add(&mut self, batch: Stored) -> Result<(), Violation> {
+impl ReplicaContents {
+    fn add(&mut self, batch: StoredBatch) -> Result<(), Violation> {
         if let Some(before) = self.places.insert(batch.number, batch.base) {
             ensure(before == batch.base, L3, || {
                 format!(
@@ -152,14 +152,19 @@ impl Witness {
     }
 
     /// Checks a newly durable batch. `held` is the replica before the append.
-    fn note(&self, partition: PartitionId, batch: Stored, held: &Held) -> Result<(), Violation> {
+    fn note(
+        &self,
+        partition: PartitionId,
+        batch: StoredBatch,
+        held: &ReplicaContents,
+    ) -> Result<(), Violation> {
         self.epochs.note(partition, batch)?;
         self.origins.note(self.machine, partition, batch, held)
     }
 }
 
 impl Epochs {
-    fn note(&self, partition: PartitionId, batch: Stored) -> Result<(), Violation> {
+    fn note(&self, partition: PartitionId, batch: StoredBatch) -> Result<(), Violation> {
         let mut written = self.0.lock();
         let key = (partition, batch.epoch, batch.base);
         let first = *written.entry(key).or_insert(batch.number);

@@ -12,25 +12,25 @@ use super::publishers::Topic;
 use super::world::{State, World};
 use crate::check::{Violation, ensure};
 
-const PATIENCE: Duration = Duration::from_secs(40);
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(40);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl World {
     /// Heals all faults, then waits until every replica is in sync and publishers make progress.
     pub(super) async fn converge_replicas(&self, topic: &Topic) -> Result<(), Violation> {
         self.heal();
         let acknowledged = self.lock().history.acknowledged;
-        let until = self.now().after(PATIENCE);
+        let until = self.now().after(CONVERGENCE_TIMEOUT);
         loop {
-            self.pass(LOOK_INTERVAL).await?;
+            self.pass(CHECK_INTERVAL).await?;
             let state = self.lock();
-            let disorder = state.disorder(topic);
-            let goes_on = state.history.acknowledged >= acknowledged + 20;
+            let unhealthy_reason = state.unhealthy_reason(topic);
+            let has_progress = state.history.acknowledged >= acknowledged + 20;
             drop(state);
-            match disorder {
-                None if goes_on => return Ok(()),
+            match unhealthy_reason {
+                None if has_progress => return Ok(()),
                 _ if self.now() < until => {}
-                None => return Err(Violation::new(V4, "publishers do not get on")),
+                None => return Err(Violation::new(V4, "publishers make no progress")),
                 Some(why) => return Err(Violation::new(V5, why)),
             }
         }
@@ -45,7 +45,7 @@ impl World {
             let partitions = state.history.partitions.iter();
             partitions.map(|(id, known)| (*id, known.end())).collect()
         };
-        let until = self.now().after(PATIENCE);
+        let until = self.now().after(CONVERGENCE_TIMEOUT);
         let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
         let mut reached = BTreeMap::new();
         loop {
@@ -71,9 +71,9 @@ impl World {
     }
 
     async fn wait_until_equal(&self, topic: &Topic) -> Result<(), Violation> {
-        let until = self.now().after(PATIENCE);
+        let until = self.now().after(CONVERGENCE_TIMEOUT);
         loop {
-            self.pass(LOOK_INTERVAL).await?;
+            self.pass(CHECK_INTERVAL).await?;
             let Some(why) = self.lock().difference(topic) else {
                 return Ok(());
             };
@@ -84,7 +84,7 @@ impl World {
 
 impl State {
     /// Describes the first node that is not serving or partition that is under-replicated.
-    fn disorder(&self, topic: &Topic) -> Option<String> {
+    fn unhealthy_reason(&self, topic: &Topic) -> Option<String> {
         let catalog = Arc::clone(&self.agreement.newest);
         let left = || self.machines.iter().filter(|machine| !machine.is_removed);
         for machine in left() {
@@ -114,7 +114,7 @@ impl State {
             let copy = |node: &model::NodeId| {
                 let machine = self.machine_of(*node)?;
                 let contents = self.machines[machine].contents.lock();
-                contents.copies.get(&id).cloned()
+                contents.replicas.get(&id).cloned()
             };
             let starts = state.replicas.iter().filter_map(copy).map(|it| it.start);
             let start = starts.max().unwrap_or_default();
@@ -126,7 +126,7 @@ impl State {
             let first = replicas.next().and_then(held);
             if let Some(other) = replicas.find(|node| held(node) != first) {
                 return Some(format!(
-                    "{id}: the copy on node {other} is another one; {state:?}"
+                    "{id}: the replica on node {other} differs; {state:?}"
                 ));
             }
         }

@@ -13,15 +13,15 @@ use tokio::task::JoinHandle;
 use super::check::HARNESS;
 use super::publishers::Topic;
 use super::world::World;
-use super::{Report, Scenario, simulate, told};
+use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 use crate::check::ensure;
 
-const STORM: Duration = Duration::from_secs(30);
+const FAULT_PHASE: Duration = Duration::from_secs(30);
 /// Time allowed for a node to boot and accept the subscription.
 const SUBSCRIBED_WITHIN: Duration = Duration::from_secs(10);
 /// Duration of publishing after the last fault.
-const CALM: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// Runs one seed.
 pub fn run(seed: u64) -> Result<Report, Violation> {
@@ -31,28 +31,28 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
 /// Returns the events of one seed, one per line. The trace is deterministic.
 #[must_use]
 pub fn trace(seed: u64) -> String {
-    told(simulate(seed, true, Scenario::Gossiped, live))
+    format_trace(simulate(seed, true, Scenario::Gossiped, live))
 }
 
 async fn live(world: &World) -> Result<(), Violation> {
     drop(tokio::spawn(world.clone().run_controller()));
     let machines = world.lock().machines.len();
     (0..machines).for_each(|machine| world.start(machine));
-    let topic = world.make_gossiped_topic().await?;
-    world.subscribe_everybody(&topic).await?;
+    let topic = world.create_gossip_topic().await?;
+    world.subscribe_all_nodes(&topic).await?;
     let readers: Vec<_> = (0..3)
         .map(|_| tokio::spawn(world.clone().follow(topic.clone())))
         .collect();
     let publishers = world.publishers(&topic);
-    world.storm(STORM).await?;
+    world.storm(FAULT_PHASE).await?;
     world.heal();
-    world.pass(CALM).await?;
+    world.pass(SETTLE_TIME).await?;
     publishers.iter().for_each(JoinHandle::abort);
     world.converge().await?;
     world.read_everywhere(&topic).await?;
     world.empty_a_disk().await?;
     let publishers = world.publishers(&topic);
-    world.pass(CALM).await?;
+    world.pass(SETTLE_TIME).await?;
     publishers.iter().for_each(JoinHandle::abort);
     world.converge().await?;
     world.read_everywhere(&topic).await?;
@@ -61,7 +61,7 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    async fn make_gossiped_topic(&self) -> Result<Topic, Violation> {
+    async fn create_gossip_topic(&self) -> Result<Topic, Violation> {
         let name = "t".parse();
         let new = NewTopic {
             mode: Mode::Gossip,
@@ -77,7 +77,7 @@ impl World {
     }
 
     /// Subscribes every node to the topic, including nodes that are not assigned replicas.
-    async fn subscribe_everybody(&self, topic: &Topic) -> Result<(), Violation> {
+    async fn subscribe_all_nodes(&self, topic: &Topic) -> Result<(), Violation> {
         let machines = self.lock().machines.len();
         for machine in 0..machines {
             let until = self.now().after(SUBSCRIBED_WITHIN);
@@ -107,7 +107,7 @@ impl World {
     fn publishers(&self, topic: &Topic) -> Vec<JoinHandle<()>> {
         let machines = self.lock().machines.len();
         let publishers = (0..machines).flat_map(|machine| {
-            let surely = self.clone().publish_surely(topic.clone(), machine);
+            let surely = self.clone().publish_with_retries(topic.clone(), machine);
             let once = self.clone().publish_once(topic.clone(), machine);
             [tokio::spawn(surely), tokio::spawn(once)]
         });

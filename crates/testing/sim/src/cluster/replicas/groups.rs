@@ -13,7 +13,7 @@ use super::publishers::Topic;
 use super::world::World;
 use crate::check::{Violation, ensure};
 
-const PATIENCE: Duration = Duration::from_secs(12);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// The group whose members read.
 const READING: &str = "reading";
 /// The group without members.
@@ -47,7 +47,8 @@ impl World {
                 consumer: None,
                 cursor: Cursor::new(topic.id, [(PartitionIndex(0), at)]),
             };
-            let committed = timeout(PATIENCE, life.lives_through(broker.commit(commit))).await;
+            let committed =
+                timeout(REQUEST_TIMEOUT, life.run_until_exit(broker.commit(commit))).await;
             if let Ok(Some(Ok(()))) = committed {
                 let mut state = self.lock();
                 state.history.commit_acknowledged = tried;
@@ -76,7 +77,11 @@ impl World {
             let Some((machine, life, broker)) = self.any_broker() else {
                 continue;
             };
-            let polled = timeout(PATIENCE, life.lives_through(broker.group_poll(poll, None))).await;
+            let polled = timeout(
+                REQUEST_TIMEOUT,
+                life.run_until_exit(broker.group_poll(poll, None)),
+            )
+            .await;
             match polled {
                 Ok(Some(Ok(answer))) => {
                     let mut state = self.lock();
@@ -99,7 +104,7 @@ impl World {
 
     async fn describe(&self, group: &str) -> Option<GroupDescription> {
         let (_, life, broker) = self.any_broker()?;
-        let described = timeout(PATIENCE, life.lives_through(broker.group(group))).await;
+        let described = timeout(REQUEST_TIMEOUT, life.run_until_exit(broker.group(group))).await;
         described.ok()??.ok()
     }
 
@@ -108,7 +113,7 @@ impl World {
         if self.lock().history.commit_acknowledged == 0 {
             return Ok(());
         }
-        let group = self.describe_surely(COMMITTING).await?;
+        let group = self.describe_with_retries(COMMITTING).await?;
         self.c3_the_last_commit_is_there(&group)
     }
 
@@ -124,7 +129,7 @@ impl World {
         })
     }
 
-    async fn describe_surely(&self, name: &str) -> Result<GroupDescription, Violation> {
+    async fn describe_with_retries(&self, name: &str) -> Result<GroupDescription, Violation> {
         let mut tries = 0;
         loop {
             self.pass(Duration::from_millis(200)).await?;
@@ -138,7 +143,7 @@ impl World {
 
     /// Checks C4: every batch below the group's committed offsets was delivered to a member.
     pub(super) async fn check_deliveries(&self, topic: &Topic) -> Result<(), Violation> {
-        let group = self.describe_surely(READING).await?;
+        let group = self.describe_with_retries(READING).await?;
         let commits: BTreeMap<_, _> = group
             .commits
             .iter()
@@ -155,7 +160,7 @@ impl World {
                 .find(|base| !known.delivered.contains(base));
             ensure(missed.is_none(), C4, || {
                 format!(
-                    "partition {index} is committed to {committed}; nobody was given {missed:?}"
+                    "partition {index} is committed to {committed}; no member received {missed:?}"
                 )
             })?;
         }

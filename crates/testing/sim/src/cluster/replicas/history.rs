@@ -10,18 +10,18 @@ use crate::check::{Violation, ensure};
 
 /// A batch that a client knows to be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Committed {
+pub(super) struct CommittedBatch {
     pub(super) number: BatchNumber,
     /// The offset after the batch's last observed record.
     pub(super) end: Offset,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct PartitionHistory {
     /// Keyed by base offset.
-    pub(super) committed: BTreeMap<Offset, Committed>,
+    pub(super) committed: BTreeMap<Offset, CommittedBatch>,
     /// Base offsets that have not been checked against the replicas yet.
-    pub(super) news: Vec<Offset>,
+    pub(super) unchecked: Vec<Offset>,
     /// Each replica's open count and truncation count when last checked. While these stay the same, only new batches
     /// need checking.
     pub(super) checked: BTreeMap<NodeId, (u64, u64)>,
@@ -34,7 +34,7 @@ pub(super) struct Known {
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    pub(super) partitions: BTreeMap<PartitionId, Known>,
+    pub(super) partitions: BTreeMap<PartitionId, PartitionHistory>,
     pub(super) acknowledged: u64,
     /// The last offset that the client tried to commit.
     pub(super) commit_tried: u64,
@@ -51,12 +51,12 @@ impl History {
         self.next_batch
     }
 
-    pub(super) fn of(&mut self, partition: PartitionId) -> &mut Known {
+    pub(super) fn of(&mut self, partition: PartitionId) -> &mut PartitionHistory {
         self.partitions.entry(partition).or_default()
     }
 }
 
-impl Known {
+impl PartitionHistory {
     /// Returns the offset after the last record known to be committed.
     pub(super) fn end(&self) -> Offset {
         let last = self.committed.values().next_back();
@@ -70,11 +70,11 @@ impl Known {
         number: BatchNumber,
         end: Offset,
     ) -> Result<(), Violation> {
-        self.news.push(base);
+        self.unchecked.push(base);
         let known = self
             .committed
             .entry(base)
-            .or_insert(Committed { number, end });
+            .or_insert(CommittedBatch { number, end });
         let before = known.number;
         known.end = known.end.max(end);
         ensure(before == number, L2, || {

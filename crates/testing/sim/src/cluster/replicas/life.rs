@@ -13,10 +13,10 @@ const ENDED: u8 = 2;
 
 /// A handle to one process's run state. Clones share state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Life(Arc<Shared>);
+pub(super) struct Life(Arc<LifeInner>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct LifeInner {
     state: AtomicU8,
     changed: Notify,
 }
@@ -42,19 +42,19 @@ impl Life {
     }
 
     /// Waits while the process is paused. Returns false if it has exited.
-    pub(super) async fn gets_time(&self) -> bool {
+    pub(super) async fn wait_while_paused(&self) -> bool {
         self.until(|state| state != PAUSED).await;
         self.runs()
     }
 
     /// Runs `work`, or returns `None` if the process exits first. While the process is paused, the result is held back.
-    pub(super) async fn lives_through<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn run_until_exit<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let done = tokio::select! {
             biased;
             () = self.until(|state| state == ENDED) => return None,
             done = pin!(work) => done,
         };
-        self.gets_time().await.then_some(done)
+        self.wait_while_paused().await.then_some(done)
     }
 
     async fn until(&self, is_it: impl Fn(u8) -> bool) {

@@ -19,8 +19,8 @@ use super::machine::Process;
 use super::view::View;
 use super::world::World;
 
-const PROPOSE_PATIENCE: Duration = Duration::from_secs(5);
-const PROBE_PATIENCE: Duration = Duration::from_secs(1);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One process's handle to the simulated cluster.
 #[derive(Debug, Clone)]
@@ -34,7 +34,7 @@ pub(super) struct Member {
 }
 
 /// The outcome of a call to another node.
-enum Carried {
+enum CallOutcome {
     Answered(Bytes),
     /// No broker is listening on the machine.
     Refused,
@@ -60,27 +60,27 @@ impl Member {
         let (answer, answered) = oneshot::channel();
         let this = self.clone();
         drop(tokio::spawn(async move {
-            if !this.life.gets_time().await {
+            if !this.life.wait_while_paused().await {
                 return;
             }
             let agreed = this.world.agree(this.machine, command).await;
             if let Some((catalog, outcome)) = agreed
-                && this.life.gets_time().await
+                && this.life.wait_while_paused().await
             {
-                this.view.hear(&catalog);
+                this.view.install(&catalog);
                 // The caller may have timed out.
                 let _ = answer.send(outcome);
             }
         }));
-        match timeout(PROPOSE_PATIENCE, answered).await {
+        match timeout(PROPOSE_TIMEOUT, answered).await {
             Ok(Ok(outcome)) => Ok(outcome?),
             _ => Err(ProposeError::Unavailable("no majority answers".to_owned())),
         }
     }
 
     /// Delivers a request to another node and returns the response. `None` is a ping that bypasses the broker.
-    async fn carry(self, to: Machine, request: Option<Bytes>) -> Carried {
-        if !self.life.gets_time().await {
+    async fn carry(self, to: Machine, request: Option<Bytes>) -> CallOutcome {
+        if !self.life.wait_while_paused().await {
             return pending().await;
         }
         let there = self.world.lock().links.stream(self.machine, to);
@@ -90,27 +90,27 @@ impl Member {
         sleep(there).await;
         let process = self.world.lock().machines[to].process.clone();
         let Some((life, broker)) = process.and_then(|it| Some((it.life, it.broker?))) else {
-            return Carried::Refused;
+            return CallOutcome::Refused;
         };
-        if !life.gets_time().await {
-            return Carried::Broken;
+        if !life.wait_while_paused().await {
+            return CallOutcome::Broken;
         }
-        let answer = life.lives_through(async {
+        let answer = life.run_until_exit(async {
             match request {
                 Some(request) => broker.rpc().answer(self.me, request).await,
                 None => Bytes::new(),
             }
         });
         let Some(answer) = answer.await else {
-            return Carried::Broken;
+            return CallOutcome::Broken;
         };
         let back = self.world.lock().links.stream(to, self.machine);
         let Some(back) = back else {
             return pending().await;
         };
         sleep(back).await;
-        if self.life.gets_time().await {
-            Carried::Answered(answer)
+        if self.life.wait_while_paused().await {
+            CallOutcome::Answered(answer)
         } else {
             pending().await
         }
@@ -160,18 +160,18 @@ impl Cluster for Member {
                     _ => return false,
                 }
             };
-            sleep(PROBE_PATIENCE.min(there + back)).await;
+            sleep(PROBE_TIMEOUT.min(there + back)).await;
             true
         })
     }
 
-    fn answers(&self, node: NodeId, patience: Duration) -> BoxFuture<'_, bool> {
+    fn answers(&self, node: NodeId, time_limit: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let Some(machine) = self.world.lock().machine_of(node) else {
                 return false;
             };
-            let carried = timeout(patience, self.clone().carry(machine, None)).await;
-            matches!(carried, Ok(Carried::Answered(_)))
+            let carried = timeout(time_limit, self.clone().carry(machine, None)).await;
+            matches!(carried, Ok(CallOutcome::Answered(_)))
         })
     }
 
@@ -189,8 +189,8 @@ impl Cluster for Member {
             let carried = self.clone().carry(machine, Some(request));
             drop(tokio::spawn(async move { arrived.send(carried.await) }));
             match timeout(deadline, answer).await {
-                Ok(Ok(Carried::Answered(answer))) => Ok(answer),
-                Ok(Ok(Carried::Refused)) => Err(unreachable()),
+                Ok(Ok(CallOutcome::Answered(answer))) => Ok(answer),
+                Ok(Ok(CallOutcome::Refused)) => Err(unreachable()),
                 Ok(_) => Err(CallError::Broken("the process has ended".to_owned())),
                 Err(_) => Err(CallError::TimedOut),
             }
@@ -205,7 +205,7 @@ impl Cluster for Member {
     fn overview(&self) -> ClusterOverview {
         let (catalog, state) = (self.view.catalog(), self.world.lock());
         let controller = state.agreement.controller;
-        let seen = controller.filter(|it| state.links.are_joined(*it, self.machine));
+        let seen = controller.filter(|it| state.links.are_connected(*it, self.machine));
         ClusterOverview {
             cluster: catalog.cluster(),
             me: self.me,

@@ -1,4 +1,4 @@
-//! Topics that are created by their first message, on whole brokers with the default mode `gossip`.
+//! Topics that are created by their first message, on brokers with the default mode `gossip`.
 //!
 //! All nodes start to publish to the same new name at about the same time, through all faults. An operator creates some of
 //! these names in either mode. After the faults every node must serve every acknowledged message once.
@@ -16,11 +16,11 @@ use tokio::time::timeout;
 use super::super::links::Machine;
 use super::check::{G8, G9, HARNESS};
 use super::world::World;
-use super::{Report, Scenario, simulate, told};
+use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 use crate::check::ensure;
 
-const STORM: Duration = Duration::from_secs(24);
+const FAULT_PHASE: Duration = Duration::from_secs(24);
 /// The time after which publishers move to the next name.
 const NAME_PERIOD: Duration = Duration::from_secs(3);
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +37,7 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
 /// Returns the events of one seed, one in each line.
 #[must_use]
 pub fn trace(seed: u64) -> String {
-    told(simulate(seed, true, Scenario::NewTopics, live))
+    format_trace(simulate(seed, true, Scenario::NewTopics, live))
 }
 
 async fn live(world: &World) -> Result<(), Violation> {
@@ -52,7 +52,7 @@ async fn live(world: &World) -> Result<(), Violation> {
     });
     let mut clients: Vec<_> = publishers.collect();
     clients.push(tokio::spawn(world.clone().create_rivals()));
-    world.storm(STORM).await?;
+    world.storm(FAULT_PHASE).await?;
     world.heal();
     world.pass(Duration::from_secs(1)).await?;
     clients.iter().for_each(JoinHandle::abort);
@@ -71,7 +71,7 @@ impl World {
     fn current_name(&self) -> Option<TopicName> {
         let period = self.now().since(Instant::ZERO).as_secs() / NAME_PERIOD.as_secs();
         let name = format!("t{period}").parse();
-        self.judge(name.map_err(|error| Violation::new(HARNESS, error)))
+        self.record_violation(name.map_err(|error| Violation::new(HARNESS, error)))
     }
 
     /// Publishes each message once through one node.
@@ -85,7 +85,7 @@ impl World {
                     ..Record::default()
                 };
                 let published = broker.publish(Publish::new(&name, vec![record]), Acks::Usual);
-                let answer = timeout(PUBLISH_TIMEOUT, life.lives_through(published)).await;
+                let answer = timeout(PUBLISH_TIMEOUT, life.run_until_exit(published)).await;
                 self.lock().detail(format_args!(
                     "publish {number} to {name} through {machine}: {answer:?}"
                 ));
@@ -97,7 +97,7 @@ impl World {
                     Ok(Some(Err(error))) => {
                         let refusal =
                             || format!("node {machine} refuses a message for {name}: {error}");
-                        self.judge(ensure(self.is_led(&name), G8, refusal));
+                        self.record_violation(ensure(self.is_led(&name), G8, refusal));
                     }
                     // The node was killed or paused.
                     _ => {}
@@ -130,7 +130,7 @@ impl World {
                     partitions,
                     ..NewTopic::named(name)
                 };
-                let _ = timeout(NAME_PERIOD, life.lives_through(broker.create_topic(new))).await;
+                let _ = timeout(NAME_PERIOD, life.run_until_exit(broker.create_topic(new))).await;
             }
             self.think(5).await;
         }

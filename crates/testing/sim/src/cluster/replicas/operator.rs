@@ -109,7 +109,7 @@ impl World {
                 (index, before)
             };
             let deleted = broker.delete_records(&topic.name, index, before);
-            if let Some(Ok(_)) = life.lives_through(deleted).await {
+            if let Some(Ok(_)) = life.run_until_exit(deleted).await {
                 self.lock().report.deletions += 1;
             }
         }

@@ -9,20 +9,20 @@ use parking_lot::Mutex;
 
 use super::super::links::Machine;
 use super::check::{G1, G2, G4, G7};
-use super::contents::{BatchNumber, Held, Stored};
+use super::contents::{BatchNumber, ReplicaContents, StoredBatch};
 use crate::check::{Violation, ensure};
 
 /// Every batch of the topic that ever reached a disk. Clones share state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Origins(Arc<Mutex<Written>>);
+pub(super) struct Origins(Arc<Mutex<OriginLogs>>);
 
 #[derive(Debug, Default)]
-struct Written {
+struct OriginLogs {
     topic: Option<TopicId>,
-    logs: BTreeMap<PartitionId, BTreeMap<Offset, Stored>>,
+    logs: BTreeMap<PartitionId, BTreeMap<Offset, StoredBatch>>,
     places: BTreeMap<BatchNumber, (PartitionId, Offset)>,
     /// For each new batch since the last check, its log and the first machine that stored it.
-    news: Vec<(PartitionId, Machine)>,
+    unchecked: Vec<(PartitionId, Machine)>,
 }
 
 impl Origins {
@@ -36,8 +36,8 @@ impl Origins {
         &self,
         machine: Machine,
         log: PartitionId,
-        batch: Stored,
-        held: &Held,
+        batch: StoredBatch,
+        held: &ReplicaContents,
     ) -> Result<(), Violation> {
         let mut written = self.0.lock();
         let written = &mut *written;
@@ -51,7 +51,7 @@ impl Origins {
         })?;
         let batches = written.logs.entry(log).or_default();
         let known = batches.entry(batch.base).or_insert_with(|| {
-            written.news.push((log, machine));
+            written.unchecked.push((log, machine));
             batch
         });
         ensure(*known == batch, G1, || {
@@ -70,7 +70,7 @@ impl Origins {
         catalog: &Catalog,
         id_of: impl Fn(Machine) -> model::NodeId,
     ) -> Result<(), Violation> {
-        for (log, machine) in std::mem::take(&mut self.0.lock().news) {
+        for (log, machine) in std::mem::take(&mut self.0.lock().unchecked) {
             let slot = catalog.node(id_of(machine)).map(|node| node.slot.0);
             ensure(slot == Some(log.index.0), G2, || {
                 format!("{log} was first on the disk of machine {machine}, which does not write it")
@@ -85,7 +85,7 @@ impl Origins {
     }
 
     /// Returns the offset and batch of the first record at or after `from`.
-    pub(super) fn next_in(&self, log: PartitionId, from: Offset) -> Option<(Offset, Stored)> {
+    pub(super) fn next_in(&self, log: PartitionId, from: Offset) -> Option<(Offset, StoredBatch)> {
         let written = self.0.lock();
         let batches = written.logs.get(&log)?;
         let around = batches.range(..from).next_back();
@@ -103,10 +103,13 @@ impl Origins {
     }
 
     /// Describes the first log in which a machine's replicas differ from the reference.
-    pub(super) fn difference(&self, copies: &BTreeMap<PartitionId, Held>) -> Option<String> {
+    pub(super) fn difference(
+        &self,
+        replicas: &BTreeMap<PartitionId, ReplicaContents>,
+    ) -> Option<String> {
         let written = self.0.lock();
-        let differs = |(log, batches): (&PartitionId, &BTreeMap<Offset, Stored>)| {
-            let held = copies.get(log).map(|held| &held.batches);
+        let differs = |(log, batches): (&PartitionId, &BTreeMap<Offset, StoredBatch>)| {
+            let held = replicas.get(log).map(|held| &held.batches);
             (held != Some(batches)).then(|| {
                 let count = held.map_or(0, BTreeMap::len);
                 format!("{count} of {} batches of {log}", batches.len())

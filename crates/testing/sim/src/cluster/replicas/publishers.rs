@@ -17,7 +17,7 @@ use super::world::World;
 use crate::Violation;
 use crate::batch::MARK;
 
-const PATIENCE: Duration = Duration::from_secs(12);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The topic of the workload.
 #[derive(Debug, Clone)]
@@ -91,7 +91,7 @@ impl World {
     pub(super) async fn grant(&self) -> ProducerGrant {
         loop {
             if let Some((_, life, broker)) = self.any_broker()
-                && let Some(Ok(grant)) = life.lives_through(broker.new_producer()).await
+                && let Some(Ok(grant)) = life.run_until_exit(broker.new_producer()).await
             {
                 return grant;
             }
@@ -111,7 +111,7 @@ impl World {
             return false;
         };
         let asked = append(&broker, &topic.name, topic.id, index, batch.clone());
-        let answer = timeout(PATIENCE, life.lives_through(asked)).await;
+        let answer = timeout(REQUEST_TIMEOUT, life.run_until_exit(asked)).await;
         let Ok(Some(answer)) = answer else {
             return false;
         };
@@ -123,13 +123,13 @@ impl World {
         match answer {
             Ok(receipt) => {
                 let learned = self.acknowledged(partition, number, records, &receipt);
-                self.judge(learned);
+                self.record_violation(learned);
                 true
             }
             Err(error @ (PublishError::Fenced | PublishError::OutOfOrder { .. })) => {
                 let text =
                     format!("{partition}: batch {number} of an idempotent producer: {error}");
-                self.judge::<()>(Err(Violation::new(L3, text)));
+                self.record_violation::<()>(Err(Violation::new(L3, text)));
                 false
             }
             Err(_) => false,
@@ -148,7 +148,7 @@ impl World {
         let end = receipt.offset.saturating_add(records.into());
         let known = state.history.of(partition);
         let learned = known.learn(receipt.offset, number, end);
-        state.look_at_copies();
+        state.check_replicas();
         learned.map_err(|it| it.at(partition))
     }
 

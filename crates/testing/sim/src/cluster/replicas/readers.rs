@@ -12,7 +12,7 @@ use super::publishers::{Topic, batch_of};
 use super::world::World;
 use crate::check::{Violation, ensure};
 
-const PATIENCE: Duration = Duration::from_secs(12);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl World {
     /// Reads the topic from the beginning, forever.
@@ -21,7 +21,7 @@ impl World {
         let mut next = BTreeMap::new();
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {
-                self.judge(self.seen(&topic, &polled, &mut next));
+                self.record_violation(self.seen(&topic, &polled, &mut next));
                 start = Start::Cursor(polled.cursor);
             }
             self.think(100).await;
@@ -37,12 +37,12 @@ impl World {
             max_records: 50,
             wait: Duration::from_millis(300),
         };
-        let polled = timeout(PATIENCE, life.lives_through(broker.poll(poll))).await;
+        let polled = timeout(REQUEST_TIMEOUT, life.run_until_exit(broker.poll(poll))).await;
         let polled = polled.ok()??;
         if let Err(error) = &polled {
-            let text = format!("a reader with a cursor is told through {machine}: {error}");
+            let text = format!("a poll with a cursor failed on node {machine}: {error}");
             self.lock().detail(format_args!("{text}"));
-            self.judge(ensure(error.fault() == Fault::Busy, L2, || text));
+            self.record_violation(ensure(error.fault() == Fault::Busy, L2, || text));
         }
         polled.ok()
     }
@@ -59,7 +59,9 @@ impl World {
         for gap in &polled.gaps {
             let deleted = state.history.of(topic.partition(gap.partition)).deleted;
             let is_deleted = gap.reason == GapReason::Deleted && gap.to <= deleted;
-            ensure(is_deleted, L6, || format!("a reader was told of {gap:?}"))?;
+            ensure(is_deleted, L6, || {
+                format!("a reader got an unexpected gap: {gap:?}")
+            })?;
             next.insert(gap.partition, gap.to);
         }
         for delivered in &polled.records {
@@ -73,7 +75,7 @@ impl World {
             let Some((number, base)) = batch_of(&delivered.record, at) else {
                 return Err(Violation::new(
                     L2,
-                    format!("{partition}: nobody wrote what is at {at}"),
+                    format!("{partition}: the record at {at} was never published"),
                 ));
             };
             let known = state.history.of(partition);
@@ -81,7 +83,7 @@ impl World {
                 .learn(base, number, after)
                 .map_err(|it| it.at(format!("{partition}, shown")))?;
         }
-        state.look_at_copies();
+        state.check_replicas();
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use simdisk::SimDisk;
 use tokio::sync::Notify;
 use wire::Batch;
 
-use super::contents::{Contents, Stored, Witness};
+use super::contents::{Contents, StoredBatch, Witness};
 
 /// One process's store. It stops when the process is killed, even if a task still holds a reference.
 pub(super) struct SimStore {
@@ -71,7 +71,7 @@ impl SimStore {
             let mut from = bounds.start;
             while from < bounds.end {
                 let batches = self.read(partition, from, usize::MAX)?;
-                for batch in batches.iter().filter_map(Stored::of) {
+                for batch in batches.iter().filter_map(StoredBatch::of) {
                     contents.add(partition, batch, &self.witness);
                 }
                 from = batches.last().map_or(bounds.end, |last| {
@@ -137,7 +137,7 @@ impl Appender for SimStore {
             .log()
             .ok_or_else(|| AppendError::Stopped(ENDED.to_owned()))?;
         let (contents, witness) = (Arc::clone(&self.contents), self.witness.clone());
-        let stored = Stored::of(&batch);
+        let stored = StoredBatch::of(&batch);
         let noted = Box::new(move |result: Result<(), AppendError>| {
             if let (Ok(()), Some(stored)) = (&result, stored) {
                 contents.lock().add(partition, stored, &witness);
@@ -174,7 +174,7 @@ impl Store for SimStore {
         self.changing(|log| log.drop_partitions(partitions))?;
         let mut contents = self.contents.lock();
         partitions.iter().for_each(|id| {
-            contents.copies.remove(id);
+            contents.replicas.remove(id);
         });
         Ok(())
     }

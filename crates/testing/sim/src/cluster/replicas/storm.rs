@@ -5,27 +5,27 @@ use std::time::Duration;
 use model::Rng;
 use simdisk::Crash;
 
-use super::super::due::Due;
 use super::super::links::Machine;
+use super::super::timer::RandomTimer;
 use super::Scenario;
 use super::world::World;
 use crate::Violation;
 
 /// The fault kinds that a seed enables (swarm testing), and the timers that trigger them.
-pub(super) struct Storm {
-    weather: bool,
+pub(super) struct FaultSchedule {
+    network_fault: bool,
     kills: bool,
     power: bool,
     pauses: bool,
     slow_disks: bool,
     zombies: bool,
     operator: bool,
-    next_weather: Due,
-    next_fault: Due,
+    next_network_fault: RandomTimer,
+    next_fault: RandomTimer,
     rng: Rng,
 }
 
-impl Storm {
+impl FaultSchedule {
     fn draw(world: &World) -> Self {
         let now = world.now();
         let (seed, scenario) = {
@@ -34,15 +34,15 @@ impl Storm {
         };
         let mut rng = Rng::new(seed);
         Self {
-            weather: rng.chance(70),
+            network_fault: rng.chance(70),
             kills: rng.chance(75),
             power: rng.chance(50),
             pauses: rng.chance(50),
             slow_disks: rng.chance(30),
             zombies: rng.chance(50),
             operator: rng.chance(60) && scenario == Scenario::Replicated,
-            next_weather: Due::now(now),
-            next_fault: Due::now(now),
+            next_network_fault: RandomTimer::now(now),
+            next_fault: RandomTimer::now(now),
             rng,
         }
     }
@@ -51,25 +51,25 @@ impl Storm {
 impl World {
     /// Injects random faults for `time`.
     pub(super) async fn storm(&self, time: Duration) -> Result<(), Violation> {
-        let mut storm = Storm::draw(self);
+        let mut storm = FaultSchedule::draw(self);
         let until = self.now().after(time);
         while self.now() < until {
             self.pass(Duration::from_millis(100)).await?;
             let now = self.now();
-            if storm.next_weather.comes(now, 6_000, &mut storm.rng) && storm.weather {
+            if storm.next_network_fault.is_due(now, 6_000, &mut storm.rng) && storm.network_fault {
                 let mut state = self.lock();
                 let one = storm.rng.below(state.machines.len() as u64) as Machine;
-                let weather = state.links.worsen(one, &mut storm.rng);
-                state.note(format_args!("{weather:?}"));
+                let network_fault = state.links.inject_network_fault(one, &mut storm.rng);
+                state.note(format_args!("{network_fault:?}"));
             }
-            if storm.next_fault.comes(now, 1_200, &mut storm.rng) {
+            if storm.next_fault.is_due(now, 1_200, &mut storm.rng) {
                 self.fault(&mut storm);
             }
         }
         Ok(())
     }
 
-    fn fault(&self, storm: &mut Storm) {
+    fn fault(&self, storm: &mut FaultSchedule) {
         let rng = &mut storm.rng;
         let machines = self.lock().machines.len();
         let machine = rng.below(machines as u64) as Machine;
@@ -107,7 +107,7 @@ impl World {
         let Some(process) = process else { return };
         let most = *rng.pick(&[500, 10_000]).unwrap_or(&500);
         let time = Duration::from_millis(100 + rng.below(most));
-        self.note(format_args!("node {machine} gets no time for {time:?}"));
+        self.note(format_args!("node {machine} is paused for {time:?}"));
         process.life.pause(true);
         drop(tokio::spawn(async move {
             tokio::time::sleep(time).await;

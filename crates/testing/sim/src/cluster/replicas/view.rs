@@ -8,10 +8,10 @@ use tokio::sync::watch;
 
 /// The catalog that a node has applied. Clones share state.
 #[derive(Debug, Clone)]
-pub(super) struct View(Arc<Shared>);
+pub(super) struct View(Arc<ViewInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct ViewInner {
     newest: Mutex<Arc<Catalog>>,
     /// One channel per listener, because a shared `watch` channel wakes its receivers in nondeterministic order.
     listeners: Mutex<Vec<watch::Sender<Arc<Catalog>>>>,
@@ -19,7 +19,7 @@ struct Shared {
 
 impl View {
     pub(super) fn new(catalog: Arc<Catalog>) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(ViewInner {
             newest: Mutex::new(catalog),
             listeners: Mutex::default(),
         }))
@@ -36,7 +36,7 @@ impl View {
     }
 
     /// Installs `catalog` if it is newer than the current one.
-    pub(super) fn hear(&self, catalog: &Arc<Catalog>) {
+    pub(super) fn install(&self, catalog: &Arc<Catalog>) {
         {
             let mut newest = self.0.newest.lock();
             if catalog.revision() <= newest.revision() {

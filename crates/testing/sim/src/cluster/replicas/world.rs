@@ -10,23 +10,23 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::super::links::{Links, Machine};
-use super::agreement::Agreement;
+use super::agreement::MockRaft;
 use super::contents::Witness;
 use super::history::History;
 use super::machine::SimMachine;
-use super::{Report, Scenario, copies};
+use super::{Report, Scenario, in_sync};
 use crate::Violation;
 
 /// Interval between invariant checks.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
 /// A shared handle to the simulation state. Never hold its lock across an await.
 #[derive(Debug, Clone)]
-pub(super) struct World(Arc<Shared>);
+pub(super) struct World(Arc<WorldInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct WorldInner {
     state: Mutex<State>,
     origin: tokio::time::Instant,
 }
@@ -36,7 +36,7 @@ pub(super) struct State {
     pub(super) rng: Rng,
     pub(super) links: Links,
     pub(super) machines: Vec<SimMachine>,
-    pub(super) agreement: Agreement,
+    pub(super) agreement: MockRaft,
     pub(super) witness: Witness,
     pub(super) scenario: Scenario,
     pub(super) history: History,
@@ -58,7 +58,7 @@ impl World {
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))
                 .collect(),
-            agreement: Agreement::new(machines),
+            agreement: MockRaft::new(machines),
             witness: Witness::default(),
             scenario,
             history: History::default(),
@@ -69,7 +69,7 @@ impl World {
             origin,
             rng,
         };
-        Self(Arc::new(Shared {
+        Self(Arc::new(WorldInner {
             state: Mutex::new(state),
             origin,
         }))
@@ -92,14 +92,14 @@ impl World {
     pub(super) async fn pass(&self, time: Duration) -> Result<(), Violation> {
         let until = self.now().after(time);
         while self.now() < until {
-            sleep(LOOK_INTERVAL.min(until.since(self.now()))).await;
+            sleep(CHECK_INTERVAL.min(until.since(self.now()))).await;
             self.lock().check()?;
         }
         Ok(())
     }
 
     /// Returns the value, or stores the violation for the next check to report.
-    pub(super) fn judge<T>(&self, judged: Result<T, Violation>) -> Option<T> {
+    pub(super) fn record_violation<T>(&self, judged: Result<T, Violation>) -> Option<T> {
         match judged {
             Ok(value) => Some(value),
             Err(violation) => {
@@ -133,8 +133,8 @@ impl State {
 
     /// Checks the in-sync replicas immediately. Called after each client response and ISR change, because a lagging
     /// replica could catch up before the next periodic check.
-    pub(super) fn look_at_copies(&mut self) {
-        if let Err(violation) = copies::l1_in_sync_replicas_have_what_was_committed(self) {
+    pub(super) fn check_replicas(&mut self) {
+        if let Err(violation) = in_sync::l1_in_sync_replicas_have_what_was_committed(self) {
             self.violation.get_or_insert(violation);
         }
     }
@@ -153,6 +153,6 @@ impl State {
         self.witness
             .origins
             .check(&newest, |machine| self.id_of(machine))?;
-        copies::l1_in_sync_replicas_have_what_was_committed(self)
+        in_sync::l1_in_sync_replicas_have_what_was_committed(self)
     }
 }

@@ -41,7 +41,7 @@ fn read_voters(r: &mut Reader<'_>) -> Option<Vec<Vec<u64>>> {
 
 /// The fields of a Raft request that the checkers use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum RaftRequest {
     /// `last` is the last index that the request covers, or `None` for an empty log.
     Append {
         vote: Vote,
@@ -55,11 +55,11 @@ pub(super) enum Asked {
     Other,
 }
 
-pub(super) fn asked(request: &[u8]) -> Asked {
-    read_asked(request).unwrap_or(Asked::Other)
+pub(super) fn asked(request: &[u8]) -> RaftRequest {
+    read_request(request).unwrap_or(RaftRequest::Other)
 }
 
-fn read_asked(request: &[u8]) -> Option<Asked> {
+fn read_request(request: &[u8]) -> Option<RaftRequest> {
     let mut r = Reader::new(request);
     Some(match r.u8().ok()? {
         1 => {
@@ -69,19 +69,19 @@ fn read_asked(request: &[u8]) -> Option<Asked> {
             let count = r.get::<u32>().ok()?;
             let first = previous.map_or(0, |previous| previous + 1);
             let last = (first + u64::from(count)).checked_sub(1);
-            Asked::Append { vote, last }
+            RaftRequest::Append { vote, last }
         }
-        2 => Asked::Vote(read_vote(&mut r)?),
-        5 => Asked::Transfer {
+        2 => RaftRequest::Vote(read_vote(&mut r)?),
+        5 => RaftRequest::Transfer {
             vote: read_vote(&mut r)?,
             to: r.get().ok()?,
         },
-        _ => Asked::Other,
+        _ => RaftRequest::Other,
     })
 }
 
 /// Returns whether a response grants a vote or accepts all entries.
-pub(super) fn says_yes(answer: &[u8]) -> bool {
+pub(super) fn is_success(answer: &[u8]) -> bool {
     match answer {
         [1, taken, ..] => *taken == 0,
         [2, rest @ ..] => rest.get(17) == Some(&1),
@@ -125,32 +125,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vote_and_its_answer() {
+    fn decodes_vote_requests_and_responses() {
         let mut request = vec![2];
         request.extend([0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 1, 0, 3, 0, 0, 0]);
-        assert_eq!(asked(&request), Asked::Vote((7, 0x1_0003, false)));
+        assert_eq!(asked(&request), RaftRequest::Vote((7, 0x1_0003, false)));
         let mut answer = vec![2; 18];
         answer.extend([1, 0]);
-        assert!(says_yes(&answer));
+        assert!(is_success(&answer));
         answer[18] = 0;
-        assert!(!says_yes(&answer));
+        assert!(!is_success(&answer));
     }
 
     #[test]
-    fn entries_that_are_taken() {
+    fn decodes_append_requests_and_responses() {
         let mut request = vec![1];
         request.extend([0; 17]);
         request.extend([0, 0, 0, 0, 0, 0]);
         let vote = (0, 0, false);
-        assert_eq!(asked(&request), Asked::Append { vote, last: None });
+        assert_eq!(asked(&request), RaftRequest::Append { vote, last: None });
         request[23] = 2;
         assert_eq!(
             asked(&request),
-            Asked::Append {
+            RaftRequest::Append {
                 vote,
                 last: Some(1)
             }
         );
-        assert!(says_yes(&[1, 0]) && !says_yes(&[1, 2]));
+        assert!(is_success(&[1, 0]) && !is_success(&[1, 2]));
     }
 }

@@ -8,8 +8,8 @@ use control::{Control, Role};
 use model::{Instant, NodeId, limits};
 
 use super::super::check::{B3, E6, M3, V1, V2, V3};
-use super::super::gossips::Process;
 use super::super::links::Machine;
+use super::super::membership::Process;
 use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
@@ -19,9 +19,9 @@ const AVAILABLE: Duration = Duration::from_secs(10);
 /// Time for which a leader may still treat an unreachable node as responsive.
 const ANSWERED: Duration = Duration::from_secs(2);
 /// Delay after which the leader may change only by transfer.
-const CALM_BEGINS: Duration = Duration::from_secs(15);
+const SETTLE_DELAY: Duration = Duration::from_secs(15);
 /// Time for failure detection, fencing and voter changes, plus two transfer delays.
-const CALM: Duration = Duration::from_secs(115);
+const SETTLE_TIME: Duration = Duration::from_secs(115);
 /// Time within which the target of a successful transfer becomes leader.
 const FOLLOWED: Duration = Duration::from_secs(2);
 /// The final period, in which the leader must not change.
@@ -65,10 +65,10 @@ impl World {
             self.revive(*machine);
         }
         self.check_available(&machines).await?;
-        self.pass(CALM_BEGINS).await?;
+        self.pass(SETTLE_DELAY).await?;
         let (begins, _) = self.lock().leadership();
         let since = self.now();
-        self.pass(CALM).await?;
+        self.pass(SETTLE_TIME).await?;
         let before = self.lock().leadership();
         self.pass(QUIET).await?;
         let state = self.lock();
@@ -78,11 +78,11 @@ impl World {
         let since = since.since(Instant::ZERO).saturating_sub(FOLLOWED);
         let transfers = state.watch.transfers_since(Instant::ZERO.after(since));
         ensure(elections <= transfers, V2, || {
-            format!("{elections} new leaders, and leadership was handed over {transfers} times")
+            format!("{elections} new leaders, but only {transfers} transfers")
         })?;
         let after = state.leadership();
         ensure(before == after, V2, || {
-            format!("leaders come and go: {before:?}, {after:?}")
+            format!("the leader changed in the quiet period: {before:?}, {after:?}")
         })
     }
 
@@ -108,10 +108,10 @@ impl World {
         }
     }
 
-    async fn try_proposal(&self, machines: &[Machine], patience: Duration) -> bool {
+    async fn try_proposal(&self, machines: &[Machine], time_limit: Duration) -> bool {
         let asked = {
             let mut state = self.lock();
-            let command = state.whims.topic();
+            let command = state.generator.topic();
             state
                 .registered_on(machines)
                 .first()
@@ -123,7 +123,7 @@ impl World {
         };
         let asking = self.ask(process, &control, command);
         let mut asking = std::pin::pin!(asking);
-        let until = self.now().after(patience);
+        let until = self.now().after(time_limit);
         // Keep checking invariants while the proposal is pending.
         while self.now() < until {
             let moment = Duration::from_millis(20);
@@ -211,7 +211,7 @@ impl State {
                 place.disk.disk.set_sync_time(self.sync);
             }
         }
-        self.note(format_args!("well: {core:?}"));
+        self.note(format_args!("healed: {core:?}"));
     }
 
     pub(super) fn serving_on(&self, machines: &[Machine]) -> Vec<(Process, Control)> {
@@ -233,7 +233,7 @@ impl State {
             .map(|(_, control)| control.status().controller)
             .collect();
         ensure(known.len() == 1 && !known.contains(&None), V2, || {
-            format!("these are taken for the controller: {known:?}")
+            format!("nodes disagree on the controller: {known:?}")
         })
     }
 
@@ -248,8 +248,8 @@ impl State {
 
     fn check_end(&self) -> Result<(), Violation> {
         self.m3_one_process_serves_a_node()?;
-        self.v3_nobody_stays_behind()?;
-        self.b3_voters_are_the_best()?;
+        self.v3_all_nodes_catch_up()?;
+        self.b3_voter_set_is_complete()?;
         self.v2_the_highest_leads()
     }
 
@@ -284,7 +284,7 @@ impl State {
     }
 
     /// Checks V3, and E6: the checker has seen every entry that any node holds.
-    fn v3_nobody_stays_behind(&self) -> Result<(), Violation> {
+    fn v3_all_nodes_catch_up(&self) -> Result<(), Violation> {
         for (id, _, control) in self.serving() {
             let status = control.status();
             let last = self.watch.last();
@@ -293,24 +293,24 @@ impl State {
             })?;
             let fed = status.last <= last;
             ensure(fed, E6, || {
-                format!("process {id} knows more than was seen: {status:?}")
+                format!("process {id} has entries that the checker never saw committed: {status:?}")
             })?;
         }
         Ok(())
     }
 
-    fn b3_voters_are_the_best(&self) -> Result<(), Violation> {
+    fn b3_voter_set_is_complete(&self) -> Result<(), Violation> {
         let catalog = self.watch.ledger.catalog();
         let names: BTreeSet<RaftId> = catalog.nodes().map(|node| node.raft_id()).collect();
         let [voters] = self.watch.voters.as_slice() else {
             return Err(Violation::new(
                 B3,
-                format!("a change is half done: {:?}", self.watch.voters),
+                format!("still in joint consensus: {:?}", self.watch.voters),
             ));
         };
-        let strange = voters.difference(&names).next();
-        ensure(strange.is_none(), B3, || {
-            format!("{strange:?} votes, and is no node")
+        let unknown = voters.difference(&names).next();
+        ensure(unknown.is_none(), B3, || {
+            format!("{unknown:?} is a voter but not a registered node")
         })?;
         let fit = self.fit();
         let wanted = limits::voters_among(fit.len());

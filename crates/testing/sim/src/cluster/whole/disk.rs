@@ -30,7 +30,7 @@ pub(super) struct Record {
     /// Committed entries that were purged. Kept because an entry can be appended and purged between two checks.
     gone: BTreeMap<u64, (Origin, Payload)>,
     /// The last time that each index was truncated because of a conflict with a newer leader.
-    taken_back: BTreeMap<u64, Instant>,
+    truncated: BTreeMap<u64, Instant>,
     identity: Vec<u8>,
 }
 
@@ -119,8 +119,8 @@ impl Record {
             }
             Change::TruncateFrom(index) => {
                 let now = Instant::now();
-                let taken_back = self.log.split_off(index).into_keys();
-                self.taken_back.extend(taken_back.map(|index| (index, now)));
+                let truncated = self.log.split_off(index).into_keys();
+                self.truncated.extend(truncated.map(|index| (index, now)));
             }
             Change::PurgeTo(index) => self.purge(*index),
         }
@@ -150,8 +150,8 @@ impl Record {
 
     /// Returns whether the disk covers `index` now or did so at any time after `since`.
     pub(super) fn has_reached(&self, index: u64, since: Instant) -> bool {
-        let taken_back = self.taken_back.get(&index);
-        self.reaches(index) || taken_back.is_some_and(|at| *at >= since)
+        let truncated = self.truncated.get(&index);
+        self.reaches(index) || truncated.is_some_and(|at| *at >= since)
     }
 
     /// Returns whether the log or a snapshot covers `index`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::super::links::{Machine, Weather};
+use super::super::links::{Machine, NetworkFault};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -18,7 +18,7 @@ pub enum Fault {
     /// A request was queued for a paused process.
     ArrivedLate,
     /// A request was dropped because a paused process's queue was full.
-    NoSpaceToWait,
+    QueueFull,
     /// A disk's sync latency changed.
     SlowDisk,
     /// A disk's writes failed.
@@ -33,7 +33,7 @@ pub enum Fault {
     Removed,
     Drained,
     /// A node's disk was retired with `ForgetDisk`.
-    GivenUp,
+    ForgottenDisk,
     /// The network was partitioned into two sides.
     Halves,
     /// A machine was isolated.
@@ -53,11 +53,11 @@ pub enum Fault {
     /// Links delayed, lost or duplicated datagrams.
     BadLinks,
     /// A process started with a drifting monotonic clock.
-    OffPace,
+    ClockDrift,
     /// A monotonic clock jumped forward.
     Leap,
     /// A wall clock jumped.
-    CivilJump,
+    WallClockJump,
 }
 
 impl Fault {
@@ -68,7 +68,7 @@ impl Fault {
         Self::Paused,
         Self::ControllerPaused,
         Self::ArrivedLate,
-        Self::NoSpaceToWait,
+        Self::QueueFull,
         Self::SlowDisk,
         Self::FailedDisk,
         Self::LostDisk,
@@ -77,7 +77,7 @@ impl Fault {
         Self::TakenId,
         Self::Removed,
         Self::Drained,
-        Self::GivenUp,
+        Self::ForgottenDisk,
         Self::Halves,
         Self::Alone,
         Self::ControllerAlone,
@@ -87,24 +87,27 @@ impl Fault {
         Self::Bridge,
         Self::Ring,
         Self::BadLinks,
-        Self::OffPace,
+        Self::ClockDrift,
         Self::Leap,
-        Self::CivilJump,
+        Self::WallClockJump,
     ];
 
     /// Classifies a network fault, given the controller's machine.
-    pub(super) fn of_weather(weather: &Weather, controller: Option<Machine>) -> Option<Self> {
-        Some(match weather {
-            Weather::Halves(_) => Self::Halves,
-            Weather::Alone(one) if Some(*one) == controller => Self::ControllerAlone,
-            Weather::Alone(_) => Self::Alone,
-            Weather::Deaf(_) => Self::Deaf,
-            Weather::Mute(_) => Self::Mute,
-            Weather::OneWay(..) => Self::OneWay,
-            Weather::Bridge(_) => Self::Bridge,
-            Weather::Ring => Self::Ring,
-            Weather::Bad(_) => Self::BadLinks,
-            Weather::Good => return None,
+    pub(super) fn of_network_fault(
+        network_fault: &NetworkFault,
+        controller: Option<Machine>,
+    ) -> Option<Self> {
+        Some(match network_fault {
+            NetworkFault::Halves(_) => Self::Halves,
+            NetworkFault::Alone(one) if Some(*one) == controller => Self::ControllerAlone,
+            NetworkFault::Alone(_) => Self::Alone,
+            NetworkFault::Deaf(_) => Self::Deaf,
+            NetworkFault::Mute(_) => Self::Mute,
+            NetworkFault::OneWay(..) => Self::OneWay,
+            NetworkFault::Bridge(_) => Self::Bridge,
+            NetworkFault::Ring => Self::Ring,
+            NetworkFault::Bad(_) => Self::BadLinks,
+            NetworkFault::Good => return None,
         })
     }
 }

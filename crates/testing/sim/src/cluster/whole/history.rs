@@ -6,12 +6,12 @@ use catalog::{Command, Outcome};
 use control::{Control, ProposeError};
 
 use super::super::check::{E6, M4};
-use super::super::gossips::Process;
+use super::super::membership::Process;
 use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
 
-const PATIENCE: Duration = Duration::from_secs(25);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The responses that clients received.
 #[derive(Debug, Default)]
@@ -41,13 +41,13 @@ impl World {
             let world = self.clone();
             let done = self.spawn(process, async move {
                 if looks {
-                    world.look_afresh(process, &control).await;
+                    world.read_fresh(process, &control).await;
                 } else {
-                    let command = world.lock().whims.command(&control.view());
+                    let command = world.lock().generator.command(&control.view());
                     let _ = world.ask(process, &control, command).await;
                 }
             });
-            if tokio::time::timeout(PATIENCE, done).await.is_err() {
+            if tokio::time::timeout(REQUEST_TIMEOUT, done).await.is_err() {
                 self.lock().note(format_args!(
                     "client {number} gives up on process {process}"
                 ));
@@ -72,7 +72,7 @@ impl World {
         true
     }
 
-    async fn look_afresh(&self, process: Process, control: &Control) {
+    async fn read_fresh(&self, process: Process, control: &Control) {
         let seen_before = self.lock().watch.newest_revision;
         let answer = control.fresh().await;
         let mut state = self.lock();
@@ -81,7 +81,7 @@ impl World {
             state.note(format_args!("process {process}: fresh at {revision}"));
             let fresh = ensure(revision >= seen_before, M4, || {
                 format!(
-                    "process {process} shows revision {revision} afresh, and {seen_before} was seen before"
+                    "process {process} returned stale revision {revision} after {seen_before} was observed"
                 )
             });
             state.hold(fresh);

@@ -10,18 +10,18 @@ use parking_lot::Mutex;
 use peer::membership::MemberId;
 use tokio::time::{sleep, timeout};
 
-use super::super::gossips::{Process, address_of};
 use super::super::links::Machine;
+use super::super::membership::{Process, address_of};
+use super::environment::ProcessEnvironment;
 use super::faults::Fault;
 use super::process::{End, WholeProcess};
-use super::senses::Senses;
 use super::wire::{Wire, way};
 use super::world::{State, World};
 
 /// Time that a joining process waits for one member before trying the next.
-const JOIN_PATIENCE: Duration = Duration::from_secs(3);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a starting member checks whether its peers still admit it.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl World {
     /// Starts a process. On an empty disk it bootstraps a cluster if `founds` is set, and joins one otherwise.
@@ -34,10 +34,10 @@ impl World {
             state
                 .processes
                 .insert(process, WholeProcess::new(machine, started));
-            let pace = state.draw_pace();
+            let drift = state.draw_drift();
             if let Some(machine) = state.machines.get_mut(machine) {
                 machine.retired = false;
-                machine.clocks.start_over(pace);
+                machine.clocks.reset(drift);
             }
             state.note(format_args!(
                 "process {process} starts on machine {machine}"
@@ -58,7 +58,7 @@ async fn live(world: World, process: Process, machine: Machine, founds: bool) {
     let entered = tokio::select! {
         biased;
         entered = arrive(&world, process, &control, founds) => entered,
-        end = ask_around(&world, process, &control) => Err(end),
+        end = watch_for_rejection(&world, process, &control) => Err(end),
     };
     let entered = match entered {
         Ok(entered) => entered,
@@ -107,9 +107,9 @@ async fn arrive(
 }
 
 /// Periodically presents a starting member's identity to its reachable peers. Returns only if a peer rejects it.
-async fn ask_around(world: &World, process: Process, control: &Control) -> End {
+async fn watch_for_rejection(world: &World, process: Process, control: &Control) -> End {
     loop {
-        sleep(ASK_EVERY).await;
+        sleep(ADMISSION_CHECK_INTERVAL).await;
         if control.identity().member.is_none() {
             continue;
         }
@@ -120,7 +120,7 @@ async fn ask_around(world: &World, process: Process, control: &Control) -> End {
         };
         let mut others = state.serving().filter(|(other, _, _)| {
             let there = state.machine_of(*other);
-            there.is_some_and(|there| state.links.are_joined(here, there))
+            there.is_some_and(|there| state.links.are_connected(here, there))
                 && !state.pause_of(*other).is_on()
         });
         let refusal = others.find_map(|(_, _, other)| other.view().admit(&claim).err());
@@ -135,7 +135,7 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
         let mut state = world.lock();
         let seed = state.rng.next();
         let place = state.machines.get(machine).ok_or("no such machine")?;
-        let senses = Arc::new(Senses {
+        let environment = Arc::new(ProcessEnvironment {
             world: world.clone(),
             process,
             rng: Mutex::new(Rng::new(seed)),
@@ -151,9 +151,9 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
         });
         let seams = Seams {
             network,
-            liveness: senses.clone(),
-            clock: senses.clone(),
-            entropy: senses,
+            liveness: environment.clone(),
+            clock: environment.clone(),
+            entropy: environment,
         };
         (options, seams)
     };
@@ -213,8 +213,8 @@ async fn join(
     process: Process,
     registration: Registration,
 ) -> Result<Outcome, ControlError> {
-    let nobody = || ControlError::Unavailable("nobody answers".to_owned());
-    let here = world.lock().machine_of(process).ok_or_else(nobody)?;
+    let no_response = || ControlError::Unavailable("no member responds".to_owned());
+    let here = world.lock().machine_of(process).ok_or_else(no_response)?;
     let others: Vec<(Process, Machine, Control)> = {
         let state = world.lock();
         let members = state
@@ -240,7 +240,7 @@ async fn join(
             };
             control.handle_join(&newcomer, asked).await
         });
-        let Ok(Ok(answer)) = timeout(JOIN_PATIENCE, handling).await else {
+        let Ok(Ok(answer)) = timeout(JOIN_TIMEOUT, handling).await else {
             continue;
         };
         if let (Some(delay), Ok(answer)) = (way(world, there, here), answer) {
@@ -248,7 +248,7 @@ async fn join(
             return answer.map_err(ControlError::Refused);
         }
     }
-    Err(nobody())
+    Err(no_response())
 }
 
 fn claim_of(world: &World, process: Process) -> Result<catalog::Claim, ControlError> {
@@ -292,7 +292,7 @@ async fn follow(world: &World, process: Process, control: &Control) {
             let state = &mut *state;
             state
                 .gossips
-                .set_roster(now, process, &catalog, &mut state.links);
+                .set_members(now, process, &catalog, &mut state.links);
         }
         world.notify();
         if views.changed().await.is_err() {
@@ -303,11 +303,11 @@ async fn follow(world: &World, process: Process, control: &Control) {
 
 impl State {
     /// Draws the clock drift for the next process, in thousandths.
-    fn draw_pace(&mut self) -> i64 {
+    fn draw_drift(&mut self) -> i64 {
         if !self.are_clocks_off || self.rng.chance(30) {
             return 0;
         }
-        self.report.faults.note(Fault::OffPace);
+        self.report.faults.note(Fault::ClockDrift);
         let off = 5 + self.rng.below(16).cast_signed();
         if self.rng.chance(50) { off } else { -off }
     }

@@ -6,7 +6,7 @@ use catalog::Command;
 use control::{Control, Role};
 
 use super::super::check::{B2, V2};
-use super::super::links::{Machine, Weather};
+use super::super::links::{Machine, NetworkFault};
 use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
@@ -31,22 +31,22 @@ pub struct Script {
 
 pub const SCRIPTS: &[Script] = &[
     Script {
-        name: "a leader that can send and cannot hear",
+        name: "a leader that can send but not receive",
         nodes: 3,
-        happens: |state, leader| state.links.set(&Weather::Deaf(leader)),
+        happens: |state, leader| state.links.set(&NetworkFault::Deaf(leader)),
     },
     Script {
-        name: "a leader that can hear and cannot send",
+        name: "a leader that can receive but not send",
         nodes: 3,
-        happens: |state, leader| state.links.set(&Weather::Mute(leader)),
+        happens: |state, leader| state.links.set(&NetworkFault::Mute(leader)),
     },
     Script {
-        name: "a leader alone",
+        name: "an isolated leader",
         nodes: 5,
-        happens: |state, leader| state.links.set(&Weather::Alone(leader)),
+        happens: |state, leader| state.links.set(&NetworkFault::Alone(leader)),
     },
     Script {
-        name: "a leader with one other of five",
+        name: "a leader in a minority of two out of five",
         nodes: 5,
         happens: |state, leader| {
             let others: Vec<Machine> = state.links.others(leader).collect();
@@ -57,7 +57,7 @@ pub const SCRIPTS: &[Script] = &[
         },
     },
     Script {
-        name: "a leader that gets no time for ten seconds",
+        name: "a leader that is paused for ten seconds",
         nodes: 3,
         happens: |state, leader| {
             let _ = state.pause(leader, REPLACED);
@@ -75,7 +75,7 @@ impl Script {
         }
         world.pass(Duration::from_secs(8)).await?;
         let leader = world.lock().leading_machine();
-        let leader = leader.ok_or_else(|| Violation::new(V2, "nobody leads"))?;
+        let leader = leader.ok_or_else(|| Violation::new(V2, "there is no leader"))?;
         let others: Vec<Machine> = (0..self.nodes).filter(|it| *it != leader).collect();
         for other in &others {
             world.ask_again(leader, *other).await?;
@@ -118,7 +118,7 @@ impl World {
         self.pass(REPLACED).await?;
         let new = self.lock().leading_among(others);
         ensure(new.is_some(), B2, || {
-            format!("nobody has replaced the leader on machine {old}")
+            format!("the leader on machine {old} was not replaced")
         })?;
         let was_stopped = self.lock().is_paused(old);
         self.resume_on(old);
@@ -126,7 +126,7 @@ impl World {
         self.pass(STEPS_DOWN).await?;
         let leads_on = was_stopped && self.lock().believes_to_lead(old);
         ensure(!leads_on, B2, || {
-            format!("the leader on machine {old} has been replaced, and leads on")
+            format!("the leader on machine {old} was replaced but has not stepped down")
         })?;
         self.pass(Duration::from_secs(20) - STEPS_DOWN).await?;
         let state = self.lock();

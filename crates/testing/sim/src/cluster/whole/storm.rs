@@ -9,19 +9,19 @@ use catalog::{Command, NodeState, RaftId};
 use control::Control;
 use model::{NodeId, Rng};
 
-use super::super::due::Due;
-use super::super::gossips::Process;
 use super::super::links::Machine;
+use super::super::membership::Process;
+use super::super::timer::RandomTimer;
 use super::faults::Fault;
 use super::world::{State, World};
 use crate::Violation;
 
 /// Time that a stopping process waits for its leadership transfer.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The fault kinds that a seed enables (swarm testing), and the timers that trigger them.
-pub(super) struct Storm {
-    weather: bool,
+pub(super) struct FaultSchedule {
+    network_fault: bool,
     kills: bool,
     slow_disks: bool,
     lost_disks: bool,
@@ -29,17 +29,17 @@ pub(super) struct Storm {
     operator: bool,
     clocks: bool,
     pauses: bool,
-    next_weather: Due,
-    next_fault: Due,
+    next_network_fault: RandomTimer,
+    next_fault: RandomTimer,
     rng: Rng,
 }
 
-impl Storm {
+impl FaultSchedule {
     pub(super) fn draw(world: &World) -> Self {
         let now = world.now();
         let mut rng = Rng::new(world.lock().rng.next());
         Self {
-            weather: rng.chance(75),
+            network_fault: rng.chance(75),
             kills: rng.chance(75),
             slow_disks: rng.chance(40),
             lost_disks: rng.chance(50),
@@ -47,8 +47,8 @@ impl Storm {
             operator: rng.chance(60),
             clocks: rng.chance(30),
             pauses: rng.chance(60),
-            next_weather: Due::now(now),
-            next_fault: Due::now(now),
+            next_network_fault: RandomTimer::now(now),
+            next_fault: RandomTimer::now(now),
             rng,
         }
     }
@@ -57,7 +57,7 @@ impl Storm {
 impl World {
     /// Injects random faults for `time`.
     pub(super) async fn storm(&self, time: Duration) -> Result<(), Violation> {
-        let mut storm = Storm::draw(self);
+        let mut storm = FaultSchedule::draw(self);
         if storm.copies {
             self.lock().back_up_all();
         }
@@ -65,17 +65,17 @@ impl World {
         while self.now() < until {
             self.pass(Duration::from_millis(100)).await?;
             let now = self.now();
-            if storm.next_weather.comes(now, 8_000, &mut storm.rng) && storm.weather {
-                self.lock().worsen(&mut storm.rng);
+            if storm.next_network_fault.is_due(now, 8_000, &mut storm.rng) && storm.network_fault {
+                self.lock().inject_network_fault(&mut storm.rng);
             }
-            if storm.next_fault.comes(now, 1_500, &mut storm.rng) {
+            if storm.next_fault.is_due(now, 1_500, &mut storm.rng) {
                 self.fault(&mut storm);
             }
         }
         Ok(())
     }
 
-    fn fault(&self, storm: &mut Storm) {
+    fn fault(&self, storm: &mut FaultSchedule) {
         let machine = self.lock().victim(&mut storm.rng);
         let rng = &mut storm.rng;
         match rng.below(20) {
@@ -120,7 +120,7 @@ impl World {
         let pause = self.lock().pause_of(process);
         let world = self.clone();
         let stopping = async move {
-            control.hand_over(STOP_PATIENCE).await;
+            control.hand_over(TRANSFER_TIMEOUT).await;
             world.lock().leave(process);
             world.notify();
             control.close().await;
@@ -172,13 +172,13 @@ impl State {
         leader.filter(|_| rng.chance(25)).or(used).unwrap_or(any)
     }
 
-    fn worsen(&mut self, rng: &mut Rng) {
+    fn inject_network_fault(&mut self, rng: &mut Rng) {
         let one = self.victim(rng);
-        let weather = self.links.worsen(one, rng);
-        if let Some(fault) = Fault::of_weather(&weather, self.leading_machine()) {
+        let network_fault = self.links.inject_network_fault(one, rng);
+        if let Some(fault) = Fault::of_network_fault(&network_fault, self.leading_machine()) {
             self.report.faults.note(fault);
         }
-        self.note(format_args!("network: {weather:?}"));
+        self.note(format_args!("network: {network_fault:?}"));
     }
 
     fn begin_stop(&mut self, machine: Machine) -> Option<(Process, Control)> {
@@ -239,7 +239,7 @@ impl State {
     fn note_order(&mut self, order: &Command) {
         let fault = match order {
             Command::RemoveNode { .. } => Fault::Removed,
-            Command::ForgetDisk { .. } => Fault::GivenUp,
+            Command::ForgetDisk { .. } => Fault::ForgottenDisk,
             Command::SetNodeState {
                 state: NodeState::Draining,
                 ..

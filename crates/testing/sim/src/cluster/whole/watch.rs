@@ -9,8 +9,8 @@ use catalog::RaftId;
 use control::Status;
 use model::{BootId, Instant};
 
-use super::super::gossips::Process;
-use super::super::ledger::{Ledger, Start};
+use super::super::ledger::{BootHistory, Ledger};
+use super::super::membership::Process;
 use super::bytes::{Origin, Payload};
 use super::world::State;
 use crate::Violation;
@@ -21,7 +21,7 @@ pub(super) struct Watch {
     now: Instant,
     pub(super) ledger: Ledger,
     /// The committed entries, by index.
-    pub(super) agreed: Vec<Agreed>,
+    pub(super) agreed: Vec<CommittedEntry>,
     /// Ids of applied proposals, for deduplication.
     proposals: BTreeSet<[u8; 16]>,
     /// The encoded committed commands.
@@ -29,21 +29,21 @@ pub(super) struct Watch {
     /// The last committed voter set, or both sets during joint consensus.
     pub(super) voters: Vec<BTreeSet<RaftId>>,
     /// Leaders that removed themselves from the voter set, with the time of the change.
-    farewells: BTreeMap<Origin, Instant>,
+    self_removals: BTreeMap<Origin, Instant>,
     /// The process behind each leader of a term.
     leaders: BTreeMap<Origin, Process>,
-    seen: BTreeMap<Process, Seen>,
+    seen: BTreeMap<Process, ProcessObservation>,
     /// The highest catalog revision observed on any node.
     pub(super) newest_revision: u64,
     /// Leadership transfers, keyed by the outgoing leader.
     transfers: BTreeMap<Origin, Transfer>,
     /// Replication progress, keyed by leader process and follower.
-    taken: BTreeMap<(Process, RaftId), Taken>,
+    taken: BTreeMap<(Process, RaftId), FollowerProgress>,
 }
 
 /// A committed entry, with the fingerprint of the catalog after applying it.
 #[derive(Debug)]
-pub(super) struct Agreed {
+pub(super) struct CommittedEntry {
     pub(super) origin: Origin,
     /// The term of the first process seen to know of the commit: an upper bound on the term in which the entry was
     /// committed.
@@ -63,7 +63,7 @@ struct Transfer {
 
 /// A follower's replication progress, as acknowledged to a leader.
 #[derive(Debug)]
-struct Taken {
+struct FollowerProgress {
     leader: Origin,
     /// The highest acknowledged index.
     upto: Option<u64>,
@@ -73,7 +73,7 @@ struct Taken {
 
 /// The last observed state of a process.
 #[derive(Debug, Default)]
-struct Seen {
+struct ProcessObservation {
     term: u64,
     committed: Option<u64>,
     applied: Option<u64>,
@@ -89,7 +89,7 @@ struct Seen {
 
 impl Watch {
     pub(super) fn note_start(&mut self, boot: BootId, ancestors: Vec<BootId>) {
-        self.ledger.note_start(boot, Start { ancestors });
+        self.ledger.note_start(boot, BootHistory { ancestors });
     }
 
     /// Restarts the grace periods of a process that resumes after a pause.
@@ -107,7 +107,7 @@ impl Watch {
     /// Counts the leaders that transferred leadership or gave up their vote since `begin`.
     pub(super) fn transfers_since(&self, begin: Instant) -> usize {
         let told = self.transfers.iter().map(|(leader, it)| (leader, it.at));
-        let gave = self.farewells.iter().map(|(leader, at)| (leader, *at));
+        let gave = self.self_removals.iter().map(|(leader, at)| (leader, *at));
         let since = told.chain(gave).filter(|(_, at)| *at >= begin);
         let leaders: BTreeSet<&Origin> = since.map(|(leader, _)| leader).collect();
         leaders.len()

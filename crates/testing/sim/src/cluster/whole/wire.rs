@@ -10,9 +10,9 @@ use model::{BootId, Instant};
 use tokio::time::{sleep, timeout};
 
 use super::super::check::{M5, M6};
-use super::super::gossips::{Process, machine_at};
 use super::super::links::Machine;
-use super::bytes::{Asked, asked, says_yes};
+use super::super::membership::{Process, machine_at};
+use super::bytes::{RaftRequest, asked, is_success};
 use super::disk::Record;
 use super::faults::Fault;
 use super::process::End;
@@ -116,7 +116,7 @@ async fn arrive(
     }
     let route = world.lock().route(from, machine, to)?;
     if receiver != Some(route.process) {
-        return Err(unreachable("it has ended meanwhile"));
+        return Err(unreachable("the process exited"));
     }
     world.lock().on_request(from, route.process, &request);
     let (process, there, arrived) = (route.process, world.clone(), tokio::time::Instant::now());
@@ -181,7 +181,7 @@ impl State {
         let process = process.and_then(|id| self.processes.get(&id));
         let has_room = process.is_none_or(|process| process.waiting < WAITING_MAX);
         if !has_room {
-            self.report.faults.note(Fault::NoSpaceToWait);
+            self.report.faults.note(Fault::QueueFull);
         }
         has_room
     }
@@ -228,7 +228,7 @@ impl State {
             .processes
             .iter()
             .find(|(_, process)| process.machine == machine);
-        let (process, there) = there.ok_or_else(|| unreachable("nobody is there"))?;
+        let (process, there) = there.ok_or_else(|| unreachable("no process is running"))?;
         let process = *process;
         let control = there
             .control
@@ -262,13 +262,13 @@ impl State {
     }
 
     fn on_send(&mut self, from: Process, request: &[u8]) {
-        if let Asked::Transfer { vote, to } = asked(request) {
+        if let RaftRequest::Transfer { vote, to } = asked(request) {
             self.on_transfer(from, vote, RaftId(to));
         }
     }
 
     fn on_request(&mut self, from: Process, by: Process, request: &[u8]) {
-        if let Asked::Transfer { vote, .. } = asked(request) {
+        if let RaftRequest::Transfer { vote, .. } = asked(request) {
             self.watch.note_transfer_heard(vote, by);
         }
         self.note_message(from, by, request);
@@ -281,8 +281,8 @@ impl State {
         request: &[u8],
         answer: &[u8],
     ) {
-        if let Asked::Append { vote, last } = asked(request)
-            && says_yes(answer)
+        if let RaftRequest::Append { vote, last } = asked(request)
+            && is_success(answer)
         {
             self.watch.note_taken(way, vote, last, at);
         }
@@ -299,7 +299,7 @@ impl State {
             return;
         };
         let record = machine.disk.record.lock();
-        let kept = m5_kept_before_answered(&record, arrived, request, answer);
+        let kept = m5_durable_before_response(&record, arrived, request, answer);
         drop(record);
         let named = route.control.identity().member.map(|member| member.raft_id);
         let right = ensure(named == Some(to), M6, || {
@@ -316,26 +316,26 @@ impl State {
 
 /// Checks M5: a granted vote or accepted entries are durable before the response. Entries that a newer leader truncated
 /// after the request arrived still count.
-fn m5_kept_before_answered(
+fn m5_durable_before_response(
     record: &Record,
     arrived: tokio::time::Instant,
     request: &[u8],
     answer: &[u8],
 ) -> Result<(), Violation> {
-    if !says_yes(answer) {
+    if !is_success(answer) {
         return Ok(());
     }
     let (vote, last) = match asked(request) {
-        Asked::Append { vote, last } => (vote, last),
-        Asked::Vote(vote) => (vote, None),
-        Asked::Transfer { .. } | Asked::Other => return Ok(()),
+        RaftRequest::Append { vote, last } => (vote, last),
+        RaftRequest::Vote(vote) => (vote, None),
+        RaftRequest::Transfer { .. } | RaftRequest::Other => return Ok(()),
     };
     let kept = record.vote.map(|(term, node, _)| (term, node));
     ensure(kept >= Some((vote.0, vote.1)), M5, || {
-        format!("said yes to {vote:?}, and the disk has {kept:?}")
+        format!("accepted {vote:?}, but the disk has {kept:?}")
     })?;
     let is_kept = last.is_none_or(|last| record.has_reached(last, arrived));
     ensure(is_kept, M5, || {
-        format!("took entries up to {last:?}, and they are not on the disk")
+        format!("acknowledged entries up to {last:?}, but they are not on the disk")
     })
 }

@@ -16,9 +16,9 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::super::clocks::Clocks;
-use super::super::gossips::{Gossips, Process};
+use super::super::commands::CommandGenerator;
 use super::super::links::{Links, Machine};
-use super::super::whims::Whims;
+use super::super::membership::{GossipNetwork, Process};
 use super::WholeReport;
 use super::history::History;
 use super::process::{End, WholeMachine, WholeProcess};
@@ -29,10 +29,10 @@ const MACHINES: u64 = 7;
 
 /// A shared handle to the simulation state. Never hold its lock across an await.
 #[derive(Debug, Clone)]
-pub(super) struct World(Arc<Shared>);
+pub(super) struct World(Arc<WorldInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct WorldInner {
     state: Mutex<State>,
     origin: tokio::time::Instant,
     /// Notified when a gossip event is queued.
@@ -44,10 +44,10 @@ pub(super) struct State {
     origin: tokio::time::Instant,
     pub(super) rng: Rng,
     pub(super) links: Links,
-    pub(super) gossips: Gossips,
+    pub(super) gossips: GossipNetwork,
     pub(super) machines: Vec<WholeMachine>,
     pub(super) processes: BTreeMap<Process, WholeProcess>,
-    pub(super) whims: Whims,
+    pub(super) generator: CommandGenerator,
     pub(super) watch: Watch,
     pub(super) history: History,
     /// Members whose removal the operator has requested, whether or not it is committed yet.
@@ -75,12 +75,12 @@ impl World {
         let state = State {
             origin,
             links: Links::new(rng.next(), machines),
-            gossips: Gossips::new(rng.next(), Profile::LAN),
+            gossips: GossipNetwork::new(rng.next(), Profile::LAN),
             machines: (0..machines)
                 .map(|number| WholeMachine::new(number, sync))
                 .collect(),
             processes: BTreeMap::new(),
-            whims: Whims::new(rng.next()),
+            generator: CommandGenerator::new(rng.next()),
             watch: Watch::default(),
             history: History::default(),
             given_up: BTreeSet::new(),
@@ -94,7 +94,7 @@ impl World {
             violation: None,
             rng,
         };
-        Self(Arc::new(Shared {
+        Self(Arc::new(WorldInner {
             state: Mutex::new(state),
             origin,
             gossip: Notify::new(),

@@ -17,19 +17,19 @@ use super::super::world::World;
 use crate::check::{Violation, ensure};
 use crate::cluster::replicas::publishers::append;
 
-const PATIENCE: Duration = Duration::from_secs(12);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// A timeout so short that the client retries while its first attempt is still in flight.
-const HASTE: Duration = Duration::from_micros(300);
+const SHORT_TIMEOUT: Duration = Duration::from_micros(300);
 /// The longest time that a node may reject batches, for example because it does not know the topic yet or its disk is
 /// slow.
 const REFUSING_MAX: Duration = Duration::from_secs(8);
 
 /// The time since which a running node has rejected every batch.
-type Refusing = Option<Instant>;
+type RejectingSince = Option<Instant>;
 
 impl World {
     /// Publishes idempotently, retrying each batch until it is acknowledged.
-    pub(super) async fn publish_surely(self, topic: Topic, machine: Machine) {
+    pub(super) async fn publish_with_retries(self, topic: Topic, machine: Machine) {
         let grant = self.grant().await;
         let (mut next, mut refusing) = (Sequence::ZERO, None);
         loop {
@@ -72,7 +72,7 @@ impl World {
         topic: &Topic,
         machine: Machine,
         (number, batch): (BatchNumber, &Batch),
-        refusing: &mut Refusing,
+        refusing: &mut RejectingSince,
     ) -> bool {
         let process = self.lock().machines[machine].process.clone();
         let Some((life, broker)) = process.and_then(|it| Some((it.life, it.broker?))) else {
@@ -81,11 +81,11 @@ impl World {
         };
         let index = PartitionIndex(0);
         let asked = append(&broker, &topic.name, topic.id, index, batch.clone());
-        let patience = match self.lock().rng.below(20) {
-            0 => HASTE,
-            _ => PATIENCE,
+        let time_limit = match self.lock().rng.below(20) {
+            0 => SHORT_TIMEOUT,
+            _ => REQUEST_TIMEOUT,
         };
-        let answer = timeout(patience, life.lives_through(asked)).await;
+        let answer = timeout(time_limit, life.run_until_exit(asked)).await;
         self.lock().detail(format_args!(
             "publish {number} to node {machine}: {answer:?}"
         ));
@@ -93,13 +93,13 @@ impl World {
             Ok(Some(Ok(receipt))) => {
                 *refusing = None;
                 self.lock().history.acknowledged += 1;
-                self.judge(self.g2_it_is_on_the_disk(topic, number, &receipt));
+                self.record_violation(self.g2_acked_batch_is_durable(topic, number, &receipt));
                 true
             }
             Ok(Some(Err(error))) => {
                 let since = *refusing.get_or_insert_with(|| self.now());
                 let is_short = self.now().since(since) < REFUSING_MAX;
-                self.judge(ensure(is_short, G5, || {
+                self.record_violation(ensure(is_short, G5, || {
                     format!("node {machine} runs and has refused since {since:?}: {error}")
                 }));
                 false
@@ -112,16 +112,16 @@ impl World {
         }
     }
 
-    fn g2_it_is_on_the_disk(
+    fn g2_acked_batch_is_durable(
         &self,
         topic: &Topic,
         number: BatchNumber,
         receipt: &Receipt,
     ) -> Result<(), Violation> {
         let place = self.lock().witness.origins.place_of(number);
-        let told = (topic.partition(receipt.partition), receipt.offset);
+        let receipted = (topic.partition(receipt.partition), receipt.offset);
         ensure(
-            place == Some(told) && receipt.mode == Mode::Gossip,
+            place == Some(receipted) && receipt.mode == Mode::Gossip,
             G2,
             || format!("batch {number} is at {place:?}, and the receipt says {receipt:?}"),
         )
@@ -132,7 +132,9 @@ impl World {
         let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {
-                self.judge(self.g7_each_record_once_and_in_order(&topic, &polled, &mut next));
+                self.record_violation(
+                    self.g7_each_record_once_and_in_order(&topic, &polled, &mut next),
+                );
                 start = Start::Cursor(polled.cursor);
             }
             self.think(60).await;
@@ -148,7 +150,7 @@ impl World {
     ) -> Result<(), Violation> {
         let origins = self.lock().witness.origins.clone();
         ensure(polled.gaps.is_empty(), G7, || {
-            format!("a reader was told of {:?}", polled.gaps)
+            format!("a reader got an unexpected gap: {:?}", polled.gaps)
         })?;
         for delivered in &polled.records {
             let log = topic.partition(delivered.partition);

@@ -10,15 +10,15 @@ use super::super::publishers::Topic;
 use super::super::world::{State, World};
 use crate::check::{Violation, ensure};
 
-const PATIENCE: Duration = Duration::from_secs(30);
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl World {
     /// Waits until every node has every batch. Call after stopping the publishers.
     pub(super) async fn converge(&self) -> Result<(), Violation> {
         let began = self.now();
         loop {
-            self.pass(LOOK_INTERVAL).await?;
+            self.pass(CHECK_INTERVAL).await?;
             let mut state = self.lock();
             let lacks = state.g6_lacks();
             let took = self.now().since(began);
@@ -26,7 +26,7 @@ impl World {
                 state.report.convergence = state.report.convergence.max(took);
                 return Ok(());
             };
-            ensure(took < PATIENCE, G6, || why)?;
+            ensure(took < CONVERGENCE_TIMEOUT, G6, || why)?;
         }
     }
 
@@ -80,25 +80,25 @@ impl World {
         };
         self.lock().kill(machine, None);
         // The disk can be replaced only after the controller has fenced the node.
-        self.within_patience("a disk cannot be replaced", |state| {
+        self.wait_until("a disk cannot be replaced", |state| {
             state.replace_disk(machine);
             state.report.replaced > 0
         })
         .await?;
         self.start(machine);
-        self.within_patience("a node does not start again", |state| state.serves(machine))
+        self.wait_until("a node does not start again", |state| state.serves(machine))
             .await
     }
 
-    async fn within_patience(
+    async fn wait_until(
         &self,
         otherwise: &str,
         mut is_it: impl FnMut(&mut State) -> bool,
     ) -> Result<(), Violation> {
-        let until = self.now().after(PATIENCE);
+        let until = self.now().after(CONVERGENCE_TIMEOUT);
         while !is_it(&mut self.lock()) {
             ensure(self.now() < until, HARNESS, || otherwise.to_owned())?;
-            self.pass(LOOK_INTERVAL).await?;
+            self.pass(CHECK_INTERVAL).await?;
         }
         Ok(())
     }
@@ -117,7 +117,7 @@ impl State {
                 return Some(format!("node {number} does not serve"));
             }
             let contents = machine.contents.lock();
-            let difference = self.witness.origins.difference(&contents.copies)?;
+            let difference = self.witness.origins.difference(&contents.replicas)?;
             Some(format!("node {number} has {difference}"))
         };
         self.machines.iter().enumerate().find_map(lacks)

@@ -168,7 +168,7 @@ impl State {
         let serving = self.serving_on(&others);
         let all_know = serving.len() == others.len() && serving.iter().all(|(_, it)| is_other(it));
         let leader = self.leading_machine();
-        let is_told = leader.is_some_and(|leader| self.links.are_joined(leader, machine));
+        let is_told = leader.is_some_and(|leader| self.links.are_connected(leader, machine));
         !backup.ancestors.is_empty() && all_know && is_told && !self.agrees_alone(backup)
     }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use model::Rng;
 
-use super::super::super::gossips::Process;
 use super::super::super::links::Machine;
+use super::super::super::membership::Process;
 use super::super::faults::Fault;
 use super::super::world::{State, World};
 
@@ -43,7 +43,7 @@ impl World {
     /// Jumps either the wall clock or the monotonic clock of a machine.
     pub(super) fn jump(&self, machine: Machine, rng: &mut Rng) {
         if rng.chance(50) {
-            self.lock().jump_civil(machine, rng);
+            self.lock().jump_wall_clock(machine, rng);
         } else {
             self.lock().leap(machine, rng);
             self.notify();
@@ -66,7 +66,7 @@ impl State {
         if leads && time >= REPLACED {
             self.report.faults.note(Fault::ControllerPaused);
         }
-        self.note(format_args!("process {id} gets no time for {time:?}"));
+        self.note(format_args!("process {id} is paused for {time:?}"));
         Some(id)
     }
 
@@ -79,17 +79,17 @@ impl State {
         let now = self.now();
         self.gossips.resume(now, id, &mut self.links);
         self.watch.note_resumed(id);
-        self.note(format_args!("process {id} goes on"));
+        self.note(format_args!("process {id} resumes"));
     }
 
-    fn jump_civil(&mut self, machine: Machine, rng: &mut Rng) {
+    fn jump_wall_clock(&mut self, machine: Machine, rng: &mut Rng) {
         let hours = rng.below(5).cast_signed() - 2;
         if let Some(place) = self.machines.get_mut(machine) {
-            place.clocks.set_civil(hours * 3_600_000);
+            place.clocks.set_wall_offset(hours * 3_600_000);
         }
-        self.report.faults.note(Fault::CivilJump);
+        self.report.faults.note(Fault::WallClockJump);
         self.note(format_args!(
-            "the civil clock of machine {machine} is {hours} hours off"
+            "the wall clock of machine {machine} is {hours} hours off"
         ));
     }
 

@@ -9,16 +9,16 @@ use control::{Control, Role, Status};
 use model::BootId;
 
 use super::super::super::check::{E1, E2, E3, E4, E5, M1, M5};
-use super::super::super::gossips::Process;
+use super::super::super::membership::Process;
 use super::super::bytes::{Origin, Payload};
 use super::super::disk::Record;
 use super::super::world::State;
-use super::{Agreed, Watch};
+use super::{CommittedEntry, Watch};
 use crate::Violation;
 use crate::check::ensure;
 
 /// Time allowed for a disk to catch up with the reported status: several syncs of a slow disk.
-const DISK_PATIENCE: Duration = Duration::from_secs(15);
+const DISK_GRACE_PERIOD: Duration = Duration::from_secs(15);
 
 impl State {
     /// Extends the observed committed log from a process's disk, up to its commit index.
@@ -36,20 +36,20 @@ impl State {
                 return Ok(());
             };
             if let Some(boot) = self.watch.agree(origin, status.term, &payload)? {
-                self.m5_a_start_is_written_down_first(boot)?;
+                self.m5_boot_is_durable_before_registration(boot)?;
             }
         }
         Ok(())
     }
 
     /// Checks M5: a node persists its boot id before it registers.
-    fn m5_a_start_is_written_down_first(&self, boot: BootId) -> Result<(), Violation> {
+    fn m5_boot_is_durable_before_registration(&self, boot: BootId) -> Result<(), Violation> {
         let mut disks = self.machines.iter().map(|machine| &machine.disk);
         let disk = disks.find(|disk| disk.ancestors.last() == Some(&boot));
         ensure(
             disk.is_none_or(|disk| disk.record.lock().knows(boot)),
             M5,
-            || format!("{boot} is registered, and its disk knows nothing of it"),
+            || format!("{boot} is registered, but its disk has no record of it"),
         )
     }
 
@@ -64,10 +64,10 @@ impl State {
         let watch = &mut self.watch;
         watch.newest_revision = watch.newest_revision.max(status.revision);
         watch.e1_one_leader(id, status)?;
-        watch.e4_a_leader_has_everything(status, &record)?;
-        watch.e5_nothing_goes_back(id, status)?;
+        watch.e4_leader_completeness(status, &record)?;
+        watch.e5_indexes_are_monotonic(id, status)?;
         if !process.pause.is_on() {
-            watch.e3_agreed_is_agreed(id, status, &record)?;
+            watch.e3_committed_entries_never_change(id, status, &record)?;
             watch.e5_applied_is_in_the_log(id, status)?;
         }
         let catalog = process.control.as_ref().map(Control::view);
@@ -93,7 +93,7 @@ impl Watch {
                 self.voters = sets.iter().map(set).collect();
                 let leaves = |set: &BTreeSet<RaftId>| !set.contains(&RaftId(origin.1));
                 if self.voters.iter().all(leaves) {
-                    self.farewells.entry(origin).or_insert(self.now);
+                    self.self_removals.entry(origin).or_insert(self.now);
                 }
             }
             Payload::Command { proposal, command } => {
@@ -109,7 +109,7 @@ impl Watch {
             }
         }
         let fingerprint = self.ledger.catalog().fingerprint();
-        self.agreed.push(Agreed {
+        self.agreed.push(CommittedEntry {
             origin,
             by_term,
             payload: payload.clone(),
@@ -130,15 +130,11 @@ impl Watch {
 
     /// Checks E4 (Leader Completeness), using the term in which an entry was committed. An entry written in one term
     /// may be missing from the next leader and still be committed later.
-    fn e4_a_leader_has_everything(
-        &self,
-        status: &Status,
-        record: &Record,
-    ) -> Result<(), Violation> {
+    fn e4_leader_completeness(&self, status: &Status, record: &Record) -> Result<(), Violation> {
         if status.role != Role::Leader {
             return Ok(());
         }
-        let earlier = |agreed: &Agreed| agreed.by_term < status.term;
+        let earlier = |agreed: &CommittedEntry| agreed.by_term < status.term;
         let Some(last) = self.agreed.iter().rposition(earlier) else {
             return Ok(());
         };
@@ -153,23 +149,23 @@ impl Watch {
         })
     }
 
-    fn e5_nothing_goes_back(&mut self, id: Process, status: &Status) -> Result<(), Violation> {
+    fn e5_indexes_are_monotonic(&mut self, id: Process, status: &Status) -> Result<(), Violation> {
         let seen = self.seen.entry(id).or_default();
         ensure(status.term >= seen.term, E5, || {
-            format!("term {} before", seen.term)
+            format!("the term decreased from {}", seen.term)
         })?;
         ensure(status.committed >= seen.committed, E5, || {
-            format!("{:?} was agreed on", seen.committed)
+            format!("the commit index decreased from {:?}", seen.committed)
         })?;
         ensure(status.applied >= seen.applied, E5, || {
-            format!("{:?} was applied", seen.applied)
+            format!("the applied index decreased from {:?}", seen.applied)
         })?;
         let order = [status.purged, status.snapshot, status.last];
         ensure(order.is_sorted(), E5, || {
             "purged, snapshot and last are out of order".to_owned()
         })?;
         ensure(status.committed <= status.last, E5, || {
-            "agreed and last are out of order".to_owned()
+            "committed and last are out of order".to_owned()
         })?;
         (seen.term, seen.committed, seen.applied) = (status.term, status.committed, status.applied);
         Ok(())
@@ -184,14 +180,14 @@ impl Watch {
             return Ok(());
         }
         let since = *seen.ahead_since.get_or_insert(self.now);
-        ensure(self.now.since(since) < DISK_PATIENCE, E5, || {
+        ensure(self.now.since(since) < DISK_GRACE_PERIOD, E5, || {
             "applied and last are out of order".to_owned()
         })
     }
 
     /// Checks E3 and E2 for committed entries. After a snapshot is installed, the commit index can be briefly ahead of
     /// the disk, so only a lasting difference is a violation.
-    fn e3_agreed_is_agreed(
+    fn e3_committed_entries_never_change(
         &mut self,
         id: Process,
         status: &Status,
@@ -215,7 +211,7 @@ impl Watch {
             let same = compare(index, agreed, entry);
             if same.is_err() {
                 let since = *seen.differs_since.get_or_insert(self.now);
-                return if self.now.since(since) < DISK_PATIENCE {
+                return if self.now.since(since) < DISK_GRACE_PERIOD {
                     Ok(())
                 } else {
                     same
@@ -246,7 +242,7 @@ impl Watch {
         };
         ensure(agreed.fingerprint == fingerprint, M1, || {
             format!(
-                "another catalog than the log leads to: {:x}",
+                "the catalog's fingerprint differs from the log's: {:x}",
                 agreed.fingerprint
             )
         })
@@ -255,12 +251,12 @@ impl Watch {
 
 fn compare(
     index: u64,
-    agreed: &Agreed,
+    agreed: &CommittedEntry,
     (origin, payload): &(Origin, Payload),
 ) -> Result<(), Violation> {
     ensure(agreed.origin == *origin, E3, || {
         format!(
-            "at {index} is what {origin:?} wrote, and {:?} was agreed on",
+            "entry {index} is from {origin:?}, but the committed one is from {:?}",
             agreed.origin
         )
     })?;

@@ -9,10 +9,10 @@ use control::Control;
 use model::Instant;
 
 use super::super::super::check::B1;
-use super::super::super::gossips::Process;
+use super::super::super::membership::Process;
 use super::super::bytes::{Origin, Vote};
 use super::super::world::State;
-use super::{Taken, Transfer, Watch};
+use super::{FollowerProgress, Transfer, Watch};
 use crate::Violation;
 use crate::check::ensure;
 
@@ -38,11 +38,11 @@ impl State {
         let is_replaced = self.watch.leaders.keys().any(|other| *other > leader);
         let checked = match (is_replaced, stops, leaves) {
             (true, _, _) => Ok(()),
-            (false, true, _) => self.b1_to_the_best_of_those_that_answer(from, leader, to),
-            (false, false, true) => self.b1_to_who_lacks_nothing(to),
+            (false, true, _) => self.b1_target_is_best_responsive_voter(from, leader, to),
+            (false, false, true) => self.b1_target_is_caught_up(to),
             (false, false, false) => self
-                .b1_to_who_lacks_nothing(to)
-                .and_then(|()| self.b1_quiet_and_to_the_steady(from, to)),
+                .b1_target_is_caught_up(to)
+                .and_then(|()| self.b1_rate_limited_and_target_stable(from, to)),
         };
         let transfer = Transfer {
             at: self.now(),
@@ -69,7 +69,7 @@ impl State {
         !has_vote || node.is_none_or(is_to_go)
     }
 
-    fn b1_to_who_lacks_nothing(&self, to: RaftId) -> Result<(), Violation> {
+    fn b1_target_is_caught_up(&self, to: RaftId) -> Result<(), Violation> {
         // The target may have just exited.
         let Some((_, control)) = self.process_of(to) else {
             return Ok(());
@@ -77,12 +77,12 @@ impl State {
         let held = control.status().last.unwrap_or_default();
         let lacks = self.watch.last().unwrap_or_default().saturating_sub(held);
         ensure(lacks <= LAG_MAX, B1, || {
-            format!("handed over to {to:?}, who lacks {lacks} entries")
+            format!("leadership moved to {to:?}, which lacks {lacks} entries")
         })
     }
 
     /// Checks that a leader that is shutting down picks its most up-to-date responsive voter.
-    fn b1_to_the_best_of_those_that_answer(
+    fn b1_target_is_best_responsive_voter(
         &self,
         from: Process,
         leader: Origin,
@@ -102,13 +102,17 @@ impl State {
         let held = heir.status().last;
         let lacks = best.map_or(0, |best| best.saturating_sub(held.unwrap_or_default()));
         ensure(lacks <= LAG_MAX, B1, || {
-            format!("handed over to {to:?}, who has {held:?}, and another that answers {best:?}")
+            format!("leadership moved to {to:?} at {held:?}, but a responsive voter is at {best:?}")
         })
     }
 
     /// Checks the transfer rate limit and the target's uptime, on the leader's clock. Only voluntary transfers that the
     /// leader knows of count.
-    fn b1_quiet_and_to_the_steady(&self, leader: Process, to: RaftId) -> Result<(), Violation> {
+    fn b1_rate_limited_and_target_stable(
+        &self,
+        leader: Process,
+        to: RaftId,
+    ) -> Result<(), Violation> {
         let (now, clocks) = (self.now(), self.clocks_of(leader));
         let transfers = self.watch.transfers.values();
         let known = transfers.filter(|it| !it.leaves && it.known_to.contains(&leader));
@@ -116,7 +120,7 @@ impl State {
         let is_early = last
             .is_some_and(|last| clocks.most_between(now, last) < self.timings.between_transfers);
         ensure(!is_early, B1, || {
-            format!("handed over to {to:?} soon after the last time")
+            format!("leadership moved to {to:?} within the rate limit")
         })?;
         let started = self
             .process_of(to)
@@ -124,7 +128,7 @@ impl State {
         let is_steady =
             started.is_none_or(|it| clocks.most_between(now, it.started) >= self.timings.steady);
         ensure(is_steady, B1, || {
-            format!("handed over to {to:?}, who has only started")
+            format!("leadership moved to {to:?}, which started too recently")
         })
     }
 
@@ -148,7 +152,7 @@ impl Watch {
         let known = self.taken.get(&(from, to)).filter(|it| it.leader == leader);
         let upto = known.map_or(upto, |known| known.upto.max(upto));
         let asked = known.map_or(asked, |known| known.asked.max(asked));
-        let taken = Taken {
+        let taken = FollowerProgress {
             leader,
             upto,
             asked,

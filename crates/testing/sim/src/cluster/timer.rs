@@ -6,16 +6,16 @@ use model::{Instant, Rng};
 
 /// A timer, holding its next deadline.
 #[derive(Debug)]
-pub(super) struct Due(Instant);
+pub(super) struct RandomTimer(Instant);
 
-impl Due {
+impl RandomTimer {
     /// Creates a timer that is due immediately.
     pub(super) const fn now(now: Instant) -> Self {
         Self(now)
     }
 
     /// Returns whether the timer is due and, if so, re-arms it for roughly `millis` from now.
-    pub(super) fn comes(&mut self, now: Instant, millis: u64, rng: &mut Rng) -> bool {
+    pub(super) fn is_due(&mut self, now: Instant, millis: u64, rng: &mut Rng) -> bool {
         if self.0 > now {
             return false;
         }

@@ -6,39 +6,39 @@ use parking_lot::Mutex;
 use peer::membership::Liveness as Seen;
 
 use super::super::clocks::Clocks;
-use super::super::gossips::Process;
+use super::super::membership::Process;
 use super::world::World;
 
 #[derive(Debug)]
-pub(super) struct Senses {
+pub(super) struct ProcessEnvironment {
     pub(super) world: World,
     pub(super) process: Process,
     pub(super) rng: Mutex<Rng>,
 }
 
-impl Clock for Senses {
+impl Clock for ProcessEnvironment {
     fn now(&self) -> Instant {
         self.clocks().shows(self.world.now())
     }
 
     fn wall(&self) -> Timestamp {
-        self.clocks().civil(self.world.now())
+        self.clocks().wall(self.world.now())
     }
 }
 
-impl Senses {
+impl ProcessEnvironment {
     fn clocks(&self) -> Clocks {
         self.world.lock().clocks_of(self.process)
     }
 }
 
-impl Entropy for Senses {
+impl Entropy for ProcessEnvironment {
     fn fill(&self, bytes: &mut [u8]) {
         self.rng.lock().fill(bytes);
     }
 }
 
-impl Liveness for Senses {
+impl Liveness for ProcessEnvironment {
     /// Converts the membership view as a real node does.
     fn members(&self) -> Vec<(NodeId, Liveliness)> {
         let rows = self.world.lock().gossips.rows(self.process);

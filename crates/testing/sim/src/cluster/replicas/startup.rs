@@ -33,7 +33,7 @@ const UNREGISTERED_AFTER: Duration = Duration::from_secs(1);
 impl World {
     /// Starts a process, unless the machine already runs one or was removed.
     pub(super) fn start(&self, machine: Machine) {
-        let started = self.judge(self.prepare(machine));
+        let started = self.record_violation(self.prepare(machine));
         let Some(Some((process, claim, seed))) = started else {
             return;
         };
@@ -41,9 +41,9 @@ impl World {
         let world = self.clone();
         drop(tokio::spawn(async move {
             let life = process.life.clone();
-            let opened = life.lives_through(world.open(machine, process, claim, seed));
+            let opened = life.run_until_exit(world.open(machine, process, claim, seed));
             if let Some(opened) = opened.await {
-                world.judge(opened);
+                world.record_violation(opened);
             }
         }));
     }
@@ -81,7 +81,7 @@ impl World {
         broker::bind(&files, &claim).map_err(|error| {
             Violation::new(
                 S2,
-                format!("node {} does not know its start: {error}", place.id),
+                format!("node {} cannot record its boot: {error}", place.id),
             )
         })?;
         place.boots.push(boot);
@@ -161,7 +161,7 @@ impl World {
             let command = Command::Register(registration.clone());
             match self.agree(machine, Some(command)).await {
                 Some((catalog, Ok(Outcome::Registered { incarnation, .. }))) => {
-                    process.view.hear(&catalog);
+                    process.view.install(&catalog);
                     process.is_registered.store(true, Ordering::SeqCst);
                     let place = &mut self.lock().machines[machine];
                     place.boots = vec![claim.boot];
@@ -169,8 +169,9 @@ impl World {
                     return;
                 }
                 Some((_, refused)) => {
-                    let text = format!("the start of node {machine} is refused: {refused:?}");
-                    self.judge::<()>(Err(Violation::new(HARNESS, text)));
+                    let text =
+                        format!("the registration of node {machine} was refused: {refused:?}");
+                    self.record_violation::<()>(Err(Violation::new(HARNESS, text)));
                     return;
                 }
                 None => sleep(REGISTER_INTERVAL).await,
@@ -189,7 +190,7 @@ impl World {
                     Duration::from_micros(us / 2 + state.rng.below(us))
                 };
                 sleep(time).await;
-                if !process.life.gets_time().await {
+                if !process.life.wait_while_paused().await {
                     return;
                 }
                 match process.store.commit() {

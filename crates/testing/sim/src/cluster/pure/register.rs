@@ -5,7 +5,7 @@ use model::{Site, Timestamp};
 use peer::membership::{Liveness, MemberId};
 
 use super::super::clocks::Clocks;
-use super::super::gossips::{Process, address_of};
+use super::super::membership::{Process, address_of};
 use super::world::World;
 use crate::Violation;
 
@@ -66,7 +66,7 @@ impl World {
         let Some((process, _)) = of_boot.filter(|(id, _)| self.is_running(**id)) else {
             return false;
         };
-        self.are_joined(leader, *process) || row.is_none_or(|row| row.liveness != Liveness::Down)
+        self.are_connected(leader, *process) || row.is_none_or(|row| row.liveness != Liveness::Down)
     }
 
     fn registered(&mut self, id: Process, outcome: &Outcome) {
@@ -97,7 +97,7 @@ impl World {
         };
         let place = (on, Clocks::default());
         self.gossips.start(self.now, id, place, me);
-        self.spread_roster(id);
+        self.update_members(id);
         self.note(format_args!(
             "process {id} serves node {node} as {incarnation}"
         ));

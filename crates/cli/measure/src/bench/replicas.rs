@@ -9,30 +9,34 @@ use tokio::time::sleep;
 
 use super::connection::{Connection, request};
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The default replication factor, given enough nodes.
-const COPIES_MAX: usize = 3;
+const REPLICAS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Led {
+pub(super) struct PartitionLeader {
     pub partition: u32,
     pub leader: usize,
 }
 
 /// Waits until every partition has a leader and a full ISR for a cluster of `nodes`. Returns the leaders.
-pub(super) async fn whole(node: &Node, topic: &str, nodes: usize) -> Outcome<Vec<Led>> {
+pub(super) async fn wait_in_sync(
+    node: &Node,
+    topic: &str,
+    nodes: usize,
+) -> Outcome<Vec<PartitionLeader>> {
     let started = Instant::now();
-    let copies = nodes.min(COPIES_MAX);
+    let copies = nodes.min(REPLICAS_MAX);
     let mut connection = Connection::open(node.http).await?;
     let ask = request("GET", &format!("/replicas/{topic}"), "", b"");
-    while started.elapsed() < PATIENCE {
+    while started.elapsed() < WAIT_TIMEOUT {
         let answer = connection.exchange(&ask).await?;
         let answer: ReplicasAnswer =
-            serde_json::from_slice(&answer).while_doing("read where the copies are")?;
+            serde_json::from_slice(&answer).while_doing("parse the replica list")?;
         let led = |answer: &ReplicaAnswer| {
             let leader = answer.leader.filter(|_| answer.isr.len() == copies)?;
-            Some(Led {
+            Some(PartitionLeader {
                 partition: answer.partition,
                 leader: usize::from(leader),
             })
@@ -40,7 +44,9 @@ pub(super) async fn whole(node: &Node, topic: &str, nodes: usize) -> Outcome<Vec
         if let Some(all) = answer.partitions.iter().map(led).collect() {
             return Ok(all);
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
-    Err(Failure::failed("the copies are not in sync"))
+    Err(Failure::failed(
+        "timed out waiting for the replicas to be in sync",
+    ))
 }

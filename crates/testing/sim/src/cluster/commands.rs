@@ -7,18 +7,18 @@ use catalog::{Catalog, Command, TopicChanges, TopicSettings};
 use model::{Incarnation, Mode, NodeId, PartitionId, PartitionIndex, Rng, Timestamp, TopicId};
 
 /// Number of recent commands kept for replay.
-const REMEMBERED: usize = 12;
+const REPLAY_BUFFER: usize = 12;
 /// Topic count at which deletions start to outnumber creations.
 const TOPICS: usize = 12;
 
 #[derive(Debug)]
-pub(super) struct Whims {
+pub(super) struct CommandGenerator {
     rng: Rng,
     made: u64,
     earlier: VecDeque<Command>,
 }
 
-impl Whims {
+impl CommandGenerator {
     pub(super) const fn new(seed: u64) -> Self {
         Self {
             rng: Rng::new(seed),
@@ -35,7 +35,7 @@ impl Whims {
             return command;
         }
         let command = self.draw(seen);
-        if self.earlier.len() == REMEMBERED {
+        if self.earlier.len() == REPLAY_BUFFER {
             self.earlier.pop_front();
         }
         self.earlier.push_back(command.clone());
@@ -70,7 +70,7 @@ impl Whims {
             0..5 => self.deletion(seen).unwrap_or_else(|| self.topic()),
             5 => self.change(seen).unwrap_or_else(|| self.topic()),
             6 | 7 => self.alteration(seen).unwrap_or_else(|| self.topic()),
-            8 => self.belief(seen).unwrap_or_else(|| self.topic()),
+            8 => self.stale_fence(seen).unwrap_or_else(|| self.topic()),
             _ => Command::TakeProducerIds {
                 count: 1 + self.rng.below(9) as u32,
             },
@@ -117,7 +117,7 @@ impl Whims {
     }
 
     /// Returns a delayed `Fence` command for a node's previous incarnation.
-    fn belief(&mut self, seen: &Catalog) -> Option<Command> {
+    fn stale_fence(&mut self, seen: &Catalog) -> Option<Command> {
         let nodes: Vec<(NodeId, Incarnation)> = seen
             .nodes()
             .map(|node| (node.id, node.incarnation))

@@ -6,8 +6,8 @@ use catalog::PartitionState;
 use model::{NodeId, Offset, PartitionId};
 
 use super::check::{L1, L6};
-use super::contents::Held;
-use super::history::Known;
+use super::contents::ReplicaContents;
+use super::history::PartitionHistory;
 use super::world::State;
 use crate::check::{Violation, ensure};
 
@@ -24,8 +24,8 @@ pub(super) fn l1_in_sync_replicas_have_what_was_committed(
     state.history.partitions = history;
     for machine in &state.machines {
         let mut contents = machine.contents.lock();
-        let copies = contents.copies.values_mut();
-        copies.for_each(|copy| copy.given_up.clear());
+        let replicas = contents.replicas.values_mut();
+        replicas.for_each(|copy| copy.truncated.clear());
     }
     checked
 }
@@ -34,34 +34,35 @@ fn check(
     state: &State,
     id: PartitionId,
     agreed: &PartitionState,
-    known: &mut Known,
+    known: &mut PartitionHistory,
 ) -> Result<(), Violation> {
-    let news = std::mem::take(&mut known.news);
+    let unchecked = std::mem::take(&mut known.unchecked);
     known.checked.retain(|node, _| agreed.isr.contains(node));
     for node in &agreed.isr {
         let Some(machine) = state.machine_of(*node) else {
             continue;
         };
         let contents = state.machines[machine].contents.lock();
-        let none = Held::default();
-        let held = contents.copies.get(&id).unwrap_or(&none);
+        let none = ReplicaContents::default();
+        let held = contents.replicas.get(&id).unwrap_or(&none);
         ensure(held.start <= known.deleted, L6, || {
             format!(
                 "{id} begins at {} on node {node}; records were deleted before {}",
                 held.start, known.deleted
             )
         })?;
-        let regained = held.given_up.iter().find(|batch| {
+        let regained = held.truncated.iter().find(|batch| {
             let is_back = held.batches.get(&batch.base) == Some(*batch);
-            is_back && known.committed.contains_key(&batch.base) && !news.contains(&batch.base)
+            is_back && known.committed.contains_key(&batch.base) && !unchecked.contains(&batch.base)
         });
         ensure(regained.is_none(), L1, || {
-            format!("node {node} is in sync with {id}, and gave up {regained:?} for a moment")
+            format!("node {node} is in sync with {id}, but briefly truncated {regained:?}")
         })?;
-        let version = (contents.number, held.cuts);
+        let version = (contents.number, held.truncations);
         let was_checked = known.checked.insert(*node, version) == Some(version);
         if was_checked {
-            news.iter()
+            unchecked
+                .iter()
                 .try_for_each(|base| has(id, *node, held, known, *base))?;
         } else {
             let all = known.committed.keys();
@@ -76,8 +77,8 @@ fn check(
 fn has(
     id: PartitionId,
     node: NodeId,
-    held: &Held,
-    known: &Known,
+    held: &ReplicaContents,
+    known: &PartitionHistory,
     base: Offset,
 ) -> Result<(), Violation> {
     let Some(committed) = known.committed.get(&base) else {

@@ -21,8 +21,8 @@ const SOCKET_QUEUE: usize = 256;
 
 /// The SWIM state machines of all processes, and the messages in flight between them.
 #[derive(Debug)]
-pub(super) struct Gossips {
-    running: BTreeMap<Process, Gossiper>,
+pub(super) struct GossipNetwork {
+    running: BTreeMap<Process, GossipNode>,
     queue: BTreeMap<(Instant, u64), Event>,
     queued: u64,
     calls: BTreeMap<u64, (Process, NodeId)>,
@@ -31,7 +31,7 @@ pub(super) struct Gossips {
 }
 
 #[derive(Debug)]
-struct Gossiper {
+struct GossipNode {
     machine: Machine,
     swim: Swim,
     clocks: Clocks,
@@ -48,10 +48,10 @@ enum Event {
     Deliver(Machine, Input),
     Answer(Process, Input),
     /// A call times out.
-    GiveUp(u64),
+    CallTimeout(u64),
 }
 
-impl Gossips {
+impl GossipNetwork {
     pub(super) const fn new(seed: u64, profile: Profile) -> Self {
         Self {
             running: BTreeMap::new(),
@@ -70,7 +70,7 @@ impl Gossips {
         (machine, clocks): (Machine, Clocks),
         me: MemberId,
     ) {
-        let gossiper = Gossiper {
+        let gossiper = GossipNode {
             machine,
             swim: Swim::new(clocks.shows(now), me, self.profile, self.rng.next()),
             clocks,
@@ -116,7 +116,7 @@ impl Gossips {
     }
 
     /// Sets a process's member list to the nodes in `catalog`.
-    pub(super) fn set_roster(
+    pub(super) fn set_members(
         &mut self,
         now: Instant,
         process: Process,
@@ -128,12 +128,12 @@ impl Gossips {
             address: node.addresses.peer.parse().ok(),
             process: (node.incarnation, node.boot),
         };
-        let roster: Vec<Listed> = catalog.nodes().map(|node| listed(node)).collect();
+        let members: Vec<Listed> = catalog.nodes().map(|node| listed(node)).collect();
         if let Some(gossiper) = self.running.get_mut(&process) {
-            let addresses = roster.iter().filter_map(|it| Some((it.id, it.address?)));
+            let addresses = members.iter().filter_map(|it| Some((it.id, it.address?)));
             gossiper.addresses = addresses.collect();
         }
-        self.input(now, process, Input::Roster(roster), links);
+        self.input(now, process, Input::Roster(members), links);
     }
 
     /// Returns the time of the next event.
@@ -166,7 +166,7 @@ impl Gossips {
                         _ => self.input(now, process, input, links),
                     }
                 }
-                Event::GiveUp(call) => self.answer(now, call, None),
+                Event::CallTimeout(call) => self.answer(now, call, None),
             }
         }
     }
@@ -290,8 +290,8 @@ impl Gossips {
         self.queued += 1;
         let call = self.queued;
         self.calls.insert(call, (process, with));
-        self.push(now.after(CALL_TIMEOUT), Event::GiveUp(call));
-        let to = to.filter(|to| links.are_joined(from, *to));
+        self.push(now.after(CALL_TIMEOUT), Event::CallTimeout(call));
+        let to = to.filter(|to| links.are_connected(from, *to));
         let Some((to, delay)) = to.and_then(|to| Some((to, links.stream(from, to)?))) else {
             return;
         };
