@@ -73,7 +73,7 @@ impl Tally {
 
     fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
         let (nothing, none) = (ReceivedFromSender::default(), Ranges::default());
-        let by_sender = receiver.by_sender.get(&sender).unwrap_or(&nothing);
+        let from_sender = receiver.by_sender.get(&sender).unwrap_or(&nothing);
         let all_series = self.senders.get(&sender).map(|it| &it.series);
         let has_acknowledged = self
             .senders
@@ -83,15 +83,15 @@ impl Tally {
         let mut delivery = Delivery {
             sender: self.name(sender, "sender", ""),
             receiver: self.name(id, "receiver", &receiver.name),
-            duplicated: by_sender.duplicated,
-            reordered: by_sender.reordered,
+            duplicated: from_sender.duplicated,
+            reordered: from_sender.reordered,
             is_checked: has_acknowledged && self.has_received_all(receiver, sender),
             ..Delivery::default()
         };
         let partitions = all_series.into_iter().flat_map(|it| it.keys());
-        for &partition in BTreeSet::from_iter(partitions.chain(by_sender.numbers.keys())) {
+        for &partition in BTreeSet::from_iter(partitions.chain(from_sender.numbers.keys())) {
             let series = all_series.and_then(|it| it.get(&partition));
-            let received = by_sender.numbers.get(&partition).unwrap_or(&none);
+            let received = from_sender.numbers.get(&partition).unwrap_or(&none);
             let made = series.map_or(0, |it| it.end.saturating_add(it.unacknowledged));
             let numbers = received.below(if is_log_complete { made } else { u64::MAX });
             add(&mut delivery.received, received.count());
@@ -116,7 +116,7 @@ impl Tally {
             let first = (missing > 0).then_some(Number { partition, number });
             delivery.first_missing = delivery.first_missing.or(first);
         }
-        let is_in_order = by_sender.duplicated == 0 && by_sender.reordered == 0;
+        let is_in_order = from_sender.duplicated == 0 && from_sender.reordered == 0;
         delivery.correct = delivery.missing == 0
             && delivery.never_sent == 0
             && (is_in_order || receiver.duty == Duty::Group);

@@ -212,20 +212,22 @@ impl Tally {
         }
         let receiver = self.receiver(run, messages.receiver);
         receiver.waits.note(&messages.waits);
-        let by_sender = receiver.by_sender.entry((messages.run, messages.sender));
-        let by_sender = by_sender.or_default();
+        let from_sender = receiver.by_sender.entry((messages.run, messages.sender));
+        let from_sender = from_sender.or_default();
         let (first, end) = (
             messages.first,
             messages.first.saturating_add(messages.count),
         );
-        let highest = by_sender.highest.entry((messages.partition, messages.log));
+        let highest = from_sender
+            .highest
+            .entry((messages.partition, messages.log));
         let highest = highest.or_default();
         let turn = (*highest).clamp(first, end);
         *highest = end.max(*highest);
-        let numbers = by_sender.numbers.entry(messages.partition).or_default();
+        let numbers = from_sender.numbers.entry(messages.partition).or_default();
         let (late, timely) = (numbers.insert(first..turn), numbers.insert(turn..end));
-        add(&mut by_sender.reordered, late);
-        add(&mut by_sender.duplicated, end - first - late - timely);
+        add(&mut from_sender.reordered, late);
+        add(&mut from_sender.duplicated, end - first - late - timely);
     }
 
     fn on_strange(&mut self, run: u32, messages: &Strange) {

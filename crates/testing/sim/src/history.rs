@@ -294,7 +294,7 @@ impl History {
         self.violation.clone().map_or(Ok(()), Err)
     }
 
-    // -- lives ----------------------------------------------------------------
+    // -- recovery -------------------------------------------------------------
 
     /// Resolves all unknown outcomes from the bounds that recovery found.
     pub(crate) fn adopt(&mut self, found: &[(PartitionId, Bounds)]) {

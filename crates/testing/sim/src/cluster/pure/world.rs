@@ -80,7 +80,7 @@ impl World {
         self.machines[0].disk.member = Some(RaftId::new(NodeId(0), 0));
         self.agreement.voters.insert(RaftId::new(NodeId(0), 0));
         self.agreement.leader = Some(founder);
-        let founded = self.agree(&Command::StoreContents { cluster })?;
+        let founded = self.agree(&Command::Found { cluster })?;
         ensure(founded.is_ok(), super::super::check::M3, || {
             format!("{founded:?}")
         })?;

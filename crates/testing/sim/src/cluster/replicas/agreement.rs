@@ -33,7 +33,7 @@ impl MockRaft {
         let mut catalog = Catalog::default();
         let cluster = ClusterId::from_bytes([1; 16]);
         // Cannot fail on an empty catalog.
-        let _ = catalog.apply(&Command::StoreContents { cluster });
+        let _ = catalog.apply(&Command::Found { cluster });
         Self {
             newest: Arc::new(catalog),
             controller: None,
