@@ -1,4 +1,4 @@
-//! A cluster of Hark nodes with one topic or two, loaded over HTTP, WebSockets and gRPC.
+//! A Hark cluster with one or two topics, loaded over HTTP, WebSockets or gRPC.
 
 mod connection;
 mod grpc;
@@ -24,23 +24,23 @@ use crate::system::{Start, until};
 
 /// The topic that is measured.
 const TOPIC: &str = "load";
-/// The topic of another publisher.
+/// The background publisher's topic.
 const OTHER_TOPIC: &str = "beside";
 
-/// The nodes; the index of each is its id.
+/// The nodes, indexed by node id.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub processes: Vec<Process>,
     addresses: Vec<SocketAddr>,
     topics: &'static [&'static str],
-    /// Of the first topic; the other one has one.
+    /// Partition count of the measured topic. The background topic has one partition.
     partitions: u32,
-    /// Which protocol single messages use.
+    /// Selects the protocol for single messages.
     pub kind: Kind,
 }
 
 impl Cluster {
-    /// Starts the nodes, and returns once every copy of the topics is in step.
+    /// Starts the nodes, creates the topics and waits until all replicas are in sync.
     pub(crate) async fn start(program: &Path, dir: &Path, run: &Run) -> Result<Self> {
         let count = usize::from(run.nodes);
         let mut addresses = free_addresses(2 * count)?;
@@ -68,9 +68,9 @@ impl Cluster {
         }
         until("form the cluster", async || cluster.check_nodes().await).await?;
         for topic in cluster.topics {
-            until("make a topic", async || cluster.make(topic).await).await?;
-            let copied = async || cluster.check_copies(topic).await;
-            until("copy a topic", copied).await?;
+            until("create a topic", async || cluster.make(topic).await).await?;
+            let copied = async || cluster.check_replicas(topic).await;
+            until("replicate a topic", copied).await?;
         }
         Ok(cluster)
     }
@@ -89,7 +89,7 @@ impl Cluster {
         GrpcReader::open(*self.addresses.first().context("no node runs")?, start).await
     }
 
-    /// A publisher to the other topic.
+    /// Connects the background publisher.
     pub(crate) async fn neighbour(&self) -> Result<Writer> {
         Writer::connect(self.addresses.clone(), 0, OTHER_TOPIC, 1).await
     }
@@ -98,7 +98,7 @@ impl Cluster {
         Reader::open(self.connect().await?, start).await
     }
 
-    /// How many messages are stored.
+    /// Returns the number of stored messages.
     pub(crate) async fn stored(&self) -> Result<u64> {
         let length = |partition: &Value| {
             let start = partition.get("start")?.as_u64()?;
@@ -110,12 +110,12 @@ impl Cluster {
             let lengths = list(&topic, "/partitions")?.iter().map(length);
             stored += lengths
                 .sum::<Option<u64>>()
-                .context("a partition does not tell its length")?;
+                .context("a partition has no start or end offset")?;
         }
         Ok(stored)
     }
 
-    /// The id of the first partition's leader.
+    /// Returns the id of the first partition's leader.
     pub(crate) async fn leader(&self) -> Result<usize> {
         let replicas = self.ask(&format!("/replicas/{TOPIC}")).await?;
         let leader = replicas.pointer("/partitions/0/leader");
@@ -123,7 +123,7 @@ impl Cluster {
         Ok(usize::try_from(leader)?)
     }
 
-    /// Whether every node sees all nodes alive, and the voters are chosen.
+    /// Checks that every node sees all nodes alive and a complete voter set.
     async fn check_nodes(&self) -> Result<()> {
         let count = self.addresses.len();
         for address in &self.addresses {
@@ -150,21 +150,21 @@ impl Cluster {
         made.await.map(drop)
     }
 
-    async fn check_copies(&self, topic: &str) -> Result<()> {
+    async fn check_replicas(&self, topic: &str) -> Result<()> {
         let replicas = self.ask(&format!("/replicas/{topic}")).await?;
         for partition in list(&replicas, "/partitions")? {
             let copies = list(partition, "/isr")?.len();
-            ensure!(copies == self.addresses.len(), "{copies} copies in step");
+            ensure!(copies == self.addresses.len(), "{copies} replicas in sync");
         }
         Ok(())
     }
 
     async fn ask(&self, target: &str) -> Result<Value> {
         let answer = self.connect().await?.get(target).await?;
-        serde_json::from_slice(&answer).context("understand the answer")
+        serde_json::from_slice(&answer).context("parse the response")
     }
 
-    /// Connects to the first node that runs.
+    /// Connects to the first running node.
     async fn connect(&self) -> Result<Connection> {
         let nodes = self.processes.iter().zip(&self.addresses);
         let mut running = nodes.filter(|(process, _)| !process.is_killed());
@@ -173,7 +173,7 @@ impl Cluster {
     }
 }
 
-/// `hark serve` without the user's settings.
+/// Builds a `hark serve` command without the user's `HARK_*` environment variables.
 fn serve(program: &Path, data: &Path) -> Command {
     let mut command = Command::new(program);
     command.args(["serve", "--log-level", "warn", "--data"]);

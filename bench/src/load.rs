@@ -1,4 +1,4 @@
-//! The loads. Each publisher is a task with a connection of its own.
+//! The workloads. Each publisher is a task with its own connection.
 
 use std::time::{Duration, Instant};
 
@@ -11,18 +11,16 @@ use crate::message::Messages;
 use crate::plan::Load;
 use crate::system::{Reader, Writer};
 
-/// Between two deliveries.
+/// Pause between messages under the `delivery` load.
 const PAUSE: Duration = Duration::from_millis(2);
-/// How long a delivery may take.
-const DELIVERY_MAX: Duration = Duration::from_secs(30);
-/// How long a publisher waits for an acknowledgement while a node is dead, before it sends the message again.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How long it waits after a refusal.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for one attempt under the `crash` load.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay before retrying a failed publish.
 const BACK_OFF: Duration = Duration::from_millis(10);
-/// How long it tries.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Total time allowed for retrying one message.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How many publishers a load has.
 pub(crate) const fn publishers(load: Load) -> usize {
     match load {
         Load::Batches => 16,
@@ -31,7 +29,7 @@ pub(crate) const fn publishers(load: Load) -> usize {
     }
 }
 
-/// Lets every writer publish until the clock ends; what each has done, in their order.
+/// Runs all writers until the clock ends. Returns their tallies in the same order.
 pub(crate) async fn publish(
     load: Load,
     writers: Vec<Writer>,
@@ -51,7 +49,7 @@ pub(crate) async fn publish(
                 Load::Singles | Load::Beside | Load::Delivery => {
                     singles(writer, messages, clock).await
                 }
-                Load::Crash => stubborn(writer, messages, clock).await,
+                Load::Crash => singles_with_retries(writer, messages, clock).await,
             };
             done.map(|tally| (index, tally))
         });
@@ -64,7 +62,7 @@ pub(crate) async fn publish(
     Ok(done.into_iter().map(|(_, tally)| tally).collect())
 }
 
-/// Waits for the acknowledgement of each message.
+/// Publishes one message at a time.
 async fn singles(mut writer: Writer, mut messages: Messages, clock: Clock) -> Result<Tally> {
     let mut tally = Tally::new(clock)?;
     while !clock.is_over() {
@@ -76,17 +74,21 @@ async fn singles(mut writer: Writer, mut messages: Messages, clock: Clock) -> Re
     Ok(tally)
 }
 
-/// The same, and sends each message until it is acknowledged.
-async fn stubborn(mut writer: Writer, mut messages: Messages, clock: Clock) -> Result<Tally> {
+/// Publishes one message at a time, retrying each until it is acknowledged.
+async fn singles_with_retries(
+    mut writer: Writer,
+    mut messages: Messages,
+    clock: Clock,
+) -> Result<Tally> {
     let mut tally = Tally::new(clock)?;
     while !clock.is_over() {
         let message = messages.make();
         let sent = Instant::now();
         loop {
-            match timeout(ANSWER_MAX, writer.publish(message.clone())).await {
+            match timeout(REQUEST_TIMEOUT, writer.publish(message.clone())).await {
                 Ok(Ok(())) => break,
-                Ok(Err(error)) if sent.elapsed() > PATIENCE => return Err(error),
-                Err(_) if sent.elapsed() > PATIENCE => bail!("no acknowledgement"),
+                Ok(Err(error)) if sent.elapsed() > RETRY_TIMEOUT => return Err(error),
+                Err(_) if sent.elapsed() > RETRY_TIMEOUT => bail!("no acknowledgement"),
                 Ok(Err(_)) => sleep(BACK_OFF).await,
                 Err(_) => {}
             }
@@ -97,7 +99,7 @@ async fn stubborn(mut writer: Writer, mut messages: Messages, clock: Clock) -> R
     Ok(tally)
 }
 
-/// Publishes one message at a time and measures until the reader has it.
+/// Publishes one message at a time and measures the latency until the reader receives it.
 pub(crate) async fn deliver(
     mut writer: Writer,
     mut reader: Reader,
@@ -114,7 +116,7 @@ pub(crate) async fn deliver(
             Ok((number, sent.elapsed()))
         };
         let both = async { tokio::try_join!(writer.publish(message), delivered) };
-        let ((), (number, took)) = timeout(DELIVERY_MAX, both)
+        let ((), (number, took)) = timeout(DELIVERY_TIMEOUT, both)
             .await
             .context("a message was not delivered")??;
         ensure!(number == tally.total, "message {number} is out of order");

@@ -1,4 +1,4 @@
-//! One run: a fresh system, its load, and a count of what it stored.
+//! Runs one workload on a newly started system and verifies the stored message count.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -15,48 +15,48 @@ use crate::process::processor_time;
 use crate::system::{Programs, Start, System, until};
 use crate::{beside, load};
 
-/// How long a reader waits for messages that may be lost.
-const READ_MAX: Duration = Duration::from_secs(10);
+/// Time after which a reader treats the remaining messages as lost.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What one run gave.
+/// The results of one run.
 #[derive(Debug)]
 pub(crate) struct Sample {
     pub messages_per_second: f64,
-    /// Processor time of all servers for each message, in microseconds.
+    /// CPU time of all servers per message, in microseconds.
     pub servers_us: f64,
-    /// The same of this program.
+    /// CPU time of this program per message, in microseconds.
     pub client_us: f64,
-    /// Microseconds from sending to the acknowledgement, or to the delivery.
+    /// Acknowledgement or delivery latencies, in microseconds.
     pub times: Histogram<u64>,
-    /// Bytes per second that another publisher reached meanwhile, where there is one.
+    /// The background publisher's achieved bytes per second, if there is one.
     pub beside: Option<f64>,
     pub crash: Option<Crash>,
 }
 
-/// What the death of a leader did.
+/// The effects of killing the leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Crash {
     /// The longest time without any acknowledgement.
     pub silence: Duration,
-    /// Acknowledged messages that are not there afterwards.
+    /// Number of acknowledged messages missing afterwards.
     pub lost: usize,
 }
 
-/// Processor time that was used while the clock ran.
+/// CPU time used by the servers and the client.
 #[derive(Debug, Clone, Copy)]
-struct Used {
+struct CpuTime {
     servers: Duration,
     client: Duration,
 }
 
-/// Starts the system, loads it, and ends it.
+/// Starts the system, runs the workload and stops the system.
 pub(crate) async fn run(
     run: &Run,
     programs: &Programs,
     dir: &Path,
     length: Duration,
 ) -> Result<Sample> {
-    let scratch = TempDir::new_in(dir).context("make a directory for the data")?;
+    let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
     let mut system = System::start(run, programs, scratch.path()).await?;
     let mut writers = Vec::new();
     for index in 0..load::publishers(run.load) {
@@ -104,8 +104,8 @@ pub(crate) async fn run(
     sample(tallies, others, used, crash, length)
 }
 
-/// Reads the processor time when the clock begins and ends, and may kill the leader half-way.
-async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<Used> {
+/// Measures CPU time over the window. With `kills`, also kills the leader halfway through.
+async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<CpuTime> {
     sleep_until(clock.begins.into()).await;
     let before = used(system)?;
     if kills {
@@ -114,14 +114,14 @@ async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<Used> {
     }
     sleep_until(clock.ends.into()).await;
     let after = used(system)?;
-    Ok(Used {
+    Ok(CpuTime {
         servers: after.servers.saturating_sub(before.servers),
         client: after.client.saturating_sub(before.client),
     })
 }
 
-fn used(system: &System) -> Result<Used> {
-    Ok(Used {
+fn used(system: &System) -> Result<CpuTime> {
+    Ok(CpuTime {
         servers: system.processor_time()?,
         client: processor_time("self")?,
     })
@@ -135,13 +135,13 @@ fn longest_silence(tallies: &[Tally]) -> Duration {
     pauses.max().unwrap_or_default()
 }
 
-/// Reads everything, and counts the acknowledged messages that are missing.
+/// Reads all messages and counts the acknowledged ones that are missing.
 async fn lost(system: &System, tallies: &[Tally]) -> Result<usize> {
     let stored = until("count the messages", async || system.stored().await).await?;
     let mut reader = system.reader(Start::Earliest).await?;
     let mut found = HashSet::new();
     for _ in 0..stored {
-        let Ok(number) = timeout(READ_MAX, reader.next()).await else {
+        let Ok(number) = timeout(READ_TIMEOUT, reader.next()).await else {
             break;
         };
         found.insert(number?);
@@ -154,15 +154,15 @@ async fn lost(system: &System, tallies: &[Tally]) -> Result<usize> {
     Ok(published.filter(|number| !found.contains(number)).count())
 }
 
-/// Of the publishers that are measured, and of those beside them.
+/// Combines the tallies of the measured publishers and of the background publishers (`others`).
 fn sample(
     tallies: &[Tally],
     others: &[Tally],
-    used: Used,
+    used: CpuTime,
     crash: Option<Crash>,
     length: Duration,
 ) -> Result<Sample> {
-    let mut times = Histogram::new(3).context("make a histogram")?;
+    let mut times = Histogram::new(3).context("create a histogram")?;
     for tally in tallies {
         times.add(&tally.times).context("add times")?;
     }

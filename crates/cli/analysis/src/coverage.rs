@@ -1,11 +1,11 @@
-//! Finds the parts of the runs that the logs cannot vouch for.
+//! Finds the parts of the runs that cannot be checked from the logs.
 
 use crate::Ranges;
 use crate::tables::grouped;
 use crate::tally::{Id, Receiver, Tally, add};
 
 impl Tally {
-    /// Returns one clause for each kind of thing that was not checked.
+    /// Returns one phrase for each kind of unchecked item.
     pub(crate) fn unchecked(&self) -> Vec<String> {
         let (receivers, senders) = (self.receivers.len(), self.senders.len());
         let clauses = [
@@ -32,7 +32,7 @@ impl Tally {
             .collect()
     }
 
-    /// Counts receivers that lack messages and never stopped: they may only have been behind.
+    /// Counts receivers that lack messages but have no `Stopped` event. They may merely have been lagging.
     fn unfinished_receivers(&self) -> u64 {
         let is_unfinished = |(id, receiver): &(&Id, &Receiver)| {
             let mut senders = self.senders_in_topic_of(**id);
@@ -52,10 +52,14 @@ impl Tally {
     fn unread_messages(&self) -> u64 {
         let mut unread = 0;
         for (id, sender) in &self.senders {
-            let heard = Vec::from_iter(self.receivers.values().filter_map(|it| it.heard.get(id)));
+            let by_sender = Vec::from_iter(
+                self.receivers
+                    .values()
+                    .filter_map(|it| it.by_sender.get(id)),
+            );
             for (partition, series) in &sender.series {
                 let mut read = Ranges::default();
-                let numbers = heard.iter().filter_map(|it| it.numbers.get(partition));
+                let numbers = by_sender.iter().filter_map(|it| it.numbers.get(partition));
                 for run in numbers.flat_map(Ranges::runs) {
                     read.insert(run.start..run.end.min(series.end));
                 }
@@ -66,8 +70,8 @@ impl Tally {
     }
 
     fn deliveries_without_sender(&self) -> u64 {
-        let heard = self.receivers.values().flat_map(|it| &it.heard);
-        let unknown = heard.filter(|(sender, _)| !self.senders.contains_key(sender));
+        let by_sender = self.receivers.values().flat_map(|it| &it.by_sender);
+        let unknown = by_sender.filter(|(sender, _)| !self.senders.contains_key(sender));
         let numbers = unknown.flat_map(|(_, it)| it.numbers.values());
         numbers.map(Ranges::count).fold(0, u64::saturating_add)
     }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::Ranges;
 use crate::event::Duty;
-use crate::tally::{Heard, Id, Receiver, Tally, add};
+use crate::tally::{Id, ReceivedFromSender, Receiver, Tally, add};
 
 /// The result for one sender and one receiver.
 #[derive(Debug, Default, Serialize)]
@@ -14,15 +14,16 @@ pub(crate) struct Delivery {
     pub sender: String,
     pub receiver: String,
     pub correct: bool,
-    /// Different messages.
+    /// Number of distinct messages.
     pub received: u64,
     pub missing: u64,
     pub duplicated: u64,
     pub reordered: u64,
-    /// Received messages that the sender's complete log does not have.
+    /// Received messages that are absent from the sender's complete log.
     pub never_sent: u64,
     pub first_missing: Option<Number>,
-    /// Whether the logs say that the receiver had to get certain messages, or has got all. Otherwise only gaps show.
+    /// True if the logs show which messages the receiver had to get, or that it got all. Otherwise only gaps can be
+    /// detected.
     pub is_checked: bool,
 }
 
@@ -33,12 +34,12 @@ pub(crate) struct Number {
 }
 
 impl Tally {
-    /// Returns the results of all pairs in which messages were due or received.
+    /// Returns a result for each sender and receiver pair with expected or received messages.
     pub(crate) fn deliveries(&self) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         for (id, receiver) in &self.receivers {
-            let heard = receiver.heard.keys().copied();
-            let senders = BTreeSet::from_iter(self.senders_in_topic_of(*id).chain(heard));
+            let by_sender = receiver.by_sender.keys().copied();
+            let senders = BTreeSet::from_iter(self.senders_in_topic_of(*id).chain(by_sender));
             let all = senders
                 .into_iter()
                 .map(|it| self.delivery(it, *id, receiver));
@@ -57,7 +58,7 @@ impl Tally {
     pub(crate) fn has_received_all(&self, receiver: &Receiver, sender: Id) -> bool {
         let has = |partition, end| {
             let numbers = receiver
-                .heard
+                .by_sender
                 .get(&sender)
                 .and_then(|it| it.numbers.get(&partition));
             numbers.map_or(0, |it| it.first_missing(0)) >= end
@@ -71,8 +72,8 @@ impl Tally {
     }
 
     fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
-        let (nothing, none) = (Heard::default(), Ranges::default());
-        let heard = receiver.heard.get(&sender).unwrap_or(&nothing);
+        let (nothing, none) = (ReceivedFromSender::default(), Ranges::default());
+        let from_sender = receiver.by_sender.get(&sender).unwrap_or(&nothing);
         let all_series = self.senders.get(&sender).map(|it| &it.series);
         let has_acknowledged = self
             .senders
@@ -82,26 +83,30 @@ impl Tally {
         let mut delivery = Delivery {
             sender: self.name(sender, "sender", ""),
             receiver: self.name(id, "receiver", &receiver.name),
-            duplicated: heard.duplicated,
-            reordered: heard.reordered,
+            duplicated: from_sender.duplicated,
+            reordered: from_sender.reordered,
             is_checked: has_acknowledged && self.has_received_all(receiver, sender),
             ..Delivery::default()
         };
         let partitions = all_series.into_iter().flat_map(|it| it.keys());
-        for &partition in BTreeSet::from_iter(partitions.chain(heard.numbers.keys())) {
+        for &partition in BTreeSet::from_iter(partitions.chain(from_sender.numbers.keys())) {
             let series = all_series.and_then(|it| it.get(&partition));
-            let received = heard.numbers.get(&partition).unwrap_or(&none);
+            let received = from_sender.numbers.get(&partition).unwrap_or(&none);
             let made = series.map_or(0, |it| it.end.saturating_add(it.unacknowledged));
             let numbers = received.below(if is_log_complete { made } else { u64::MAX });
             add(&mut delivery.received, received.count());
             add(&mut delivery.never_sent, received.count() - numbers.count());
 
-            let owed = series.and_then(|it| receiver.owed(it, sender.0 == id.0));
-            let owed = owed.filter(|it| !it.is_empty());
-            delivery.is_checked |= owed.is_some();
-            // Messages between two received ones are owed too, and all before them if the receiver began at the first.
+            let expected_range =
+                series.and_then(|it| receiver.expected_range(it, sender.0 == id.0));
+            let expected_range = expected_range.filter(|it| !it.is_empty());
+            delivery.is_checked |= expected_range.is_some();
+            // Also expect every number between two received ones, and from 0 if the receiver read from the beginning.
             let beginning = (receiver.duty == Duty::All).then_some(0..0);
-            let spans = owed.into_iter().chain(numbers.span()).chain(beginning);
+            let spans = expected_range
+                .into_iter()
+                .chain(numbers.span())
+                .chain(beginning);
             let Some(all) = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {
                 continue;
             };
@@ -111,7 +116,7 @@ impl Tally {
             let first = (missing > 0).then_some(Number { partition, number });
             delivery.first_missing = delivery.first_missing.or(first);
         }
-        let is_in_order = heard.duplicated == 0 && heard.reordered == 0;
+        let is_in_order = from_sender.duplicated == 0 && from_sender.reordered == 0;
         delivery.correct = delivery.missing == 0
             && delivery.never_sent == 0
             && (is_in_order || receiver.duty == Duty::Group);

@@ -5,7 +5,7 @@ use super::event::{Acknowledged, Duty, Event, FORMAT, Received, Receiver, Start,
 use super::*;
 
 const SECOND: u64 = 1_000_000;
-/// When the first run begins.
+/// Start time of the first run.
 const T: u64 = 1_800_000_000 * SECOND;
 
 fn start(run: u32, topic: &str) -> Event {
@@ -28,7 +28,7 @@ fn receiver(duty: Duty, second: u64) -> Event {
     })
 }
 
-/// Ten messages, sent in this second, and acknowledged after `wait`.
+/// Returns a batch of ten messages, sent at `second` and acknowledged after `wait`.
 fn batch(second: u64, wait: u64) -> Event {
     Event::Acknowledged(Acknowledged {
         at: T + second * SECOND + wait,
@@ -43,7 +43,7 @@ fn batch(second: u64, wait: u64) -> Event {
     })
 }
 
-/// Run 1 sends the numbers 0 to 99 in ten seconds, and ends.
+/// Returns the log of run 1, which sends the numbers 0 to 99 in ten seconds and ends.
 fn sending() -> Vec<Event> {
     let end = Event::End {
         at: T + 10 * SECOND,
@@ -92,20 +92,20 @@ fn report(logs: &[&[Event]]) -> Report {
     tally.report()
 }
 
-/// The verdict, and how many are missing, duplicated and reordered.
+/// Returns the verdict and the counts of missing, duplicated and reordered messages.
 fn judged(report: &Report) -> (Verdict, [u64; 3]) {
     let first = report.deliveries.first();
     let counts = first.map(|it| [it.missing, it.duplicated, it.reordered]);
     (report.verdict, counts.unwrap_or_default())
 }
 
-/// Log, first number, and one past the last.
-type Came = &'static [(u32, u64, u64)];
+/// Received ranges, as (log, first number, exclusive end).
+type ReceivedRanges = &'static [(u32, u64, u64)];
 
 #[test]
-fn each_way_to_go_wrong_is_found_and_counted() {
+fn each_kind_of_error_is_counted() {
     use Verdict::{Correct, Wrong};
-    let cases: [(Duty, Came, _); 11] = [
+    let cases: [(Duty, ReceivedRanges, _); 11] = [
         (Duty::Own, &[(0, 0, 40), (0, 40, 100)], (Correct, [0, 0, 0])),
         (Duty::Own, &[], (Wrong, [100, 0, 0])),
         (Duty::Own, &[(0, 3, 100)], (Wrong, [3, 0, 0])),
@@ -115,7 +115,7 @@ fn each_way_to_go_wrong_is_found_and_counted() {
         (Duty::Own, &[(0, 10, 100), (0, 0, 12)], (Wrong, [0, 2, 10])),
         // The numbers before a message that was never sent are not missing.
         (Duty::Own, &[(0, 0, 100), (0, 120, 121)], (Wrong, [0, 0, 0])),
-        // The logs of a gossiped topic have no order between them.
+        // Order is not guaranteed across the origin logs of a gossip topic.
         (Duty::Own, &[(1, 50, 100), (0, 0, 50)], (Correct, [0, 0, 0])),
         (
             Duty::Group,
@@ -133,10 +133,10 @@ fn each_way_to_go_wrong_is_found_and_counted() {
 }
 
 #[test]
-fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
+fn a_receiver_of_another_run_must_get_messages_sent_while_it_read() {
     use Verdict::{Correct, Partial, Unchecked, Wrong};
-    // Topic, duty, when it began and stopped, what came.
-    let cases: [(_, _, _, _, Came, _); 11] = [
+    // Topic, duty, start second, stop second, received ranges, expected result.
+    let cases: [(_, _, _, _, ReceivedRanges, _); 11] = [
         ("t", Duty::New, 3, Some(8), &[(0, 30, 80)], (Partial, 0)),
         ("t", Duty::New, 3, Some(8), &[(0, 45, 60)], (Wrong, 15)),
         ("t", Duty::All, 3, Some(20), &[(0, 30, 100)], (Wrong, 30)),
@@ -144,10 +144,10 @@ fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
         ("t", Duty::New, 30, Some(31), &[], (Unchecked, 0)),
         ("other", Duty::All, 0, Some(20), &[], (Unchecked, 0)),
         ("t", Duty::All, 9, Some(10), &[(0, 0, 80)], (Wrong, 20)),
-        // Too short a time to say what it is owed.
+        // The receiver ran too briefly for any message to be expected.
         ("t", Duty::New, 9, Some(10), &[(0, 0, 100)], (Correct, 0)),
         ("t", Duty::All, 0, Some(0), &[(0, 5, 9)], (Wrong, 5)),
-        // It was killed, perhaps while it was behind.
+        // The receiver was killed and may have been lagging.
         ("t", Duty::All, 0, None, &[(0, 0, 20)], (Unchecked, 0)),
         (
             "t",
@@ -169,8 +169,8 @@ fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
     }
 }
 
-/// The log of a receiver that reads the whole topic.
-fn reading(run: u32, came: Came, end: Option<u64>) -> Vec<Event> {
+/// Returns the log of a receiver that reads the whole topic.
+fn reading(run: u32, came: ReceivedRanges, end: Option<u64>) -> Vec<Event> {
     let events = came.iter().map(received).chain(end.map(stopped));
     let beginning = [start(run, "t"), receiver(Duty::All, 0)];
     beginning.into_iter().chain(events).collect()
@@ -188,9 +188,9 @@ fn only_what_was_checked_is_called_correct() {
         partition: 0,
         count: 10,
     });
-    let mut with_stranger = whole();
-    with_stranger.push(received(&(0, 0, 5)));
-    if let Some(Event::Received(messages)) = with_stranger.last_mut() {
+    let mut with_unknown_sender = whole();
+    with_unknown_sender.push(received(&(0, 0, 5)));
+    if let Some(Event::Received(messages)) = with_unknown_sender.last_mut() {
         messages.run = 9;
     }
     let unread = vec![start(3, "other"), batch(0, 1), Event::End { at: T }];
@@ -201,7 +201,7 @@ fn only_what_was_checked_is_called_correct() {
         vec![sending(), whole(), reading(3, &[(0, 0, 50)], None)],
         vec![sending(), whole(), reading(3, &[], None)],
         vec![sending(), whole(), unread],
-        vec![sending(), with_stranger],
+        vec![sending(), with_unknown_sender],
         vec![killed_sender(), too_many()],
         vec![sending(), too_many()],
         vec![vec![start(1, "t"), Event::End { at: T }], whole()],
@@ -237,7 +237,7 @@ fn the_rate_counts_only_the_time_in_which_senders_were_active() {
 }
 
 #[test]
-fn times_without_service_count_once_and_belong_to_the_fault_before() {
+fn outages_count_once_and_belong_to_the_preceding_fault() {
     let fault = |second, what: &str| Event::Fault {
         at: T + second * SECOND,
         what: what.to_owned(),

@@ -1,12 +1,11 @@
-//! `hark bench`: Hark beside the limits of this machine, measured in the same run.
+//! `hark bench`: benchmarks Hark against this machine's hardware limits.
 //!
-//! Every run first measures what disk and memory can do, and prints each result beside that. Data
-//! goes into a fresh directory that is removed at the end.
+//! Every run first measures disk and memory speed as a baseline for its results. Data goes into a temporary directory
+//! that is removed at the end.
 
 mod cluster;
 mod connection;
 mod consume;
-mod copies;
 mod failover;
 mod grow;
 mod http;
@@ -17,6 +16,7 @@ mod machine;
 mod nodes;
 mod partitions;
 mod produce;
+mod replicas;
 mod report;
 mod scratch;
 mod start;
@@ -35,11 +35,10 @@ use terminal::stop::StopSignal;
 use terminal::units::{Size, Span};
 
 use self::machine::Limits;
+pub(crate) use self::report::LatencyHistogram;
 use self::report::Report;
-pub(crate) use self::report::Times;
 use self::scratch::Scratch;
 
-/// Options of every measurement.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
     /// Directory on the disk to measure; the data is deleted at the end.
@@ -54,32 +53,30 @@ pub struct BenchArgs {
     /// Write the results to this file too, as JSON.
     #[arg(long, global = true, env = "HARK_BENCH_JSON", value_name = "FILE")]
     json: Option<PathBuf>,
-    /// How long each limit of the machine is measured.
+    /// Duration of each baseline measurement of the machine.
     #[arg(
         long,
         global = true,
         env = "HARK_BENCH_LIMITS_FOR",
         value_name = "DURATION",
         default_value = "2s",
-        value_parser = some_time
+        value_parser = nonzero_duration
     )]
     limits_for: Span,
-    /// What to measure.
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
-/// The measurements.
 #[derive(Debug, Subcommand)]
-enum What {
-    /// This machine: synced writes of 1 MiB and 4 KiB, and a plain memory copy.
+enum Benchmark {
+    /// Measure only the baseline: synced writes of 1 MiB and 4 KiB, and a memory copy.
     Disk,
     /// Produce in process: 1 KB records in 64 KB batches, many in flight, each synced before its
     /// acknowledgement.
     Produce(produce::ProduceArgs),
     /// Publish NDJSON over HTTP.
     Http(http::HttpArgs),
-    /// Read old records, and new ones as they are written.
+    /// Read flushed records and the tail of the log, in process.
     Consume(consume::ConsumeArgs),
     /// Publish single messages over one HTTP connection, each on disk before the next.
     Latency(latency::LatencyArgs),
@@ -89,7 +86,7 @@ enum What {
     Idle(idle::IdleArgs),
     /// Start a node on a large log, after a clean stop and after a kill.
     Start(start::StartArgs),
-    /// Start clusters on this machine, make topics, kill nodes, and measure idle nodes.
+    /// Start local clusters and measure startup, topic creation, failure detection and idle cost.
     Cluster(cluster::ClusterArgs),
     /// Publish while the leader of a partition is killed, paused or stopped.
     Failover(failover::FailoverArgs),
@@ -99,32 +96,31 @@ enum What {
     All,
 }
 
-/// What every measurement works with.
+/// State shared by all benchmarks of one run.
 #[derive(Debug)]
 struct Session {
     dir: PathBuf,
     limits: Limits,
     report: Report,
-    /// The server named on the command line, for those measurements that can use one.
+    /// The `--server` argument, for benchmarks that can target an existing server.
     server: Option<UrlText>,
 }
 
-/// Measures and reports.
 pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     if cfg!(debug_assertions) {
         note("warning: this is a debug build; its numbers mean nothing (use --release)");
     }
     if let Some(path) = &args.json {
-        check_place(path)?;
+        check_parent_exists(path)?;
     }
-    // Made before the runtime and so removed after it, when nothing writes any more.
+    // Declared before the runtime so that it is dropped after it, when no task can write to it any more.
     let scratch = Scratch::outer(&args.dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .while_doing("start the runtime")?;
     let report = runtime.block_on(async {
-        // Its nodes and their data go with it, whichever signal ends it.
+        // Handle signals here, so that dropping the benchmark kills its nodes and deletes their data.
         let mut stop = StopSignal::new()?;
         tokio::select! {
             report = measure(&args, scratch.path(), settings) => report,
@@ -141,8 +137,8 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     Ok(())
 }
 
-/// Refuses a file for the results whose directory does not exist, before anything is measured.
-fn check_place(file: &Path) -> Outcome {
+/// Fails early if the results file's directory does not exist.
+fn check_parent_exists(file: &Path) -> Outcome {
     match file.parent() {
         Some(parent) if parent != Path::new("") && !parent.is_dir() => Err(Failure::config(
             format!("--json {}: no such directory", file.display()),
@@ -160,18 +156,18 @@ async fn measure(args: &BenchArgs, dir: &Path, settings: &Settings) -> Outcome<R
         server: settings.server_on_command_line.clone(),
     };
     match &args.what {
-        What::Disk => {}
-        What::Produce(args) => produce::run(&mut session, args).await?,
-        What::Http(args) => http::run(&mut session, args).await?,
-        What::Consume(args) => consume::run(&mut session, args).await?,
-        What::Latency(args) => latency::run(&mut session, args).await?,
-        What::Partitions(args) => partitions::run(&mut session, args).await?,
-        What::Idle(args) => idle::run(&mut session, args).await?,
-        What::Start(args) => start::run(&mut session, args).await?,
-        What::Cluster(args) => cluster::run(&mut session, args).await?,
-        What::Failover(args) => failover::run(&mut session, args).await?,
-        What::Grow(args) => grow::run(&mut session, args).await?,
-        What::All => all(&mut session).await?,
+        Benchmark::Disk => {}
+        Benchmark::Produce(args) => produce::run(&mut session, args).await?,
+        Benchmark::Http(args) => http::run(&mut session, args).await?,
+        Benchmark::Consume(args) => consume::run(&mut session, args).await?,
+        Benchmark::Latency(args) => latency::run(&mut session, args).await?,
+        Benchmark::Partitions(args) => partitions::run(&mut session, args).await?,
+        Benchmark::Idle(args) => idle::run(&mut session, args).await?,
+        Benchmark::Start(args) => start::run(&mut session, args).await?,
+        Benchmark::Cluster(args) => cluster::run(&mut session, args).await?,
+        Benchmark::Failover(args) => failover::run(&mut session, args).await?,
+        Benchmark::Grow(args) => grow::run(&mut session, args).await?,
+        Benchmark::All => all(&mut session).await?,
     }
     Ok(session.report)
 }
@@ -189,7 +185,7 @@ async fn all(session: &mut Session) -> Outcome {
     grow::run(session, &defaults()?).await
 }
 
-/// The arguments of a measurement as they are when none is given.
+/// Returns a benchmark's default arguments.
 fn defaults<A: Args>() -> Outcome<A> {
     let command = A::augment_args(clap::Command::new("defaults").no_binary_name(true));
     let matches = command.try_get_matches_from(std::iter::empty::<&str>());
@@ -198,7 +194,6 @@ fn defaults<A: Args>() -> Outcome<A> {
         .while_doing("read the defaults")
 }
 
-/// Reads a count of things that there must be.
 fn at_least_one<T>() -> RangedU64ValueParser<T>
 where
     T: TryFrom<u64> + Clone + Send + Sync + 'static,
@@ -206,34 +201,31 @@ where
     RangedU64ValueParser::new().range(1..)
 }
 
-/// Reads a size that is not zero.
-fn some_bytes(text: &str) -> Result<Size, String> {
+fn nonzero_size(text: &str) -> Result<Size, String> {
     match text.parse()? {
         Size(0) => Err("there is nothing to measure in 0 bytes".to_owned()),
         size => Ok(size),
     }
 }
 
-/// Reads a time that is not zero.
-fn some_time(text: &str) -> Result<Span, String> {
+fn nonzero_duration(text: &str) -> Result<Span, String> {
     match text.parse()? {
         Span(Duration::ZERO) => Err("nothing can be measured in no time".to_owned()),
         time => Ok(time),
     }
 }
 
-/// Bytes per second, as people read them.
+/// Formats a rate with a unit.
 fn rate(bytes_per_second: f64) -> String {
     format!("{}/s", Size(bytes_per_second as u64))
 }
 
-/// A bar over bytes, drawn only for a person.
+/// Creates a progress bar that counts bytes. It is drawn only on a terminal.
 fn byte_bar(what: &str, bytes: u64) -> indicatif::ProgressBar {
     let template = "{msg:12} {wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
     bar(template, what, bytes)
 }
 
-/// A bar over things.
 fn count_bar(what: &str, count: u64) -> indicatif::ProgressBar {
     bar("{msg:12} {wide_bar} {pos}/{len} {eta}", what, count)
 }

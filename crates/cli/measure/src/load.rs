@@ -1,9 +1,9 @@
-//! `hark load`: sends numbered messages to a topic from several senders, receives them, and tells how that went.
+//! `hark load`: publishes numbered messages from several senders, reads them back and reports the results.
 //!
 //! ```text
 //! senders ─► topic ─► receivers
 //!    └────► events ◄──────┘
-//!              └─► the log, and the same report as `hark analyze` makes of it
+//!              └─► the log, and the same report as `hark analyze`
 //! ```
 
 mod options;
@@ -28,15 +28,14 @@ pub use self::options::LoadArgs;
 use self::receiver::Receiver;
 use crate::analyze;
 use crate::traffic::log::Log;
-use crate::traffic::message::{Series, Shape};
+use crate::traffic::message::{MessageTemplate, Series};
 use crate::traffic::nodes::{self, Node};
 use crate::traffic::progress::Bar;
 use crate::traffic::{Traffic, random, sender};
 
-/// How long the cluster has to create the topic.
-const START_PATIENCE: Duration = Duration::from_secs(15);
+/// Time allowed for creating the topic.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// One run.
 #[derive(Debug)]
 struct Run {
     args: LoadArgs,
@@ -46,11 +45,10 @@ struct Run {
     /// One past the last acknowledged number of each series.
     ends: RefCell<BTreeMap<Series, u64>>,
     acknowledged: Cell<u64>,
-    /// By all receivers together.
+    /// Total over all receivers.
     received: Cell<u64>,
 }
 
-/// Sends, receives and reports.
 pub fn run(args: LoadArgs, settings: &Settings) -> Outcome {
     args.check()?;
     with_client(settings, |context| load(args, context))
@@ -68,9 +66,9 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     };
     if let Err(failure) = &outcome {
         let what = format!("the run has failed: {failure}");
-        run.tell(&Event::Problem { what });
+        run.emit(&Event::Problem { what });
     }
-    run.tell(&Event::End {
+    run.emit(&Event::End {
         at: run.traffic.now(),
     });
     let logged = run.log.into_inner().finish();
@@ -87,7 +85,7 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     }
 }
 
-/// Where messages go in and come out. A user who may not see the nodes uses the server that is named.
+/// Returns the nodes to send and receive through. Falls back to `--server` if the user may not list the nodes.
 async fn routes(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
     let named = nodes::named(client);
     if named.len() > 1 || no_spread {
@@ -102,7 +100,7 @@ async fn routes(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
 impl Run {
     async fn begin(args: LoadArgs, log: Log, client: &Client) -> Outcome<Self> {
         let retry = Retry {
-            time: START_PATIENCE,
+            time: CREATE_TIMEOUT,
             is_asked_for: false,
         };
         let partitions = match args.senders {
@@ -114,7 +112,7 @@ impl Run {
                     .partitions
             }
         };
-        let mut shape = Shape::new(random(), partitions, args.size()?);
+        let mut shape = MessageTemplate::new(random(), partitions, args.size()?);
         shape.key.clone_from(&args.key);
         shape.text = args.message.clone().unwrap_or_default();
         let duration = args.duration.map(|span| span.0);
@@ -132,11 +130,12 @@ impl Run {
             acknowledged: Cell::new(0),
             received: Cell::new(0),
         };
-        run.tell(&run.traffic.start("load", run.args.setup()?));
+        run.emit(&run.traffic.start("load", run.args.setup()?));
         Ok(run)
     }
 
-    /// Receivers take their places first, at the other end of the list of nodes. They also check a run whose senders fail.
+    /// Fixes the receivers' start positions, then runs senders and receivers. Receivers are assigned nodes from the end
+    /// of the list, and still finish their checks if a sender fails.
     async fn send_and_receive(&self, nodes: &[Node]) -> Outcome {
         let turn = |id: u32| {
             nodes
@@ -162,12 +161,12 @@ impl Run {
     async fn send(&self, id: u32, nodes: &[Node]) -> Outcome {
         let (node, client) = nodes::beginning_at(nodes, id as usize)?;
         let node = node.name.clone();
-        self.tell(&Event::Sender { sender: id, node });
+        self.emit(&Event::Sender { sender: id, node });
         let share = self.args.share(id);
-        sender::send(&self.traffic, id, share, &client, &|event| self.tell(event)).await
+        sender::send(&self.traffic, id, share, &client, &|event| self.emit(event)).await
     }
 
-    fn tell(&self, event: &Event) {
+    fn emit(&self, event: &Event) {
         self.log.borrow_mut().write(event);
         let taken = self.tally.borrow_mut().take(event);
         debug_assert!(taken.is_ok(), "a run begins once, and with its start");

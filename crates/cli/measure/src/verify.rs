@@ -1,12 +1,11 @@
-//! `hark verify`: writes messages, reads them back, and tells what became of each.
+//! `hark verify`: writes messages, reads them back and checks every one.
 //!
 //! ```text
-//! writers ─► topic ─► readers that follow, one through each node, and a group ─► check
-//!               └───► at the end everything once more, through each node ─► check
+//! writers ─► topic ─► live readers, one per node, and a consumer group ─► check
+//!               └───► a final full read through each node ─► check
 //! ```
 //!
-//! What was acknowledged must be there once, in order and in the partition of its key, whatever happens
-//! to the nodes meanwhile.
+//! Every acknowledged message must appear exactly once, in order and in its key's partition, despite node failures.
 
 mod check;
 mod faults;
@@ -31,19 +30,18 @@ use terminal::stop::StopSignal;
 use terminal::text::counted;
 use tokio::time::Instant;
 
-use self::check::Check;
+use self::check::ReadChecker;
 use self::faults::Plan;
-use self::findings::Reading;
+use self::findings::ReaderKind;
 pub use self::options::VerifyArgs;
 use self::report::{Layout, Report};
 use self::run::{Run, State};
 use crate::traffic::log::Log;
-use crate::traffic::message::{Shape, checked_size};
+use crate::traffic::message::{MessageTemplate, checked_size};
 use crate::traffic::nodes::{self, Node};
 use crate::traffic::progress::Bar;
 use crate::traffic::{Traffic, random, sender};
 
-/// Writes, reads and reports.
 pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
     args.check()?;
     let seed = args.seed.unwrap_or_else(any_seed);
@@ -59,12 +57,12 @@ pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
     with_client(&settings, |context| verify(args, plan, context))
 }
 
-/// For a person who chose none; short enough to type.
+/// Returns a random seed that is short enough to type.
 pub(crate) fn any_seed() -> u64 {
     random().into()
 }
 
-/// Makes the topic, lets all happen, and removes it again.
+/// Creates the topic, runs the test, prints the report and cleans up.
 async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> Outcome {
     let nodes = nodes::find(&context.client).await?;
     let log = Log::create(args.log.as_deref())?;
@@ -95,7 +93,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     context.out.flush()?;
     logged?;
     match report.ok {
-        // The report has told it.
+        // The report already says that the run was interrupted.
         true if report.interrupted => Err(Failure::new(Exit::Interrupted, "")),
         true => Ok(()),
         false => Err(Failure::failed(report.verdict())),
@@ -103,7 +101,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
 }
 
 fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
-    let shape = Shape::new(
+    let shape = MessageTemplate::new(
         random(),
         args.partitions_to_choose(),
         checked_size(args.size, "")?,
@@ -122,11 +120,11 @@ fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
         "{senders}, messages of {}, {} per second",
         args.size, args.rate
     );
-    run.tell(&run.traffic.start("verify", setup));
+    run.emit(&run.traffic.start("verify", setup));
     Ok(run)
 }
 
-/// Closes the log. It also gets what only this command can find.
+/// Closes the log, adding the run's own verdict for problems that `hark analyze` cannot detect.
 fn end(run: Run, outcome: &Outcome<Report>) -> Outcome {
     let problem = match outcome {
         Ok(report) => (!report.ok).then(|| format!("the run itself found {}", report.verdict())),
@@ -134,9 +132,9 @@ fn end(run: Run, outcome: &Outcome<Report>) -> Outcome {
         Err(failure) => Some(format!("the run has failed: {failure}")),
     };
     if let Some(what) = problem {
-        run.tell(&Event::Problem { what });
+        run.emit(&Event::Problem { what });
     }
-    run.tell(&Event::End {
+    run.emit(&Event::End {
         at: run.traffic.now(),
     });
     run.log.into_inner().finish()
@@ -164,7 +162,7 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
         partitions: args.partitions_to_choose(),
         is_gossiped: args.is_gossiped(),
         replication_factor: match args.is_gossiped() {
-            // Every node keeps it.
+            // Every node is a reader, and so holds a replica.
             true => u16::try_from(nodes.len()).unwrap_or(u16::MAX),
             false => topic.replication_factor,
         },
@@ -175,7 +173,9 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
 }
 
 fn strange_name(error: model::TopicNameError) -> Failure {
-    Failure::failed(format!("the server made a topic of another name: {error}"))
+    Failure::failed(format!(
+        "the server returned an invalid topic name: {error}"
+    ))
 }
 
 async fn write_and_read(
@@ -196,10 +196,14 @@ async fn write_and_read(
             None => Ok(()),
         }
     };
-    let along = checks(run, Reading::Along, nodes.iter().map(|it| it.name.clone()));
+    let along = checks(
+        run,
+        ReaderKind::Live,
+        nodes.iter().map(|it| it.name.clone()),
+    );
     let group = checks(
         run,
-        Reading::Group,
+        ReaderKind::Group,
         (args.members > 0).then(|| "group".to_owned()),
     );
     let followers = along.iter().enumerate();
@@ -226,7 +230,7 @@ async fn write_and_read(
 
     let again = checks(
         run,
-        Reading::AtEnd,
+        ReaderKind::AtEnd,
         nodes.iter().map(|it| format!("{}, again", it.name)),
     );
     let readers = nodes.iter().zip(&again);
@@ -239,29 +243,29 @@ async fn write_and_read(
 async fn write(run: &Run, id: u32, nodes: &[Node]) -> Outcome {
     let (node, client) = nodes::beginning_at(nodes, id as usize)?;
     let node = node.name.clone();
-    run.tell(&Event::Sender { sender: id, node });
+    run.emit(&Event::Sender { sender: id, node });
     sender::send(&run.traffic, id, u64::MAX, &client, &|event| {
-        run.tell(event);
+        run.emit(event);
     })
     .await
 }
 
-/// One for each of the readers with these names.
+/// Creates a checker for each named reader and logs the reader.
 fn checks(
     run: &Run,
-    reading: Reading,
+    reading: ReaderKind,
     names: impl IntoIterator<Item = String>,
-) -> Vec<RefCell<Check>> {
+) -> Vec<RefCell<ReadChecker>> {
     let new = |name| {
-        let mut check = Check::new(&run.traffic.shape, reading);
+        let mut check = ReadChecker::new(&run.traffic.shape, reading);
         check.receiver = run.receivers.replace(run.receivers.get() + 1);
-        run.tell(&Event::Receiver(Receiver {
+        run.emit(&Event::Receiver(Receiver {
             at: run.traffic.now(),
             receiver: check.receiver,
             name,
             duty: match reading {
-                Reading::Group => Duty::Group,
-                Reading::Along | Reading::AtEnd => Duty::Own,
+                ReaderKind::Group => Duty::Group,
+                ReaderKind::Live | ReaderKind::AtEnd => Duty::Own,
             },
         }));
         RefCell::new(match run.is_gossiped {

@@ -1,45 +1,44 @@
-//! Bits rot: S3 for every kind of byte on the disk.
+//! Checks S3 under bit rot, in every kind of file.
 //!
-//! One bit is turned over in a copy of a good disk. Then either the start is refused, and turning
-//! the bit back makes everything good again; or the store opens, and every read gives the exact
-//! records or says where they are damaged. Never wrong bytes, never fewer records without a word.
+//! One bit is flipped in a copy of a healthy disk. Either the store refuses to open, and opens intact once the bit is
+//! restored, or it opens and every read returns exact records or reports the damaged range. Wrong bytes and silent loss
+//! are violations.
 
 use model::Rng;
 use seglog::{ReadError, StoreError};
 use simdisk::{Crash, SimDisk};
 
-use crate::check::recovery::{self, Found, FoundPartition, end_of};
+use crate::check::recovery::{self, PartitionContents, StoreContents, end_of};
 use crate::check::{S3, Violation, ensure};
 use crate::driver::Driver;
 use crate::engine::{self, Log};
 use crate::plan::{self, Step};
 
-/// Bytes at the front of every file whose every bit is tried: headers and tables are there.
+/// Length of each file's prefix in which every byte gets a flip, because it holds headers and tables.
 const FRONT_BYTES: u64 = 128;
 
-/// What was tried, and how it ended.
+/// Outcomes of the bit flips.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FlipReport {
-    /// Bits turned over.
     pub flips: u64,
-    /// Starts refused.
+    /// Flips after which the store refused to open.
     pub refused: u64,
-    /// Stores that told of damaged records.
-    pub told: u64,
-    /// Stores to which the bit meant nothing.
+    /// Flips that a read reported as damage.
+    pub reported: u64,
+    /// Flips with no effect.
     pub harmless: u64,
 }
 
-/// Which disks bits are turned over on.
+/// The state of the store before the flip.
 #[derive(Debug, Clone, Copy)]
 enum State {
-    /// Closed in good order.
+    /// Closed cleanly.
     Closed,
-    /// The process was killed after its idle mark, records still in the journal.
+    /// Killed after writing the idle mark, with records still in the journal.
     Killed,
 }
 
-/// Bits of every file in the disk that `steps` steps of `seed` leave; `per_page` of each 4 KiB.
+/// Runs `steps` workload steps, then flips bits in every file, including `per_page` random bits per 4 KiB.
 pub fn explore(seed: u64, steps: usize, per_page: u64) -> Result<FlipReport, Violation> {
     let mut report = FlipReport::default();
     for state in [State::Closed, State::Killed] {
@@ -56,7 +55,7 @@ pub fn explore(seed: u64, steps: usize, per_page: u64) -> Result<FlipReport, Vio
     Ok(report)
 }
 
-/// A disk as the workload leaves it.
+/// Runs the workload and returns the resulting disk.
 fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
     let mut driver = Driver::new(seed)?;
     for step in plan::steps(seed, steps) {
@@ -84,12 +83,12 @@ fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
     Ok(driver.disk.crash(Crash::KeepAll, seed))
 }
 
-fn baseline(disk: &SimDisk) -> Result<Found, Violation> {
-    let (_, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(&engine::copy(disk))?;
+fn baseline(disk: &SimDisk) -> Result<StoreContents, Violation> {
+    let (_, found) = recovery::s3_torn_tail_is_truncated(&engine::copy(disk))?;
     Ok(found)
 }
 
-/// Every byte at the front, then some of every page.
+/// Returns the (byte, bit) positions to flip: every byte of the prefix and a sample of each page.
 fn targets(seed: u64, len: u64, per_page: u64) -> Vec<(u64, u8)> {
     let mut rng = Rng::new(seed ^ len);
     let mut targets: Vec<(u64, u8)> = (0..len.min(FRONT_BYTES))
@@ -109,14 +108,14 @@ fn flip(
     path: &str,
     byte: u64,
     bit: u8,
-    expected: &Found,
+    expected: &StoreContents,
     report: &mut FlipReport,
 ) -> Result<(), Violation> {
     let flipped = engine::copy(disk);
     flipped.flip_bit(path, byte, bit);
     report.flips += 1;
     match engine::open(&flipped) {
-        Ok(log) if s3_damage_is_told_never_served(&log, expected)? => report.told += 1,
+        Ok(log) if s3_damage_is_reported_never_served(&log, expected)? => report.reported += 1,
         Ok(_) => report.harmless += 1,
         Err(error) => {
             s3_a_refused_start_changes_nothing(&flipped, &error, expected, || {
@@ -128,10 +127,10 @@ fn flip(
     Ok(())
 }
 
-/// S3: what is read is exact, and what cannot be read is named. Gives whether anything was.
-pub(crate) fn s3_damage_is_told_never_served(
+/// Checks S3: every read returns exact records or reports damage. Returns whether any damage was reported.
+pub(crate) fn s3_damage_is_reported_never_served(
     log: &Log,
-    expected: &Found,
+    expected: &StoreContents,
 ) -> Result<bool, Violation> {
     let ids: Vec<_> = expected
         .partitions
@@ -141,20 +140,23 @@ pub(crate) fn s3_damage_is_told_never_served(
     ensure(log.partitions() == ids, S3, || {
         format!("partitions are {:?}", log.partitions())
     })?;
-    let mut told = false;
+    let mut reported = false;
     for partition in &expected.partitions {
-        told |= reads_are_exact_or_damaged(log, partition)?;
+        reported |= reads_are_exact_or_damaged(log, partition)?;
     }
-    Ok(told)
+    Ok(reported)
 }
 
-fn reads_are_exact_or_damaged(log: &Log, expected: &FoundPartition) -> Result<bool, Violation> {
+fn reads_are_exact_or_damaged(log: &Log, expected: &PartitionContents) -> Result<bool, Violation> {
     let id = expected.id;
     let bounds = log.bounds(id).map_err(|error| Violation::new(S3, error))?;
     ensure(bounds == expected.bounds, S3, || {
-        format!("{id}: {bounds:?} without a word, was {:?}", expected.bounds)
+        format!(
+            "{id}: {bounds:?} with no error reported, was {:?}",
+            expected.bounds
+        )
     })?;
-    let (mut at, mut told) = (bounds.start, false);
+    let (mut at, mut reported) = (bounds.start, false);
     while at < bounds.end {
         match log.read(id, at, 3_000) {
             Ok(batches) => {
@@ -174,20 +176,20 @@ fn reads_are_exact_or_damaged(log: &Log, expected: &FoundPartition) -> Result<bo
                 ensure(sane, S3, || {
                     format!("{id} at {at}: damaged {from}..{resume_at}")
                 })?;
-                told = true;
+                reported = true;
                 at = resume_at;
             }
             Err(error) => return Err(Violation::new(S3, format!("{id} at {at}: {error}"))),
         }
     }
-    Ok(told)
+    Ok(reported)
 }
 
-/// S3: a start that is refused because of damage leaves the disk as it was: repaired, all is there.
+/// Checks S3: a failed open leaves the disk unchanged, so all records are readable after `repair`.
 fn s3_a_refused_start_changes_nothing(
     disk: &SimDisk,
     error: &StoreError,
-    expected: &Found,
+    expected: &StoreContents,
     repair: impl FnOnce(),
 ) -> Result<(), Violation> {
     let honest = matches!(error, StoreError::Damaged(_) | StoreError::Format(_));
@@ -195,7 +197,7 @@ fn s3_a_refused_start_changes_nothing(
         format!("refused for the wrong reason: {error}")
     })?;
     repair();
-    let (_, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(disk)
+    let (_, found) = recovery::s3_torn_tail_is_truncated(disk)
         .map_err(|violation| violation.at(format!("after repairing \"{error}\"")))?;
     ensure(found == *expected, S3, || {
         format!("\"{error}\", and then something is missing")

@@ -1,4 +1,4 @@
-//! How long publishers wait when the leader of a partition is gone.
+//! Benchmarks the publish outage after a partition leader fails.
 
 use std::time::Instant;
 
@@ -7,18 +7,17 @@ use harness::Signal;
 use terminal::exit::{Failure, Outcome};
 
 use super::connection::{Connection, request};
-use super::copies::{Led, PATIENCE, whole};
 use super::nodes;
-use super::report::Times;
+use super::replicas::{PartitionLeader, WAIT_TIMEOUT, wait_in_sync};
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 use super::{Session, count_bar};
 
 const TOPIC: &str = "failover";
 
-/// Options of `hark bench failover`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct FailoverArgs {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(
         long,
         env = "HARK_BENCH_FAILOVER_NODES",
@@ -36,45 +35,44 @@ pub(super) struct FailoverArgs {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     rounds: u32,
-    /// How the leader fails.
+    /// Kind of leader failure.
     #[arg(
         long,
         env = "HARK_BENCH_FAILOVER_BY",
         value_name = "HOW",
         default_value = "kill"
     )]
-    by: By,
+    by: FailureMode,
 }
 
-/// How a leader goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum By {
+enum FailureMode {
     /// Its process is killed.
     Kill,
-    /// Its process is paused, but its machine answers.
+    /// Its process is paused with SIGSTOP; its machine stays reachable.
     Pause,
     /// It is stopped with SIGTERM.
     Stop,
 }
 
-/// Measures from the moment at which the leader of a partition goes to the acknowledgement of a message that is sent
-/// then to another node. In every second round that leader is the controller too, if it leads any partition.
+/// Measures the time from a leader's failure until a publish through another node is acknowledged. Even rounds prefer a
+/// leader that is also the controller.
 pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
     cluster.up().await?;
     nodes::create_topic(cluster.any()?, TOPIC, args.nodes.into()).await?;
     let mut waits = Waits {
-        all: Times::new(),
-        of_controller: Times::new(),
+        all: LatencyHistogram::new(),
+        of_controller: LatencyHistogram::new(),
         refused: 0,
     };
     let bar = count_bar("failover", u64::from(args.rounds));
     for round in 0..args.rounds {
         let controller = cluster.agreed().await?;
-        let partitions = whole(cluster.any()?, TOPIC, cluster.nodes.len()).await?;
-        let wanted = |led: &&Led| (led.leader == controller) == (round % 2 == 0);
-        let Some(Led { partition, leader }) = partitions
+        let partitions = wait_in_sync(cluster.any()?, TOPIC, cluster.nodes.len()).await?;
+        let wanted = |led: &&PartitionLeader| (led.leader == controller) == (round % 2 == 0);
+        let Some(PartitionLeader { partition, leader }) = partitions
             .iter()
             .find(wanted)
             .or_else(|| partitions.first())
@@ -87,14 +85,16 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
         publish(&mut connection, partition).await?;
         let gone = Instant::now();
         match args.by {
-            By::Kill => cluster.node(leader).kill(),
-            By::Pause => cluster.node(leader).signal(Signal::STOP)?,
-            By::Stop => cluster.node(leader).signal(Signal::TERM)?,
+            FailureMode::Kill => cluster.node(leader).kill(),
+            FailureMode::Pause => cluster.node(leader).signal(Signal::STOP)?,
+            FailureMode::Stop => cluster.node(leader).signal(Signal::TERM)?,
         }
         while publish(&mut connection, partition).await.is_err() {
             waits.refused += 1;
-            if gone.elapsed() > PATIENCE {
-                return Err(Failure::failed("nothing is taken any more"));
+            if gone.elapsed() > WAIT_TIMEOUT {
+                return Err(Failure::failed(
+                    "publishing did not recover after the leader failed",
+                ));
             }
             connection = Connection::open(other).await?;
         }
@@ -113,22 +113,22 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     Ok(())
 }
 
-/// How long publishers waited.
+/// Outage durations.
 #[derive(Debug)]
 struct Waits {
-    all: Times,
-    /// Those in which the leader was the controller too.
-    of_controller: Times,
-    /// Messages that were not taken meanwhile.
+    all: LatencyHistogram,
+    /// The rounds in which the leader was also the controller.
+    of_controller: LatencyHistogram,
+    /// Number of publishes that failed during outages.
     refused: u32,
 }
 
 impl Waits {
     fn report(&self, session: &mut Session, args: &FailoverArgs) {
         let how = match args.by {
-            By::Kill => "killed",
-            By::Pause => "paused",
-            By::Stop => "stopped",
+            FailureMode::Kill => "killed",
+            FailureMode::Pause => "paused",
+            FailureMode::Stop => "stopped",
         };
         let beside = format!("until the next acknowledgement, {} nodes", args.nodes);
         let kinds = [

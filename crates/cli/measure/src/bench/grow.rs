@@ -1,4 +1,4 @@
-//! One node becomes a cluster, and its topics gain their copies.
+//! Benchmarks growing one node into a cluster, which replicates its existing topics.
 
 use std::time::Instant;
 
@@ -7,23 +7,22 @@ use harness::Cluster;
 use terminal::exit::Outcome;
 use terminal::units::Size;
 
-use super::cluster::make_topics;
+use super::cluster::create_topics;
 use super::connection::{Connection, request};
-use super::copies::whole;
 use super::http::{Flood, publish};
 use super::nodes;
-use super::report::Times;
+use super::replicas::wait_in_sync;
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
-use super::{Session, count_bar, some_bytes};
+use super::{Session, count_bar, nonzero_size};
 
-/// Over which topics are made.
+/// Number of connections used to create topics.
 const CONNECTIONS: usize = 16;
 const TOPICS: &str = "grow";
 
-/// Options of `hark bench grow`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct GrowArgs {
-    /// How many nodes there are in the end.
+    /// Final number of nodes.
     #[arg(
         long,
         env = "HARK_BENCH_GROW_NODES",
@@ -32,7 +31,7 @@ pub(super) struct GrowArgs {
         value_parser = clap::value_parser!(u16).range(2..=64)
     )]
     nodes: u16,
-    /// How many topics the first node holds.
+    /// Number of topics on the first node.
     #[arg(
         long,
         env = "HARK_BENCH_GROW_TOPICS",
@@ -41,26 +40,25 @@ pub(super) struct GrowArgs {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     topics: u32,
-    /// How much is in them, all together.
+    /// Total size of the topics.
     #[arg(
         long,
         env = "HARK_BENCH_GROW_BYTES",
         value_name = "SIZE",
         default_value = "1GB",
-        value_parser = some_bytes
+        value_parser = nonzero_size
     )]
     bytes: Size,
 }
 
-/// Measures from the start of the other nodes until every topic has all its copies in sync, while messages are
-/// published to the first node.
+/// Measures the time from starting the new nodes until all replicas are in sync, while publishing to the first node.
 pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
     cluster.node(0).options(["--bootstrap"]);
     cluster.node(0).up().await?;
     let first = cluster.any()?.http;
-    make_topics(vec![first; CONNECTIONS], TOPICS, args.topics).await?;
+    create_topics(vec![first; CONNECTIONS], TOPICS, args.topics).await?;
     for topic in 0..args.topics {
         let flood = Flood {
             topic: &name(topic),
@@ -71,14 +69,14 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     }
 
     let mut writes = Writes {
-        times: Times::new(),
+        times: LatencyHistogram::new(),
         refused: 0,
     };
     let started = Instant::now();
     cluster.start()?;
     tokio::select! {
-        grown = all_whole(&cluster, args.topics) => grown?,
-        stopped = writes.go_on(first, args.topics) => stopped?,
+        grown = wait_all_in_sync(&cluster, args.topics) => grown?,
+        stopped = writes.publish_forever(first, args.topics) => stopped?,
     }
     let (count, topics) = (args.nodes, args.topics);
     let what = format!("1 node becomes {count}: until {topics} topics have all copies in sync");
@@ -94,27 +92,27 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     Ok(())
 }
 
-async fn all_whole(cluster: &Cluster, topics: u32) -> Outcome {
+async fn wait_all_in_sync(cluster: &Cluster, topics: u32) -> Outcome {
     cluster.agreed().await?;
     let bar = count_bar("topics", u64::from(topics));
     for topic in 0..topics {
-        whole(cluster.any()?, &name(topic), cluster.nodes.len()).await?;
+        wait_in_sync(cluster.any()?, &name(topic), cluster.nodes.len()).await?;
         bar.inc(1);
     }
     bar.finish_and_clear();
     Ok(())
 }
 
-/// One message after the other.
+/// Results of the publishes during replication.
 #[derive(Debug)]
 struct Writes {
-    times: Times,
+    times: LatencyHistogram,
     refused: u64,
 }
 
 impl Writes {
-    /// To the topics in turn, without end.
-    async fn go_on(&mut self, address: std::net::SocketAddr, topics: u32) -> Outcome {
+    /// Publishes one message at a time, round-robin over the topics, forever.
+    async fn publish_forever(&mut self, address: std::net::SocketAddr, topics: u32) -> Outcome {
         let mut connection = Connection::open(address).await?;
         for topic in (0..topics).cycle() {
             let target = format!("/topics/{}/records", name(topic));
@@ -130,7 +128,7 @@ impl Writes {
     }
 }
 
-/// Of the topic with this number, as [`make_topics`] names it.
+/// Returns the name that [`create_topics`] gives to this topic number.
 fn name(topic: u32) -> String {
     format!("{TOPICS}-{topic}")
 }

@@ -1,4 +1,4 @@
-//! Many idle long polls on one node, and one publish that wakes them all.
+//! Benchmarks many idle long polls on one node, and waking them all with one publish.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -10,19 +10,18 @@ use tokio::sync::{mpsc, watch};
 
 use super::connection::{Connection, request};
 use super::nodes;
-use super::report::Times;
+use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
-/// Polls that connect at the same time, so that the node's accept queue is not overrun.
+/// Limit on concurrent connection attempts, so that the node's accept queue does not overflow.
 const CONNECTING_AT_ONCE: usize = 200;
-/// How long until all polls wait.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Time allowed for all polls to start waiting, and for each to wake.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Options of `hark bench idle`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct IdleArgs {
-    /// How many long polls.
+    /// Number of long polls.
     #[arg(
         long,
         env = "HARK_BENCH_IDLE_COUNT",
@@ -31,7 +30,7 @@ pub(super) struct IdleArgs {
         value_parser = at_least_one::<u32>()
     )]
     count: u32,
-    /// How many publishes, each to all of them.
+    /// Number of publishes; each wakes all polls.
     #[arg(
         long,
         env = "HARK_BENCH_IDLE_ROUNDS",
@@ -42,13 +41,12 @@ pub(super) struct IdleArgs {
     rounds: u32,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     check_files(args.count)?;
     let scratch = Scratch::new(&session.dir)?;
     let node = nodes::single(scratch.path()).await?;
     nodes::create_topic(&node, "idle", 1).await?;
-    // One poll and one publish, so that what is made on first use is there before it is counted.
+    // Publish once first, so that lazily allocated memory is not attributed to the polls.
     let mut publisher = Connection::open(node.http).await?;
     wake(&mut publisher).await?;
     let before = nodes::resident_bytes(&node)?;
@@ -63,19 +61,19 @@ pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     let beside = format!("{} before", terminal::units::Size(before));
     session.report.bytes(&name, each, beside);
 
-    let mut times = Times::new();
+    let mut times = LatencyHistogram::new();
     for _ in 0..args.rounds {
         wait_until_all_wait(&node, args.count).await?;
         let started = Instant::now();
         wake(&mut publisher).await?;
         for _ in 0..args.count {
-            let arrival = tokio::time::timeout(PATIENCE, arrivals.recv()).await;
+            let arrival = tokio::time::timeout(WAIT_TIMEOUT, arrivals.recv()).await;
             let at: Instant = arrival
                 .while_doing("wake every poll")?
                 .ok_or_else(|| Failure::failed("a poll failed"))?;
             times.note(at.saturating_duration_since(started));
         }
-        // The pollers hold `rounds`, so somebody listens.
+        // Cannot fail: the pollers hold receivers.
         let _ = round.send(());
     }
     pollers.iter().for_each(tokio::task::JoinHandle::abort);
@@ -118,8 +116,8 @@ async fn connect_all(
     Ok(pollers)
 }
 
-/// Polls once a round. The next poll begins when all have their answer: else the polls of those who
-/// were served first would compete with the answers of those who were not, on the same processors.
+/// Polls once per round. The next round starts only after all pollers have a response, so that new polls do not compete
+/// for CPU with pending responses.
 async fn poll_rounds(
     connection: &mut Connection,
     arrived: &mpsc::UnboundedSender<Instant>,
@@ -146,15 +144,17 @@ async fn wake(publisher: &mut Connection) -> Outcome {
 async fn wait_until_all_wait(node: &Node, count: u32) -> Outcome {
     let started = Instant::now();
     while node.status().await?.counters.polls_waiting < u64::from(count) {
-        if started.elapsed() > PATIENCE {
-            return Err(Failure::failed("not all polls came to wait"));
+        if started.elapsed() > WAIT_TIMEOUT {
+            return Err(Failure::failed(
+                "timed out waiting for all polls to reach the node",
+            ));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(())
 }
 
-/// Both this process and the node, which inherits the limit, need a file for every poll.
+/// Raises the open file limit, which the node inherits. Both processes need one descriptor per poll.
 fn check_files(count: u32) -> Outcome {
     let wanted = u64::from(count) + 256;
     if node::open_files::raise_limit() >= wanted {

@@ -1,4 +1,4 @@
-//! Single publishes over one connection, alone or beside another client.
+//! Benchmarks single-message publish latency on one connection, optionally with background load.
 
 mod delivery;
 mod disk;
@@ -23,26 +23,25 @@ use self::delivery::Reader;
 use self::disk::DiskProbe;
 use self::neighbour::Neighbour;
 use self::publisher::{Publisher, lateness};
-use super::copies::whole;
 use super::machine::SmallWrites;
 use super::nodes;
-use super::report::{Report, Times};
+use super::replicas::wait_in_sync;
+use super::report::{LatencyHistogram, Report};
 use super::scratch::Scratch;
 use super::{Session, at_least_one};
 
-/// Not measured, beside those that are: the first ones find everything cold.
+/// Extra, unmeasured messages that warm up caches, as a percentage of `--count`.
 const WARM_UP_PERCENT: u32 = 10;
-/// Between two messages beside another client, unless set.
+/// Default interval between messages with `--beside`.
 const EVERY_BESIDE: Duration = Duration::from_millis(5);
-/// A client below this part of its rate is another load than was asked for.
+/// A client that achieves less than this fraction of its target rate triggers a warning.
 const RATE_MIN: f64 = 0.95;
 const TOPIC: &str = "latency";
 const OTHER_TOPIC: &str = "beside";
 
-/// Options of `hark bench latency`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct LatencyArgs {
-    /// How many messages of 1 KB.
+    /// Number of 1 KB messages.
     #[arg(
         long,
         env = "HARK_BENCH_LATENCY_COUNT",
@@ -55,7 +54,7 @@ pub(super) struct LatencyArgs {
     /// an earlier one waits is timed from when it was due.
     #[arg(long, env = "HARK_BENCH_LATENCY_EVERY", value_name = "DURATION")]
     every: Option<Span>,
-    /// Bytes per second that another client publishes to another topic meanwhile, such as 20MB.
+    /// Background load in bytes per second, such as 20MB, published to another topic.
     #[arg(
         long,
         env = "HARK_BENCH_LATENCY_BESIDE",
@@ -88,21 +87,20 @@ pub(super) struct LatencyArgs {
         default_value = "log"
     )]
     store: Engine,
-    /// Also measure how long each message takes to a reader.
+    /// Also measure the latency from publish to delivery.
     #[arg(long, env = "HARK_BENCH_LATENCY_DELIVERY", value_parser = clap::builder::BoolishValueParser::new())]
     delivery: bool,
 }
 
-/// Measures.
 pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let cluster = start(scratch.path(), args).await?;
-    let address = make_topic(&cluster, TOPIC, args.mode).await?;
+    let address = create_topic(&cluster, TOPIC, args.mode).await?;
     let mut publisher = Publisher::connect(address, TOPIC, args.every()).await?;
     let writes = SmallWrites::new(&session.dir)?;
     let mut neighbour = None;
     if args.beside.0 > 0 {
-        let address = make_topic(&cluster, OTHER_TOPIC, args.mode).await?;
+        let address = create_topic(&cluster, OTHER_TOPIC, args.mode).await?;
         neighbour = Some(Neighbour::start(address, OTHER_TOPIC, args.beside.0).await?);
     }
     publisher
@@ -124,12 +122,12 @@ pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     }
     let syncs = disk.stop()?;
     if let Some(neighbour) = neighbour {
-        tell_rate(&mut session.report, neighbour.stop().await?, args.beside);
+        report_rate(&mut session.report, neighbour.stop().await?, args.beside);
     }
-    tell(&mut session.report, "publish over HTTP", &times, &syncs);
+    report_latencies(&mut session.report, "publish over HTTP", &times, &syncs);
     if let Some(reader) = reader {
         let times = reader.times(&published).await?;
-        tell(&mut session.report, "publish to delivery", &times, &syncs);
+        report_latencies(&mut session.report, "publish to delivery", &times, &syncs);
     }
     Ok(())
 }
@@ -144,7 +142,6 @@ impl LatencyArgs {
     }
 }
 
-/// Starts the cluster, or the one node.
 async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Cluster> {
     let store = format!("--store={}", args.store.name());
     let mut cluster = nodes::cluster(dir, args.nodes)?;
@@ -155,8 +152,8 @@ async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Cluster> {
     Ok(cluster)
 }
 
-/// Makes a topic; where to publish to it. That is its leader, if it has one.
-async fn make_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<SocketAddr> {
+/// Creates a topic and returns the address to publish to: its leader, or any node for a gossip topic.
+async fn create_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<SocketAddr> {
     let node = cluster.any()?;
     if mode == ModeArg::Gossip {
         let target = format!("/admin/topics?name={name}&mode=gossip");
@@ -164,13 +161,13 @@ async fn make_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<Soc
         return Ok(node.http);
     }
     nodes::create_topic(node, name, 1).await?;
-    let partitions = whole(node, name, cluster.nodes.len()).await?;
+    let partitions = wait_in_sync(node, name, cluster.nodes.len()).await?;
     let leader = partitions.first().map_or(0, |partition| partition.leader);
     Ok(cluster.nth(leader)?.http)
 }
 
-/// What the other client did meanwhile, and whether that was the load that was asked for.
-fn tell_rate(report: &mut Report, rate: f64, wanted: Size) {
+/// Reports the background client's rate, and warns if it missed its target.
+fn report_rate(report: &mut Report, rate: f64, wanted: Size) {
     let share = rate / wanted.0 as f64;
     let mut beside = format!("{:.0} % of {}", 100.0 * share, super::rate(wanted.0 as f64));
     if share < RATE_MIN {
@@ -182,7 +179,12 @@ fn tell_rate(report: &mut Report, rate: f64, wanted: Size) {
     report.rate("another client, to another topic", rate, beside);
 }
 
-fn tell(report: &mut Report, what: &str, times: &Times, syncs: &Times) {
+fn report_latencies(
+    report: &mut Report,
+    what: &str,
+    times: &LatencyHistogram,
+    syncs: &LatencyHistogram,
+) {
     for (quantile, name) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9"), (1.0, "max")] {
         let (time, sync) = (times.quantile_ms(quantile), syncs.quantile_ms(quantile));
         let beside = format!("{:.2} x a 4 KiB sync meanwhile ({sync:.3} ms)", time / sync);

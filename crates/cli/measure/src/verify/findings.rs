@@ -1,76 +1,74 @@
-//! What was found wrong: each record once, however many readers came upon it.
+//! The problems found. Each record counts once, even if several readers report it.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-/// Records of one kind that are told apart; more are not counted.
+/// Maximum number of records counted per problem kind.
 const COUNTED_MAX: usize = 100_000;
-/// Records of one kind that are shown.
+/// Maximum number of records shown per problem kind.
 const EXAMPLES_MAX: usize = 10;
 
-/// What can be wrong with a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Problem {
-    /// It was acknowledged, or read before, and is not there.
+    /// The record was acknowledged or read earlier, but is missing.
     Lost,
-    /// It was acknowledged, and no member of the group was given it.
+    /// The record was acknowledged, but no group member received it.
     Skipped,
-    /// It is there twice, or was delivered twice.
+    /// The record was stored or delivered twice.
     Duplicated,
-    /// It came after a later one of the same writer in the same partition.
+    /// The record arrived after a later one from the same writer and partition.
     Reordered,
-    /// It is not in the partition of its key.
+    /// The record is not in its key's partition.
     Misplaced,
-    /// Some message of this writer and partition is not at the offset that its acknowledgement named.
+    /// Some record of this writer and partition is not at its acknowledged offset.
     Moved,
-    /// It is not what was written.
+    /// The record differs from the one written.
     Corrupted,
 }
 
-/// Which record, as far as that is known.
+/// The known coordinates of a record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Location {
     pub partition: u32,
-    /// Missing for one that is not there.
+    /// `None` for a missing record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub writer: Option<u32>,
-    /// Which of the writer's messages in this partition, from 0.
+    /// The sequence number within the writer and partition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
 }
 
-/// When a reader came upon it.
+/// The kind of reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
-    /// While the writers wrote.
-    Along,
-    /// The same as members of a group, which may be given a record more than once.
+pub(super) enum ReaderKind {
+    /// Follows the topic while the writers run.
+    Live,
+    /// Follows the topic as a group member, and so may see duplicates.
     Group,
-    /// From the beginning, after they had finished.
+    /// Rereads the topic after the writers have finished.
     AtEnd,
 }
 
-/// All that was found.
+/// The locations of each problem kind, each with a flag for whether the final read found it.
 #[derive(Debug, Default)]
 pub(super) struct Findings(BTreeMap<Problem, BTreeMap<Location, bool>>);
 
-/// A record to show.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Example {
     #[serde(flatten)]
     pub place: Location,
-    /// Whether it was found so at the end, too; otherwise only readers that followed met it.
+    /// Set if the final read found the problem. Otherwise only live readers saw it.
     pub at_end: bool,
 }
 
-/// How many records have a problem, and some of them.
+/// The number of records with one kind of problem, and some examples.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Found {
-    /// Up to 100,000.
+pub(super) struct ProblemSummary {
+    /// Capped at 100,000.
     pub count: usize,
     pub examples: Vec<Example>,
 }
@@ -100,27 +98,26 @@ impl Problem {
 }
 
 impl Findings {
-    /// Counts a problem; false once the count for its kind is at its limit.
-    pub(super) fn note(&mut self, problem: Problem, place: Location, reading: Reading) -> bool {
+    /// Records a problem. Returns false if its kind has reached the limit.
+    pub(super) fn note(&mut self, problem: Problem, place: Location, reading: ReaderKind) -> bool {
         let found = self.0.entry(problem).or_default();
         if found.len() >= COUNTED_MAX && !found.contains_key(&place) {
             return false;
         }
-        *found.entry(place).or_default() |= reading == Reading::AtEnd;
+        *found.entry(place).or_default() |= reading == ReaderKind::AtEnd;
         true
     }
 
-    /// How many there are of all kinds.
+    /// Returns the total over all kinds.
     pub(super) fn count(&self) -> usize {
         self.0.values().map(BTreeMap::len).sum()
     }
 
-    /// Those of one kind.
-    pub(super) fn of(&self, problem: Problem) -> Found {
+    pub(super) fn of(&self, problem: Problem) -> ProblemSummary {
         let found = self.0.get(&problem);
         let example = |(&place, &at_end): (&Location, &bool)| Example { place, at_end };
         let examples = found.into_iter().flatten().take(EXAMPLES_MAX).map(example);
-        Found {
+        ProblemSummary {
             count: found.map_or(0, BTreeMap::len),
             examples: examples.collect(),
         }
@@ -132,18 +129,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_counts_once_and_the_count_has_an_end() {
+    fn findings_are_deduplicated_and_capped() {
         let mut findings = Findings::default();
         let at = |offset| Location {
             offset: Some(offset),
             ..Location::default()
         };
-        for reading in [Reading::AtEnd, Reading::Along] {
+        for reading in [ReaderKind::AtEnd, ReaderKind::Live] {
             for offset in 0..20 {
                 assert!(findings.note(Problem::Lost, at(offset), reading));
             }
         }
-        findings.note(Problem::Corrupted, at(7), Reading::Along);
+        findings.note(Problem::Corrupted, at(7), ReaderKind::Live);
         assert_eq!(findings.count(), 21);
         let lost = findings.of(Problem::Lost);
         assert_eq!((lost.count, lost.examples.len()), (20, EXAMPLES_MAX));
@@ -153,7 +150,7 @@ mod tests {
 
         let offsets = 0..COUNTED_MAX as u64 + 5;
         let taken =
-            offsets.filter(|&offset| findings.note(Problem::Lost, at(offset), Reading::Along));
+            offsets.filter(|&offset| findings.note(Problem::Lost, at(offset), ReaderKind::Live));
         assert_eq!(taken.count(), COUNTED_MAX);
     }
 }

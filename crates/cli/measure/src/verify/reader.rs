@@ -1,4 +1,4 @@
-//! Readers: some follow while the writers write, and at the end each node gives everything once more.
+//! The readers: live ones that follow the writers, and a final full read through each node.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -9,59 +9,57 @@ use http_api::PollAnswer;
 use terminal::exit::Outcome;
 use tokio::time::Instant;
 
-use super::check::Check;
-use super::findings::Reading;
+use super::check::ReadChecker;
+use super::findings::ReaderKind;
 use super::run::Run;
 use crate::traffic::nodes::Node;
 use crate::traffic::receive::{self, PAUSE, POLL_WAIT, SILENCE_MAX};
 
-/// How long a reader that follows stays away from a node that has failed.
-const AWAY: Duration = Duration::from_secs(5);
+/// Time after a failover at which a reader tries its preferred node again.
+const FAILBACK_DELAY: Duration = Duration::from_secs(5);
 
-/// One reader and its place.
 struct Reader<'a> {
     run: &'a Run,
-    /// The nodes through which it reads; the first is its own.
+    /// The nodes to read through. The first is preferred.
     nodes: Vec<&'a Node>,
-    /// The one that is asked now, and since when.
+    /// Index of the node in use, selected at `since`.
     current: usize,
     since: Instant,
-    /// Its name in the group, if it is a member.
+    /// The consumer name, for a group member.
     consumer: Option<String>,
     cursor: Option<String>,
-    /// Members of a group share it.
-    check: &'a RefCell<Check>,
-    reading: Reading,
-    /// When there was something new.
+    /// Shared by all members of a group.
+    check: &'a RefCell<ReadChecker>,
+    reading: ReaderKind,
+    /// The last time that the reader made progress.
     moved: Instant,
 }
 
-/// Follows through the first of these nodes, and through the others while it is away, until all that was
-/// written has come.
-pub(super) async fn follow(run: &Run, nodes: Vec<&Node>, check: &RefCell<Check>) -> Outcome {
+/// Follows the topic until all written messages have arrived. Prefers the first node and fails over to the others.
+pub(super) async fn follow(run: &Run, nodes: Vec<&Node>, check: &RefCell<ReadChecker>) -> Outcome {
     Reader::new(run, nodes, check).read().await
 }
 
-/// The same as a member of the group that is named like the topic.
+/// Follows the topic as a member of the group named after the topic.
 pub(super) async fn follow_in_group(
     run: &Run,
     nodes: Vec<&Node>,
     consumer: String,
-    check: &RefCell<Check>,
+    check: &RefCell<ReadChecker>,
 ) -> Outcome {
     let mut reader = Reader::new(run, nodes, check);
     reader.consumer = Some(consumer);
     reader.read().await
 }
 
-/// Reads everything through one node.
-pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<Check>) -> Outcome {
+/// Reads the whole topic through one node.
+pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<ReadChecker>) -> Outcome {
     let reader = Reader::new(run, vec![node], check);
     reader.read().await
 }
 
 impl<'a> Reader<'a> {
-    fn new(run: &'a Run, nodes: Vec<&'a Node>, check: &'a RefCell<Check>) -> Self {
+    fn new(run: &'a Run, nodes: Vec<&'a Node>, check: &'a RefCell<ReadChecker>) -> Self {
         let now = Instant::now();
         Self {
             run,
@@ -81,7 +79,7 @@ impl<'a> Reader<'a> {
             match self.poll().await {
                 Ok(answer) => {
                     if self.take(answer) {
-                        self.run.tell(&Event::Stopped {
+                        self.run.emit(&Event::Stopped {
                             at: self.run.traffic.now(),
                             receiver: self.check.borrow().receiver,
                         });
@@ -94,7 +92,7 @@ impl<'a> Reader<'a> {
     }
 
     async fn poll(&mut self) -> Result<PollAnswer<'static>, CallError> {
-        if self.current != 0 && self.since.elapsed() >= AWAY {
+        if self.current != 0 && self.since.elapsed() >= FAILBACK_DELAY {
             self.turn_to(0);
         }
         let request = receive::poll(&self.run.traffic.topic, POLL_WAIT);
@@ -103,7 +101,7 @@ impl<'a> Reader<'a> {
             None => request.query("from", "earliest"),
         };
         let request = match &self.consumer {
-            // The cursor commits what the answer before it brought.
+            // Sending the cursor commits the previous response.
             Some(consumer) => request
                 .query("group", &self.run.traffic.topic)
                 .query("consumer", consumer),
@@ -115,25 +113,25 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Checks what came; whether that was all.
+    /// Checks a response. Returns whether the reader is finished.
     fn take(&mut self, answer: PollAnswer<'_>) -> bool {
         let mut state = self.run.state.borrow_mut();
         let mut check = self.check.borrow_mut();
         let now = self.run.traffic.now();
         let mut log = self.run.log.borrow_mut();
         if log.is_wanted() {
-            let is_timed = self.reading == Reading::Along;
+            let is_timed = self.reading == ReaderKind::Live;
             let events = receive::events(check.receiver, now, is_timed, &answer.records);
             events.iter().for_each(|event| log.write(event));
         }
         for record in &answer.records {
             let message = check.take(record, &mut state.findings);
             match self.reading {
-                Reading::AtEnd => state.counts.read_again += 1,
-                Reading::Group => state.counts.delivered_to_group += 1,
-                Reading::Along => state.counts.delivered += 1,
+                ReaderKind::AtEnd => state.counts.read_again += 1,
+                ReaderKind::Group => state.counts.delivered_to_group += 1,
+                ReaderKind::Live => state.counts.delivered += 1,
             }
-            if let (Some(message), Reading::Along) = (message, self.reading) {
+            if let (Some(message), ReaderKind::Live) = (message, self.reading) {
                 let time = Duration::from_micros(now.saturating_sub(message.micros));
                 state.delivered_after.note(time);
             }
@@ -158,7 +156,7 @@ impl<'a> Reader<'a> {
         self.run.traffic.written_at.get().is_some() && (has_reached || self.is_silent())
     }
 
-    /// Whether nothing new has come for too long, counted from when all was written.
+    /// Returns whether no record has arrived for `SILENCE_MAX` since the writers finished.
     fn is_silent(&mut self) -> bool {
         if self.run.traffic.written_at.get().is_none() {
             self.moved = Instant::now();
@@ -166,7 +164,7 @@ impl<'a> Reader<'a> {
         self.moved.elapsed() >= SILENCE_MAX
     }
 
-    /// Turns to the next node, for as long as there is hope.
+    /// Rejoins after a rebalance or fails over to the next node. Fails on a permanent error or after `SILENCE_MAX`.
     async fn recover(&mut self, error: CallError) -> Outcome {
         let has_moved = matches!(error.code(), Some("rebalanced" | "not_a_member"));
         if has_moved && self.cursor.take().is_some() {

@@ -1,4 +1,4 @@
-//! S2, S3 and S7: what a store holds after it was opened, against the history.
+//! Checks S2, S3 and S7 by comparing a recovered store with the history.
 
 use model::{Offset, PartitionId};
 use seglog::{Bounds, Disk, ReadError};
@@ -9,30 +9,29 @@ use super::{S2, S3, S7, Violation, ensure};
 use crate::engine::{self, Log};
 use crate::history::{Entry, History, Outcome, PartitionHistory, Presence};
 
-/// All that a store holds.
+/// The full contents of a store.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub(crate) partitions: Vec<FoundPartition>,
+pub(crate) struct StoreContents {
+    pub(crate) partitions: Vec<PartitionContents>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct FoundPartition {
+pub(crate) struct PartitionContents {
     pub(crate) id: PartitionId,
     pub(crate) bounds: Bounds,
     pub(crate) batches: Vec<Batch>,
 }
 
-impl Found {
-    /// Reads everything. S3: without rot on the disk nothing reads as damaged.
+impl StoreContents {
+    /// Reads every partition. A read error violates S3, because no corruption was injected.
     pub(crate) fn read(log: &Log) -> Result<Self, Violation> {
         let ids = log.partitions();
-        let partitions = ids.into_iter().map(|id| FoundPartition::read(log, id));
+        let partitions = ids.into_iter().map(|id| PartitionContents::read(log, id));
         Ok(Self {
             partitions: partitions.collect::<Result<_, _>>()?,
         })
     }
 
-    /// The bounds of every partition.
     pub(crate) fn bounds(&self) -> Vec<(PartitionId, Bounds)> {
         self.partitions
             .iter()
@@ -40,12 +39,12 @@ impl Found {
             .collect()
     }
 
-    fn get(&self, id: PartitionId) -> Option<&FoundPartition> {
+    fn get(&self, id: PartitionId) -> Option<&PartitionContents> {
         self.partitions.iter().find(|found| found.id == id)
     }
 }
 
-impl FoundPartition {
+impl PartitionContents {
     pub(crate) fn read(log: &Log, id: PartitionId) -> Result<Self, Violation> {
         let bounds = log
             .bounds(id)
@@ -75,16 +74,15 @@ fn unreadable(id: PartitionId, at: Offset, error: &ReadError) -> Violation {
     Violation::new(S3, format!("{id} at {at} cannot be read: {error}"))
 }
 
-/// One past the last offset of a batch.
+/// Returns the offset after the batch's last record.
 pub(crate) fn end_of(batch: &Batch) -> Offset {
     batch.header().last_offset.saturating_add(1)
 }
 
-/// S2: every partition that must exist does, none that must not; each holds a prefix of what was
-/// appended to it, with everything acked, byte for byte; and over all partitions no later append
-/// is there when an earlier one is missing.
+/// Checks S2. Created partitions exist and dropped partitions do not. Each partition holds a byte-exact prefix of its
+/// appends, including all acked ones. Across partitions, no append survives if an earlier append was lost.
 pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
-    found: &Found,
+    found: &StoreContents,
     history: &History,
 ) -> Result<(), Violation> {
     for partition in &history.partitions {
@@ -92,13 +90,13 @@ pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
             (Presence::Present, None) => {
                 return Err(Violation::new(
                     S2,
-                    format!("partition {} is lost", partition.id),
+                    format!("partition {} is missing after recovery", partition.id),
                 ));
             }
             (Presence::Gone, Some(_)) => {
                 return Err(Violation::new(
                     S2,
-                    format!("partition {} is back", partition.id),
+                    format!("dropped partition {} exists again", partition.id),
                 ));
             }
             (_, Some(found)) => holds_a_prefix(found, partition)?,
@@ -113,12 +111,15 @@ pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
     };
     let invented = found.partitions.iter().find(|found| !known(found.id));
     ensure(invented.is_none(), S2, || {
-        format!("partition {invented:?} was never made")
+        format!("partition {invented:?} was never created")
     })?;
     groups_come_in_order(found, history)
 }
 
-fn holds_a_prefix(found: &FoundPartition, partition: &PartitionHistory) -> Result<(), Violation> {
+fn holds_a_prefix(
+    found: &PartitionContents,
+    partition: &PartitionHistory,
+) -> Result<(), Violation> {
     let (id, bounds) = (found.id, found.bounds);
     let acked_end = partition.acked_end();
     ensure(bounds.end >= acked_end, S2, || {
@@ -139,7 +140,7 @@ fn holds_a_prefix(found: &FoundPartition, partition: &PartitionHistory) -> Resul
     holds_exactly(&found.batches, partition, bounds.start, bounds.end)
 }
 
-/// S2: batches read from `from` to `end` are the ones appended there, byte for byte.
+/// Checks S2: `batches`, read from `from` to `end`, equal the appended batches byte for byte.
 pub(crate) fn holds_exactly(
     batches: &[Batch],
     partition: &PartitionHistory,
@@ -166,8 +167,8 @@ pub(crate) fn holds_exactly(
     })
 }
 
-/// Groups are strictly serial, so what was not acked survives in the order of the appends.
-fn groups_come_in_order(found: &Found, history: &History) -> Result<(), Violation> {
+/// Checks that the surviving unacked appends are a prefix in append order, since group commits are serial.
+fn groups_come_in_order(found: &StoreContents, history: &History) -> Result<(), Violation> {
     let mut open: Vec<(u64, bool)> = Vec::new();
     for partition in &history.partitions {
         let Some(found) = found.get(partition.id) else {
@@ -186,20 +187,18 @@ fn groups_come_in_order(found: &Found, history: &History) -> Result<(), Violatio
     })
 }
 
-/// S3: a disk that only lost power opens, and nothing on it reads as damaged.
-pub(crate) fn s3_a_torn_tail_is_cut_without_complaint(
-    disk: &SimDisk,
-) -> Result<(Log, Found), Violation> {
+/// Checks S3: after a plain power cut the store opens and no read reports corruption.
+pub(crate) fn s3_torn_tail_is_truncated(disk: &SimDisk) -> Result<(Log, StoreContents), Violation> {
     let log = engine::open(disk)
         .map_err(|error| Violation::new(S3, format!("the store does not open: {error}")))?;
-    let found = Found::read(&log)?;
+    let found = StoreContents::read(&log)?;
     Ok((log, found))
 }
 
-/// S7: with every index file gone the store opens and reads the same, by offset and by time.
+/// Checks S7: with all index files deleted, the store opens and lookups by offset and time give the same results.
 pub(crate) fn s7_indexes_are_derivable(
     disk: &SimDisk,
-    expected: &Found,
+    expected: &StoreContents,
     by_time: &[Option<Offset>],
 ) -> Result<(), Violation> {
     let bare = engine::copy(disk);
@@ -213,7 +212,7 @@ pub(crate) fn s7_indexes_are_derivable(
     }
     let log = engine::open(&bare)
         .map_err(|error| Violation::new(S7, format!("without indexes: {error}")))?;
-    let found = Found::read(&log).map_err(|v| Violation::new(S7, v.detail))?;
+    let found = StoreContents::read(&log).map_err(|v| Violation::new(S7, v.detail))?;
     ensure(found == *expected, S7, || {
         "reads differ without indexes".to_owned()
     })?;
@@ -223,8 +222,11 @@ pub(crate) fn s7_indexes_are_derivable(
     })
 }
 
-/// What a look-up of every batch's own time gives, and of one past the last.
-pub(crate) fn find_times(log: &Log, found: &Found) -> Result<Vec<Option<Offset>>, Violation> {
+/// Looks up the timestamp of every third batch, checks the offsets found and returns them.
+pub(crate) fn find_times(
+    log: &Log,
+    found: &StoreContents,
+) -> Result<Vec<Option<Offset>>, Violation> {
     let mut answers = Vec::new();
     for partition in &found.partitions {
         for batch in partition.batches.iter().step_by(3) {

@@ -1,52 +1,52 @@
-//! The two clocks of a machine, neither of which need be right.
+//! A machine's monotonic clock and wall clock, with drift and jumps.
 
 use std::time::Duration;
 
 use control::Timings;
 use model::{Instant, Timestamp};
 
-/// When everything begins, in civil time.
+/// Wall-clock time at the start of a simulation.
 const EPOCH_MS: i64 = 1_800_000_000_000;
-/// Parts of the true pace that a pace is given in.
+/// Denominator of a clock rate: drift is given in thousandths.
 const PARTS: u64 = 1000;
 
-/// The clocks of a machine, as they are off just now.
+/// A machine's current clock errors, relative to true simulated time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Clocks {
-    /// By how many thousandths the monotonic clock is fast.
-    pace: i64,
-    /// How far it has leapt ahead, in all.
-    leapt: Duration,
-    /// How far the civil clock is off, in milliseconds.
-    civil_off: i64,
+    /// Drift of the monotonic clock in thousandths. Positive means fast.
+    drift: i64,
+    /// Sum of the monotonic clock's forward jumps.
+    jumped: Duration,
+    /// Offset of the wall clock, in milliseconds.
+    wall_offset_ms: i64,
 }
 
 impl Clocks {
-    /// A monotonic clock that is this many thousandths fast, or slow.
-    pub(super) const fn start_over(&mut self, pace: i64) {
-        self.pace = pace;
-        self.leapt = Duration::ZERO;
+    /// Resets the monotonic clock and sets its drift, in thousandths.
+    pub(super) const fn reset(&mut self, drift: i64) {
+        self.drift = drift;
+        self.jumped = Duration::ZERO;
     }
 
-    /// The monotonic clock is ahead at once.
+    /// Jumps the monotonic clock forward.
     pub(super) fn leap(&mut self, ahead: Duration) {
-        self.leapt += ahead;
+        self.jumped += ahead;
     }
 
-    /// The civil clock is so far off from now on.
-    pub(super) const fn set_civil(&mut self, off_ms: i64) {
-        self.civil_off = off_ms;
+    /// Sets the wall clock's offset.
+    pub(super) const fn set_wall_offset(&mut self, off_ms: i64) {
+        self.wall_offset_ms = off_ms;
     }
 
-    /// What the monotonic clock shows at a true time.
+    /// Converts true time to a reading of the monotonic clock.
     pub(super) fn shows(&self, now: Instant) -> Instant {
-        scaled(now, self.parts(), PARTS).after(self.leapt)
+        scaled(now, self.parts(), PARTS).after(self.jumped)
     }
 
-    /// The first time at which it shows this.
+    /// Returns the earliest true time at which the monotonic clock reads `shown`.
     pub(super) fn when(&self, shown: Instant) -> Instant {
-        let unleapt = Instant::ZERO.after(shown.since(Instant::ZERO.after(self.leapt)));
-        let early = scaled(unleapt, PARTS, self.parts());
+        let without_jumps = Instant::ZERO.after(shown.since(Instant::ZERO.after(self.jumped)));
+        let early = scaled(without_jumps, PARTS, self.parts());
         if self.shows(early) < shown {
             early.after(Duration::from_nanos(1))
         } else {
@@ -54,20 +54,20 @@ impl Clocks {
         }
     }
 
-    /// The longest that it can have measured between a true time and now.
+    /// Returns an upper bound on the time that the monotonic clock measured between the true times `then` and `now`.
     pub(super) fn most_between(&self, now: Instant, then: Instant) -> Duration {
         self.shows(now).since(scaled(then, self.parts(), PARTS))
     }
 
-    /// What the civil clock shows.
-    pub(super) fn civil(&self, now: Instant) -> Timestamp {
+    /// Converts true time to a reading of the wall clock.
+    pub(super) fn wall(&self, now: Instant) -> Timestamp {
         let passed = now.since(Instant::ZERO).as_millis();
-        let millis = EPOCH_MS + self.civil_off + i64::try_from(passed).unwrap_or(0);
+        let millis = EPOCH_MS + self.wall_offset_ms + i64::try_from(passed).unwrap_or(0);
         Timestamp::from_millis(millis).unwrap_or_default()
     }
 
-    /// How long things take in truth that a process here times by tokio's clock, which is true. What it
-    /// measures with its own clock stays.
+    /// Applies the drift to the timings that use tokio timers, which run on true time. Timings that the process
+    /// measures with its own clock are unchanged.
     pub(super) fn timings(&self, meant: &Timings) -> Timings {
         let truly = |time: Duration| {
             let end = Instant::ZERO.after(time);
@@ -85,7 +85,7 @@ impl Clocks {
     }
 
     const fn parts(&self) -> u64 {
-        PARTS.saturating_add_signed(self.pace)
+        PARTS.saturating_add_signed(self.drift)
     }
 }
 
@@ -99,10 +99,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_comes_when_the_clock_shows_it_and_not_before() {
-        for pace in [-20, -7, 0, 5, 20] {
+    fn when_is_the_inverse_of_shows() {
+        for drift in [-20, -7, 0, 5, 20] {
             let mut clocks = Clocks::default();
-            clocks.start_over(pace);
+            clocks.reset(drift);
             clocks.leap(Duration::from_millis(1234));
             for nanos in [
                 2_000_000_000,
@@ -119,9 +119,9 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_clock_makes_times_short() {
+    fn a_fast_clock_shortens_timeouts() {
         let mut clocks = Clocks::default();
-        clocks.start_over(20);
+        clocks.reset(20);
         let timings = clocks.timings(&Timings::product());
         assert_eq!(timings.election_max.as_micros(), 980_392);
         assert_eq!(timings.steady, Timings::product().steady);

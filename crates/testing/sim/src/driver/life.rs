@@ -1,4 +1,4 @@
-//! The driver's lives, and what is checked between and within them.
+//! Restarts of the store under test, and the checks around them.
 
 use std::fmt::Write as _;
 use std::io::ErrorKind;
@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use simdisk::SimDisk;
 
 use super::Driver;
-use crate::check::recovery::{self, Found};
+use crate::check::recovery::{self, StoreContents};
 use crate::check::{S2, S10, Violation, acks, ensure};
 use crate::history::Presence;
 use crate::plan::{SLOTS, Step};
@@ -23,39 +23,39 @@ impl Driver {
         self.open()
     }
 
-    /// The process dies, the machine does not: the page cache stays.
+    /// Simulates a process crash and restart. The page cache survives.
     pub(crate) fn restart(&mut self) -> Result<(), Violation> {
-        self.bury()?;
+        self.kill_process()?;
         self.open()
     }
 
-    /// The process is gone; what it promised is still to be kept.
-    pub(crate) fn bury(&mut self) -> Result<(), Violation> {
+    /// Checks the acks so far, then drops the log without closing it.
+    pub(crate) fn kill_process(&mut self) -> Result<(), Violation> {
         self.check_acks()?;
         self.log = None;
         Ok(())
     }
 
-    /// Closes in good order and leaves it closed.
+    /// Closes the store cleanly.
     pub(crate) fn close(&mut self) {
         if let Some(log) = self.log.take() {
             log.close();
         }
     }
 
-    /// The machine dies; `disk` is what is found afterwards.
+    /// Simulates a power cut and recovers from `disk`, the post-crash disk.
     pub(crate) fn crash_to(&mut self, disk: SimDisk) -> Result<(), Violation> {
-        self.bury()?;
+        self.kill_process()?;
         self.disk = disk;
-        (self.ops_seen, self.born_at) = (0, 0);
+        (self.ops_seen, self.process_start_op) = (0, 0);
         self.history.lock().acks.clear();
         let _ = writeln!(self.trace, "power cut");
         self.open()
     }
 
     pub(crate) fn open(&mut self) -> Result<(), Violation> {
-        self.born_at = self.disk.op_count();
-        let (log, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(&self.disk)?;
+        self.process_start_op = self.disk.op_count();
+        let (log, found) = recovery::s3_torn_tail_is_truncated(&self.disk)?;
         recovery::s2_recovery_is_a_prefix_with_every_ack(&found, &self.history.lock())?;
         self.history.lock().adopt(&found.bounds());
         for slot in &mut self.slots {
@@ -70,12 +70,12 @@ impl Driver {
 
     // -- checks ----------------------------------------------------------------
 
-    /// What the store holds now is exactly what was acked.
-    pub(crate) fn check_now(&self) -> Result<Option<Found>, Violation> {
+    /// Checks that the store holds exactly the acked records.
+    pub(crate) fn check_now(&self) -> Result<Option<StoreContents>, Violation> {
         let Some(log) = &self.log else {
             return Ok(None);
         };
-        let found = Found::read(log)?;
+        let found = StoreContents::read(log)?;
         let history = self.history.lock();
         recovery::s2_recovery_is_a_prefix_with_every_ack(&found, &history)?;
         drop(history);
@@ -84,7 +84,7 @@ impl Driver {
         Ok(Some(found))
     }
 
-    /// Nothing is readable that was not acked, whatever became of the store.
+    /// Checks that each partition ends at its last acked record, even if the store has stopped.
     pub(crate) fn check_ends(&self) -> Result<(), Violation> {
         let Some(log) = &self.log else { return Ok(()) };
         let history = self.history.lock();
@@ -100,50 +100,50 @@ impl Driver {
         Ok(())
     }
 
-    /// Everything the operation log of this life says about its acks.
+    /// Checks S1, S4 and S6 against the disk's operation log.
     pub(crate) fn check_acks(&self) -> Result<(), Violation> {
         let ops = self.disk.ops_since(0);
         let history = self.history.lock();
         acks::s1_acked_bytes_were_synced(&ops, &history)?;
-        let life = self.disk.ops_since(self.born_at);
+        let life = self.disk.ops_since(self.process_start_op);
         acks::s4_a_failed_write_or_sync_stops_the_store(&life, &history)?;
         acks::s6_acked_files_have_durable_names(&ops, &history)
     }
 
-    /// Want of space alone never stops the store.
+    /// Checks S10: only an I/O error may stop the store, never a full disk.
     pub(crate) fn check_why_stopped(&self) -> Result<(), Violation> {
-        let life = self.disk.ops_since(self.born_at);
+        let life = self.disk.ops_since(self.process_start_op);
         let failed = life.iter().any(|op| op.error == Some(ErrorKind::Other));
         ensure(failed, S10, || {
             "the store has stopped, and nothing had failed".to_owned()
         })
     }
 
-    /// Once there is space, everything queued afterwards is taken and acked again.
+    /// Checks S10: appends are acked again once there is space.
     pub(crate) fn check_takes_appends(&mut self) -> Result<(), Violation> {
-        self.make_way()?;
+        self.drain_queue()?;
         let Some(slot) = (0..SLOTS).find(|slot| self.partition(*slot).is_some()) else {
             return Ok(());
         };
-        // One whose end was to move takes nothing before it has.
-        self.step(Step::Cut { slot, percent: 100 })?;
-        self.make_way()?;
+        // A partition with an unfinished truncation rejects appends, so finish it first.
+        self.step(Step::Truncate { slot, percent: 100 })?;
+        self.drain_queue()?;
         let before = self.history.lock().acks.len();
         self.step(Step::Append {
             slot,
             records: 1,
             value_bytes: 100,
         })?;
-        // The journal file may be full, and the next one is free after a checkpoint.
-        self.make_way()?;
+        // The journal file may be full, and only a checkpoint frees the next one.
+        self.drain_queue()?;
         let after = self.history.lock().acks.len();
         ensure(after > before, S10, || {
             "there is space, and appends are still refused".to_owned()
         })
     }
 
-    /// Everything that is queued gets through.
-    fn make_way(&mut self) -> Result<(), Violation> {
+    /// Runs background steps until all queued appends have completed.
+    fn drain_queue(&mut self) -> Result<(), Violation> {
         for _ in 0..8 {
             for step in [
                 Step::Commit,
@@ -157,7 +157,7 @@ impl Driver {
         Ok(())
     }
 
-    /// [`Driver::check_now`] for a disk on which reads may fail.
+    /// Runs [`Driver::check_now`] unless the disk has pending faults.
     pub(crate) fn check_now_if_readable(&self) -> Result<(), Violation> {
         if self.disk.has_faults() {
             Ok(())

@@ -1,4 +1,4 @@
-//! A reader that notes when each message arrives.
+//! A reader that timestamps each message's arrival.
 
 use std::net::SocketAddr;
 
@@ -8,15 +8,15 @@ use terminal::exit::{Failure, Outcome, While as _};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::bench::copies::PATIENCE;
-use crate::bench::report::Times;
+use crate::bench::replicas::WAIT_TIMEOUT;
+use crate::bench::report::LatencyHistogram;
 
-/// Follows a topic by server-sent events.
+/// A task that follows a topic over server-sent events.
 #[derive(Debug)]
 pub(super) struct Reader(JoinHandle<Outcome<Vec<Instant>>>);
 
 impl Reader {
-    /// Follows the topic from its end on, until `count` messages have arrived.
+    /// Starts reading at the end of the topic. The task ends after `count` messages.
     pub(super) async fn start(address: SocketAddr, topic: &str, count: u32) -> Outcome<Self> {
         let client = hark_client::plain_http().tcp_nodelay(true).build();
         let url = format!("http://{address}/topics/{topic}/stream?from=latest");
@@ -30,18 +30,18 @@ impl Reader {
             answer: answer.while_doing("follow the topic")?,
             events: Parser::default(),
         };
-        // Once the node has sent anything, it knows where the stream begins.
+        // The first chunk proves that the node has fixed the stream's start offset.
         stream.receive().await?;
         Ok(Self(tokio::spawn(stream.arrivals(count as usize))))
     }
 
-    /// Waits for the last message. They arrive in the order in which they were published, at these moments.
-    pub(super) async fn times(self, published: &[Instant]) -> Outcome<Times> {
-        let arrivals = timeout(PATIENCE, self.0).await;
+    /// Waits for all messages and returns their delivery latencies. `published` holds their publish times, in order.
+    pub(super) async fn times(self, published: &[Instant]) -> Outcome<LatencyHistogram> {
+        let arrivals = timeout(WAIT_TIMEOUT, self.0).await;
         let arrivals = arrivals
             .while_doing("read every message")?
             .while_doing("read every message")??;
-        let mut times = Times::new();
+        let mut times = LatencyHistogram::new();
         for (published, arrived) in published.iter().zip(arrivals) {
             times.note(arrived - *published);
         }
@@ -61,7 +61,11 @@ impl Stream {
         while arrivals.len() < count {
             match self.events.next_event() {
                 Some(event) if event.kind.is_empty() => arrivals.push(Instant::now()),
-                Some(event) => return Err(Failure::failed(format!("the node says {event:?}"))),
+                Some(event) => {
+                    return Err(Failure::failed(format!(
+                        "unexpected event from the node: {event:?}"
+                    )));
+                }
                 None => self.receive().await?,
             }
         }
@@ -72,6 +76,6 @@ impl Stream {
         let bytes = self.answer.chunk().await.while_doing("follow the topic")?;
         let bytes = bytes.ok_or_else(|| Failure::failed("the node has ended the stream"))?;
         let taken = self.events.push(&bytes);
-        taken.map_err(|_| Failure::failed("the node sends a line without end"))
+        taken.map_err(|_| Failure::failed("the node sent an event line that is too long"))
     }
 }

@@ -1,4 +1,4 @@
-//! The disk alone, measured beside the publishes without delaying them.
+//! Samples raw fsync latency in the background, during the publishes.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{JoinHandle, spawn};
@@ -7,25 +7,24 @@ use std::time::Duration;
 use terminal::exit::{Failure, Outcome};
 
 use crate::bench::machine::SmallWrites;
-use crate::bench::report::Times;
+use crate::bench::report::LatencyHistogram;
 
-/// Between two writes, so that they ask little of the disk.
+/// Interval between writes, long enough to add little disk load.
 const EVERY: Duration = Duration::from_millis(10);
 
-/// Writes 4 KiB and syncs them, again and again, until it is dropped.
+/// A thread that repeatedly writes and syncs 4 KiB until the probe is dropped.
 #[derive(Debug)]
 pub(super) struct DiskProbe {
-    /// Gone when the thread is to end.
-    go_on: Option<Sender<()>>,
-    thread: Option<JoinHandle<Outcome<Times>>>,
+    /// Dropping the sender stops the thread.
+    stop_sender: Option<Sender<()>>,
+    thread: Option<JoinHandle<Outcome<LatencyHistogram>>>,
 }
 
 impl DiskProbe {
-    /// Begins to measure, in a thread of its own.
     pub(super) fn start(mut writes: SmallWrites) -> Self {
-        let (go_on, ended) = channel();
+        let (stop_sender, ended) = channel();
         let thread = spawn(move || {
-            let mut times = Times::new();
+            let mut times = LatencyHistogram::new();
             loop {
                 times.note_paced(writes.sample()?, EVERY);
                 if ended.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout) {
@@ -34,24 +33,24 @@ impl DiskProbe {
             }
         });
         Self {
-            go_on: Some(go_on),
+            stop_sender: Some(stop_sender),
             thread: Some(thread),
         }
     }
 
-    /// Ends it: how long the writes took, at least one.
-    pub(super) fn stop(mut self) -> Outcome<Times> {
+    /// Stops the thread and returns its samples. There is always at least one.
+    pub(super) fn stop(mut self) -> Outcome<LatencyHistogram> {
         self.end()
             .unwrap_or_else(|| Err(Failure::failed("cannot measure the disk")))
     }
 
-    fn end(&mut self) -> Option<Outcome<Times>> {
-        drop(self.go_on.take());
+    fn end(&mut self) -> Option<Outcome<LatencyHistogram>> {
+        drop(self.stop_sender.take());
         self.thread.take()?.join().ok()
     }
 }
 
-/// Its file is gone once the thread has ended.
+/// Joins the thread, so that its file is deleted.
 impl Drop for DiskProbe {
     fn drop(&mut self) {
         drop(self.end());

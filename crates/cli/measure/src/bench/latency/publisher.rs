@@ -1,4 +1,4 @@
-//! The client that is measured.
+//! The client whose latency is measured.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use super::schedule::Schedule;
 use crate::bench::connection::{Connection, request};
 use crate::bench::count_bar;
 use crate::bench::local::RECORD_BYTES;
-use crate::bench::report::Times;
+use crate::bench::report::LatencyHistogram;
 
-/// Publishes the same message again and again over one connection.
+/// A client that repeatedly publishes one message over one connection.
 #[derive(Debug)]
 pub(super) struct Publisher {
     connection: Connection,
@@ -37,11 +37,14 @@ impl Publisher {
         })
     }
 
-    /// Publishes `count` messages. Returns the moment from which each one counts, and their latencies.
-    pub(super) async fn publish(&mut self, count: u32) -> Outcome<(Vec<Instant>, Times)> {
+    /// Publishes `count` messages. Returns their start times and latencies.
+    pub(super) async fn publish(
+        &mut self,
+        count: u32,
+    ) -> Outcome<(Vec<Instant>, LatencyHistogram)> {
         let bar = count_bar("latency", u64::from(count));
         let mut published = Vec::with_capacity(count as usize);
-        let mut times = Times::new();
+        let mut times = LatencyHistogram::new();
         let mut schedule = Schedule::new(self.every);
         for _ in 0..count {
             let due = schedule.next().await;
@@ -55,8 +58,8 @@ impl Publisher {
     }
 }
 
-/// The warning for a client that was to publish a message every `due`, and managed one every `reached` only: messages
-/// queued behind each other, so their latencies grew.
+/// Returns a warning if the achieved interval `reached` is well above the target `due`. The latencies then include
+/// queueing in the client.
 pub(super) fn lateness(due: Duration, reached: Duration) -> Option<String> {
     let is_late = !due.is_zero() && due < reached.mul_f64(RATE_MIN);
     is_late.then(|| {
@@ -72,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pace_that_is_not_reached_is_told() {
+    fn warns_when_the_target_rate_is_missed() {
         let ms = Duration::from_millis;
         assert_eq!(lateness(ms(5), ms(5)), None);
         assert_eq!(lateness(ms(0), ms(5)), None);

@@ -1,7 +1,7 @@
-//! Users that lose their rights while their clients change the cluster through every node, on whole brokers.
+//! Revokes users' rights while their clients change the cluster through every node.
 //!
-//! An operator adds one numbered user after the other, and withdraws its rights in one of four ways. Everything that a
-//! user changes carries its number in a name, so the invariant needs no knowledge of how commands are authorized.
+//! An operator adds numbered users in sequence and revokes each user's rights in one of four ways. Every object that a
+//! user changes has the user's number in its name, so the check is independent of how commands are authorized.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +19,16 @@ use tokio::time::timeout;
 use super::super::links::Machine;
 use super::check::A1;
 use super::world::World;
-use super::{Report, Scenario, simulate, told};
+use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 use crate::check::ensure;
 
-const STORM: Duration = Duration::from_secs(20);
+const FAULT_PHASE: Duration = Duration::from_secs(20);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Clients use the tokens of this many users, of which only the last one may have rights.
 const TOKENS_IN_USE: usize = 3;
 
-/// The tokens of all users so far, by the user's number.
+/// Every token issued so far, with its user's number.
 type Tokens = Arc<Mutex<Vec<(u64, Token)>>>;
 
 /// Runs one seed from beginning to end.
@@ -39,7 +39,7 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
 /// Returns the events of one seed, one in each line.
 #[must_use]
 pub fn trace(seed: u64) -> String {
-    told(simulate(seed, true, Scenario::Access, live))
+    format_trace(simulate(seed, true, Scenario::Access, live))
 }
 
 /// Checks a command that was applied to the catalog `before`.
@@ -82,7 +82,7 @@ async fn live(world: &World) -> Result<(), Violation> {
     let clients = (0..machines).map(|it| world.clone().change_cluster(it, Arc::clone(&tokens)));
     let mut tasks: Vec<_> = clients.map(tokio::spawn).collect();
     tasks.push(tokio::spawn(world.clone().replace_users(tokens)));
-    world.storm(STORM).await?;
+    world.storm(FAULT_PHASE).await?;
     world.heal();
     world.pass(Duration::from_secs(3)).await?;
     tasks.iter().for_each(JoinHandle::abort);
@@ -90,7 +90,7 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    /// Gives one user after the other all rights and a token, and takes them away again.
+    /// Repeatedly creates a user with full rights and a token, then revokes the rights.
     async fn replace_users(self, tokens: Tokens) {
         self.as_owner(|it| async move { it.add_user("root", role(true)).await })
             .await;
@@ -126,14 +126,15 @@ impl World {
         }
     }
 
-    /// Tries a change through one node after the other. Returns `None` if it is refused, as when an earlier try took effect.
+    /// Retries a change on random nodes. Returns `None` if it is refused, for example because an earlier attempt
+    /// succeeded.
     async fn as_owner<T, F>(&self, change: impl Fn(Broker) -> F) -> Option<T>
     where
         F: Future<Output = Result<T, AccessError>>,
     {
         loop {
             if let Some((_, life, broker)) = self.any_broker() {
-                match timeout(Duration::from_secs(1), life.lives_through(change(broker))).await {
+                match timeout(Duration::from_secs(1), life.run_until_exit(change(broker))).await {
                     Ok(Some(Ok(done))) => return Some(done),
                     Ok(Some(Err(error))) if error.fault() != Fault::Busy => return None,
                     _ => {}
@@ -143,7 +144,7 @@ impl World {
         }
     }
 
-    /// Sends changes with recent tokens through one node, without waiting for the answers.
+    /// Sends changes with recent tokens through one node, without awaiting the responses.
     async fn change_cluster(self, machine: Machine, tokens: Tokens) {
         loop {
             self.think(100).await;
@@ -164,7 +165,7 @@ impl World {
             });
             let world = self.clone();
             drop(tokio::spawn(async move {
-                let changed = life.lives_through(world.change_something(&client, number));
+                let changed = life.run_until_exit(world.change_something(&client, number));
                 if let Ok(Some(true)) = timeout(REQUEST_TIMEOUT, changed).await {
                     world.lock().history.acknowledged += 1;
                 }
@@ -172,7 +173,7 @@ impl World {
         }
     }
 
-    /// Returns whether the change was acknowledged.
+    /// Makes a random change as `user`. Returns whether it was acknowledged.
     async fn change_something(&self, client: &Client, user: u64) -> bool {
         let (kind, serial) = {
             let mut state = self.lock();

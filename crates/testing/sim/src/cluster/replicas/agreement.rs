@@ -1,5 +1,5 @@
-//! The cluster's agreement, without its consensus: one line of commands, that grows while a controller hears
-//! a majority, and reaches each node late or not at all.
+//! A mock of Raft: one shared catalog, which accepts commands while the controller reaches a majority. Updates reach
+//! each node late or not at all.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,26 +14,25 @@ use super::check::{L4, L5};
 use super::world::{State, World};
 use crate::check::{Violation, ensure};
 
-/// How often the controller looks after the nodes.
+/// Interval of the controller's election and fencing checks.
 const BEAT: Duration = Duration::from_millis(100);
 
-/// What was agreed on, and by whom the next thing will be.
+/// The committed catalog and the current controller.
 #[derive(Debug)]
-pub(super) struct Agreement {
+pub(super) struct MockRaft {
     pub(super) newest: Arc<Catalog>,
-    /// The one that decides, as long as a majority hears it.
     pub(super) controller: Option<Machine>,
-    /// When the controller last had a majority, or the next one may be elected.
+    /// The last time that the controller had a majority.
     heard: Instant,
-    /// When each node was last seen by the controller.
+    /// The last time that the controller saw each machine.
     seen: Vec<Instant>,
 }
 
-impl Agreement {
+impl MockRaft {
     pub(super) fn new(machines: usize) -> Self {
         let mut catalog = Catalog::default();
         let cluster = ClusterId::from_bytes([1; 16]);
-        // An empty catalog takes it.
+        // Cannot fail on an empty catalog.
         let _ = catalog.apply(&Command::Found { cluster });
         Self {
             newest: Arc::new(catalog),
@@ -45,7 +44,7 @@ impl Agreement {
 }
 
 impl World {
-    /// The controller at work, forever.
+    /// Runs elections, fencing and catalog propagation forever.
     pub(super) async fn run_controller(self) {
         loop {
             sleep(BEAT).await;
@@ -57,13 +56,13 @@ impl World {
                 state.late()
             };
             for machine in late {
-                self.tell(machine);
+                self.send_catalog(machine);
             }
         }
     }
 
-    /// The newest catalog is on its way to a node.
-    pub(super) fn tell(&self, machine: Machine) {
+    /// Sends the latest catalog to a node, with network delay.
+    pub(super) fn send_catalog(&self, machine: Machine) {
         let (delay, catalog, process) = {
             let mut state = self.lock();
             let Some(controller) = state.agreement.controller else {
@@ -82,13 +81,14 @@ impl World {
         };
         drop(tokio::spawn(async move {
             sleep(delay).await;
-            if process.life.gets_time().await {
-                process.view.hear(&catalog);
+            if process.life.wait_while_paused().await {
+                process.view.install(&catalog);
             }
         }));
     }
 
-    /// A command of a node reaches the controller and takes effect, or not. `None` when no answer comes back.
+    /// Sends a command to the controller, or only reads the catalog if `command` is `None`. Returns `None` if no
+    /// response arrives, in which case the command may still have been applied.
     pub(super) async fn agree(
         &self,
         from: Machine,
@@ -107,8 +107,8 @@ impl World {
             let state = self.lock();
             state.machines[controller].process.as_ref()?.life.clone()
         };
-        // A request that was under way is read when the process goes on.
-        if !life.gets_time().await {
+        // A paused controller handles the request when it resumes.
+        if !life.wait_while_paused().await {
             return None;
         }
         let (catalog, outcome, delay) = {
@@ -122,7 +122,7 @@ impl World {
         };
         if outcome.is_ok() {
             let machines = self.lock().machines.len();
-            (0..machines).for_each(|machine| self.tell(machine));
+            (0..machines).for_each(|machine| self.send_catalog(machine));
         }
         sleep(delay?).await;
         Some((catalog, outcome))
@@ -130,7 +130,7 @@ impl World {
 }
 
 impl State {
-    /// Agrees on a command.
+    /// Commits a command and checks the invariants that it affects.
     pub(super) fn apply(&mut self, command: &Command) -> Result<Outcome, Refusal> {
         let before = Arc::clone(&self.agreement.newest);
         let mut catalog = Catalog::clone(&before);
@@ -150,15 +150,16 @@ impl State {
             self.violation.get_or_insert(violation);
         }
         self.agreement.newest = Arc::new(catalog);
-        self.look_at_copies();
+        self.check_replicas();
         Ok(outcome)
     }
 
-    /// Whether a node runs and hears more than half of the registered nodes, and they it.
+    /// Returns whether `of` is running and connected to a majority of the registered nodes.
     fn has_majority(&self, of: Machine) -> bool {
         let is_there = |machine: Machine| {
             let process = self.machines[machine].process.as_ref();
-            process.is_some_and(|process| process.life.runs()) && self.links.are_joined(of, machine)
+            process.is_some_and(|process| process.life.runs())
+                && self.links.are_connected(of, machine)
         };
         let nodes = self.agreement.newest.nodes();
         let voters: Vec<Machine> = nodes.filter_map(|node| self.machine_of(node.id)).collect();
@@ -187,7 +188,7 @@ impl State {
         }
     }
 
-    /// Nodes that the controller has not heard for long are taken out, and come back once they are heard.
+    /// Fences nodes that have been unreachable for three seconds, and unfences them when they return.
     fn fence(&mut self, now: Instant) {
         let Some(controller) = self
             .agreement
@@ -204,7 +205,7 @@ impl State {
             let process = self.machines[machine].process.as_ref();
             let is_seen = process.is_some_and(|process| process.life.runs())
                 && !self.machines[machine].is_cut_off
-                && self.links.are_joined(controller, machine);
+                && self.links.are_connected(controller, machine);
             if is_seen {
                 self.agreement.seen[machine] = now;
             }
@@ -216,13 +217,13 @@ impl State {
                     incarnation: node.incarnation,
                     fenced: is_down,
                 };
-                // What is refused has changed meanwhile.
+                // A refusal only means that the node's state has changed.
                 let _ = self.apply(&fence);
             }
         }
     }
 
-    /// Nodes that lack something that was agreed on.
+    /// Returns the machines whose catalog is out of date.
     fn late(&self) -> Vec<Machine> {
         let newest = self.agreement.newest.revision();
         let is_late = |machine: &Machine| {
@@ -237,7 +238,7 @@ impl State {
     }
 }
 
-/// Who leads next has everything that was acknowledged, and leads under an epoch of its own.
+/// Checks L4 and L5: a new leader comes from the ISR and has a higher leader epoch.
 fn l5_the_next_leader_was_in_sync(before: &Catalog, after: &Catalog) -> Result<(), Violation> {
     for (topic, index, state) in after.partitions() {
         let Some(old) = before

@@ -1,4 +1,4 @@
-//! What the log on a disk holds, as the simulator knows it: every durable batch by its number.
+//! The simulator's model of the durable batches on each disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,60 +14,60 @@ use super::origins::Origins;
 use crate::batch::MARK;
 use crate::check::{Violation, ensure};
 
-/// The number that a batch of the workload carries.
+/// The unique id embedded in each workload batch.
 pub(super) type BatchNumber = u64;
 
 /// A durable batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct StoredBatch {
     pub(super) base: Offset,
-    /// One past its last record.
+    /// Exclusive end offset.
     pub(super) end: Offset,
     pub(super) epoch: LeaderEpoch,
     pub(super) number: BatchNumber,
 }
 
-/// One copy of a partition.
+/// The contents of one replica.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Held {
+pub(super) struct ReplicaContents {
     pub(super) start: Offset,
     pub(super) end: Offset,
-    /// By their first offsets.
-    pub(super) batches: BTreeMap<Offset, Stored>,
-    /// Where each batch is, by its number.
+    /// Keyed by base offset.
+    pub(super) batches: BTreeMap<Offset, StoredBatch>,
+    /// The base offset of each batch.
     places: BTreeMap<BatchNumber, Offset>,
-    /// Grows whenever records at the end are given up.
-    pub(super) cuts: u64,
-    /// What was given up since the last look.
-    pub(super) given_up: Vec<Stored>,
+    /// Number of truncations so far.
+    pub(super) truncations: u64,
+    /// Batches truncated since the last check.
+    pub(super) truncated: Vec<StoredBatch>,
 }
 
-/// What one disk holds.
+/// The replicas on one disk.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// Of the process that has it open.
+    /// Incremented each time the disk is opened or replaced.
     pub(super) number: u64,
-    pub(super) copies: BTreeMap<PartitionId, Held>,
+    pub(super) replicas: BTreeMap<PartitionId, ReplicaContents>,
     pub(super) violation: Option<Violation>,
 }
 
-/// What every disk is compared with when a batch gets there.
+/// Cluster-wide records against which each newly durable batch is checked.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Witness {
-    /// Whose disk it is.
+    /// The machine that owns the disk.
     machine: Machine,
     epochs: Epochs,
     pub(super) origins: Origins,
 }
 
-/// Who wrote what: of one epoch and offset there is one batch, on whatever disk. Clones are the same.
+/// The batch written at each partition, leader epoch and offset, on any disk. Clones share state.
 #[derive(Debug, Clone, Default)]
-struct Epochs(Arc<Mutex<BTreeMap<Written, BatchNumber>>>);
+struct Epochs(Arc<Mutex<BTreeMap<BatchKey, BatchNumber>>>);
 
-type Written = (PartitionId, LeaderEpoch, Offset);
+type BatchKey = (PartitionId, LeaderEpoch, Offset);
 
-impl Stored {
-    /// `None` when the batch is not of the workload.
+impl StoredBatch {
+    /// Returns `None` if the batch is not a workload batch.
     pub(super) fn of(batch: &Batch) -> Option<Self> {
         let header = batch.header();
         Some(Self {
@@ -79,7 +79,7 @@ impl Stored {
     }
 }
 
-/// The number in the first record of these bytes.
+/// Extracts the batch number from the first workload value in `bytes`.
 pub(super) fn number_in(bytes: &[u8]) -> Option<BatchNumber> {
     let at = bytes
         .windows(MARK.len())
@@ -89,9 +89,9 @@ pub(super) fn number_in(bytes: &[u8]) -> Option<BatchNumber> {
 }
 
 impl Contents {
-    /// A batch is durable.
-    pub(super) fn add(&mut self, partition: PartitionId, batch: Stored, witness: &Witness) {
-        let copy = self.copies.entry(partition).or_default();
+    /// Records and checks a batch that became durable.
+    pub(super) fn add(&mut self, partition: PartitionId, batch: StoredBatch, witness: &Witness) {
+        let copy = self.replicas.entry(partition).or_default();
         let noted = witness.note(partition, batch, copy);
         let added = noted.and_then(|()| copy.add(batch));
         if let Err(violation) = added {
@@ -100,20 +100,20 @@ impl Contents {
         }
     }
 
-    /// The partition ends here from now on.
+    /// Updates a replica's bounds after truncation or deletion.
     pub(super) fn moved(&mut self, partition: PartitionId, bounds: Bounds) {
-        let copy = self.copies.entry(partition).or_default();
+        let copy = self.replicas.entry(partition).or_default();
         copy.start = bounds.start;
         if bounds.end < copy.end {
             let lost = copy.batches.split_off(&bounds.end);
             lost.values().for_each(|batch| {
                 copy.places.remove(&batch.number);
             });
-            copy.given_up.extend(lost.into_values());
-            copy.cuts += 1;
+            copy.truncated.extend(lost.into_values());
+            copy.truncations += 1;
         }
         copy.end = bounds.end;
-        let gone: Vec<Stored> = copy
+        let gone: Vec<StoredBatch> = copy
             .batches
             .values()
             .copied()
@@ -126,8 +126,8 @@ impl Contents {
     }
 }
 
-impl Held {
-    fn add(&mut self, batch: Stored) -> Result<(), Violation> {
+impl ReplicaContents {
+    fn add(&mut self, batch: StoredBatch) -> Result<(), Violation> {
         if let Some(before) = self.places.insert(batch.number, batch.base) {
             ensure(before == batch.base, L3, || {
                 format!(
@@ -143,7 +143,7 @@ impl Held {
 }
 
 impl Witness {
-    /// The same for the disk of one machine.
+    /// Returns a handle for one machine's disk.
     pub(super) fn on(&self, machine: Machine) -> Self {
         Self {
             machine,
@@ -151,15 +151,20 @@ impl Witness {
         }
     }
 
-    /// A batch is on the disk, whose copy was this before.
-    fn note(&self, partition: PartitionId, batch: Stored, held: &Held) -> Result<(), Violation> {
+    /// Checks a newly durable batch. `held` is the replica before the append.
+    fn note(
+        &self,
+        partition: PartitionId,
+        batch: StoredBatch,
+        held: &ReplicaContents,
+    ) -> Result<(), Violation> {
         self.epochs.note(partition, batch)?;
         self.origins.note(self.machine, partition, batch, held)
     }
 }
 
 impl Epochs {
-    fn note(&self, partition: PartitionId, batch: Stored) -> Result<(), Violation> {
+    fn note(&self, partition: PartitionId, batch: StoredBatch) -> Result<(), Violation> {
         let mut written = self.0.lock();
         let key = (partition, batch.epoch, batch.base);
         let first = *written.entry(key).or_insert(batch.number);

@@ -1,4 +1,4 @@
-//! What must be true a while after the last fault.
+//! Checks that replicas converge after faults stop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,32 +12,32 @@ use super::publishers::Topic;
 use super::world::{State, World};
 use crate::check::{Violation, ensure};
 
-/// How long the cluster may take to be in order.
-const PATIENCE: Duration = Duration::from_secs(40);
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(40);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl World {
-    /// All copies are in sync and equal, and publishers get on.
+    /// Heals all faults, then waits until every replica is in sync and publishers make progress.
     pub(super) async fn converge_replicas(&self, topic: &Topic) -> Result<(), Violation> {
         self.heal();
         let acknowledged = self.lock().history.acknowledged;
-        let until = self.now().after(PATIENCE);
+        let until = self.now().after(CONVERGENCE_TIMEOUT);
         loop {
-            self.pass(LOOK_INTERVAL).await?;
+            self.pass(CHECK_INTERVAL).await?;
             let state = self.lock();
-            let disorder = state.disorder(topic);
-            let goes_on = state.history.acknowledged >= acknowledged + 20;
+            let unhealthy_reason = state.unhealthy_reason(topic);
+            let has_progress = state.history.acknowledged >= acknowledged + 20;
             drop(state);
-            match disorder {
-                None if goes_on => return Ok(()),
+            match unhealthy_reason {
+                None if has_progress => return Ok(()),
                 _ if self.now() < until => {}
-                None => return Err(Violation::new(V4, "publishers do not get on")),
+                None => return Err(Violation::new(V4, "publishers make no progress")),
                 Some(why) => return Err(Violation::new(V5, why)),
             }
         }
     }
 
-    /// Clients have ended; everything that was ever told is read through every node.
+    /// Reads the topic through random nodes and checks that every committed record is there. Call after stopping the
+    /// clients.
     pub(super) async fn read_all(&self, topic: &Topic) -> Result<(), Violation> {
         self.wait_until_equal(topic).await?;
         let known: BTreeMap<PartitionId, Offset> = {
@@ -45,7 +45,7 @@ impl World {
             let partitions = state.history.partitions.iter();
             partitions.map(|(id, known)| (*id, known.end())).collect()
         };
-        let until = self.now().after(PATIENCE);
+        let until = self.now().after(CONVERGENCE_TIMEOUT);
         let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
         let mut reached = BTreeMap::new();
         loop {
@@ -71,9 +71,9 @@ impl World {
     }
 
     async fn wait_until_equal(&self, topic: &Topic) -> Result<(), Violation> {
-        let until = self.now().after(PATIENCE);
+        let until = self.now().after(CONVERGENCE_TIMEOUT);
         loop {
-            self.pass(LOOK_INTERVAL).await?;
+            self.pass(CHECK_INTERVAL).await?;
             let Some(why) = self.lock().difference(topic) else {
                 return Ok(());
             };
@@ -83,8 +83,8 @@ impl World {
 }
 
 impl State {
-    /// What is not in order yet.
-    fn disorder(&self, topic: &Topic) -> Option<String> {
+    /// Describes the first node that is not serving or partition that is under-replicated.
+    fn unhealthy_reason(&self, topic: &Topic) -> Option<String> {
         let catalog = Arc::clone(&self.agreement.newest);
         let left = || self.machines.iter().filter(|machine| !machine.is_removed);
         for machine in left() {
@@ -105,8 +105,8 @@ impl State {
         None
     }
 
-    /// Where two copies differ, from where both begin: a deletion that nobody has confirmed may have reached
-    /// only one of them.
+    /// Describes the first difference between replicas. Compares from the highest start offset, because an
+    /// unacknowledged deletion may have reached only some replicas.
     fn difference(&self, topic: &Topic) -> Option<String> {
         let agreed = self.agreement.newest.topic_by_id(topic.id)?;
         for (index, state) in (0..).map(model::PartitionIndex).zip(&agreed.partitions) {
@@ -114,7 +114,7 @@ impl State {
             let copy = |node: &model::NodeId| {
                 let machine = self.machine_of(*node)?;
                 let contents = self.machines[machine].contents.lock();
-                contents.copies.get(&id).cloned()
+                contents.replicas.get(&id).cloned()
             };
             let starts = state.replicas.iter().filter_map(copy).map(|it| it.start);
             let start = starts.max().unwrap_or_default();
@@ -126,7 +126,7 @@ impl State {
             let first = replicas.next().and_then(held);
             if let Some(other) = replicas.find(|node| held(node) != first) {
                 return Some(format!(
-                    "{id}: the copy on node {other} is another one; {state:?}"
+                    "{id}: the replica on node {other} differs; {state:?}"
                 ));
             }
         }

@@ -1,5 +1,5 @@
-//! A gossiped topic on whole brokers: every node takes batches through all faults, also one that starts while nobody
-//! answers it, and readers go from node to node. Then everything heals, and all nodes must have the same.
+//! Simulates a gossip topic. Every node must accept batches throughout the faults, even if it boots while isolated, and
+//! readers switch between nodes. After faults stop, all nodes must converge.
 
 mod clients;
 mod converge;
@@ -13,47 +13,46 @@ use tokio::task::JoinHandle;
 use super::check::HARNESS;
 use super::publishers::Topic;
 use super::world::World;
-use super::{Report, Scenario, simulate, told};
+use super::{Report, Scenario, format_trace, simulate};
 use crate::Violation;
 use crate::check::ensure;
 
-/// How long there are faults.
-const STORM: Duration = Duration::from_secs(30);
-/// How long a node may refuse to subscribe: it may not have started.
+const FAULT_PHASE: Duration = Duration::from_secs(30);
+/// Time allowed for a node to boot and accept the subscription.
 const SUBSCRIBED_WITHIN: Duration = Duration::from_secs(10);
-/// How long nodes publish on after the last fault.
-const CALM: Duration = Duration::from_secs(2);
+/// Duration of publishing after the last fault.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// One seed from beginning to end.
+/// Runs one seed.
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Gossiped, live).0
 }
 
-/// What happened to one seed, one event a line: the same for the same seed.
+/// Returns the events of one seed, one per line. The trace is deterministic.
 #[must_use]
 pub fn trace(seed: u64) -> String {
-    told(simulate(seed, true, Scenario::Gossiped, live))
+    format_trace(simulate(seed, true, Scenario::Gossiped, live))
 }
 
 async fn live(world: &World) -> Result<(), Violation> {
     drop(tokio::spawn(world.clone().run_controller()));
     let machines = world.lock().machines.len();
     (0..machines).for_each(|machine| world.start(machine));
-    let topic = world.make_gossiped_topic().await?;
-    world.subscribe_everybody(&topic).await?;
+    let topic = world.create_gossip_topic().await?;
+    world.subscribe_all_nodes(&topic).await?;
     let readers: Vec<_> = (0..3)
         .map(|_| tokio::spawn(world.clone().follow(topic.clone())))
         .collect();
     let publishers = world.publishers(&topic);
-    world.storm(STORM).await?;
+    world.storm(FAULT_PHASE).await?;
     world.heal();
-    world.pass(CALM).await?;
+    world.pass(SETTLE_TIME).await?;
     publishers.iter().for_each(JoinHandle::abort);
     world.converge().await?;
     world.read_everywhere(&topic).await?;
     world.empty_a_disk().await?;
     let publishers = world.publishers(&topic);
-    world.pass(CALM).await?;
+    world.pass(SETTLE_TIME).await?;
     publishers.iter().for_each(JoinHandle::abort);
     world.converge().await?;
     world.read_everywhere(&topic).await?;
@@ -62,7 +61,7 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    async fn make_gossiped_topic(&self) -> Result<Topic, Violation> {
+    async fn create_gossip_topic(&self) -> Result<Topic, Violation> {
         let name = "t".parse();
         let new = NewTopic {
             mode: Mode::Gossip,
@@ -77,8 +76,8 @@ impl World {
         Ok(topic)
     }
 
-    /// All nodes are to keep the topic, also those that are none of its homes.
-    async fn subscribe_everybody(&self, topic: &Topic) -> Result<(), Violation> {
+    /// Subscribes every node to the topic, including nodes that are not assigned replicas.
+    async fn subscribe_all_nodes(&self, topic: &Topic) -> Result<(), Violation> {
         let machines = self.lock().machines.len();
         for machine in 0..machines {
             let until = self.now().after(SUBSCRIBED_WITHIN);
@@ -104,11 +103,11 @@ impl World {
         Ok(())
     }
 
-    /// One client at each node that sends every batch until it is taken, and one that sends it once.
+    /// Spawns two publishers per node: one with retries and one without.
     fn publishers(&self, topic: &Topic) -> Vec<JoinHandle<()>> {
         let machines = self.lock().machines.len();
         let publishers = (0..machines).flat_map(|machine| {
-            let surely = self.clone().publish_surely(topic.clone(), machine);
+            let surely = self.clone().publish_with_retries(topic.clone(), machine);
             let once = self.clone().publish_once(topic.clone(), machine);
             [tokio::spawn(surely), tokio::spawn(once)]
         });

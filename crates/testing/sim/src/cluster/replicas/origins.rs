@@ -1,4 +1,4 @@
-//! The logs of a gossiped topic as their nodes have written them: no copy and no reader may have anything else.
+//! The reference contents of a gossip topic's origin logs. Replicas and readers are checked against them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,35 +9,35 @@ use parking_lot::Mutex;
 
 use super::super::links::Machine;
 use super::check::{G1, G2, G4, G7};
-use super::contents::{BatchNumber, Held, Stored};
+use super::contents::{BatchNumber, ReplicaContents, StoredBatch};
 use crate::check::{Violation, ensure};
 
-/// Every batch of the topic that was ever on a disk. Clones are the same.
+/// Every batch of the topic that ever reached a disk. Clones share state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Origins(Arc<Mutex<Written>>);
+pub(super) struct Origins(Arc<Mutex<OriginLogs>>);
 
 #[derive(Debug, Default)]
-struct Written {
+struct OriginLogs {
     topic: Option<TopicId>,
-    logs: BTreeMap<PartitionId, BTreeMap<Offset, Stored>>,
+    logs: BTreeMap<PartitionId, BTreeMap<Offset, StoredBatch>>,
     places: BTreeMap<BatchNumber, (PartitionId, Offset)>,
-    /// Whose disk had something first since the last look.
-    news: Vec<(PartitionId, Machine)>,
+    /// For each new batch since the last check, its log and the first machine that stored it.
+    unchecked: Vec<(PartitionId, Machine)>,
 }
 
 impl Origins {
-    /// The topic to look after.
+    /// Selects the topic to track.
     pub(super) fn watch(&self, topic: TopicId) {
         self.0.lock().topic = Some(topic);
     }
 
-    /// A batch is on the disk of a machine, whose copy was this before.
+    /// Records and checks a newly durable batch. `held` is the machine's replica before the append.
     pub(super) fn note(
         &self,
         machine: Machine,
         log: PartitionId,
-        batch: Stored,
-        held: &Held,
+        batch: StoredBatch,
+        held: &ReplicaContents,
     ) -> Result<(), Violation> {
         let mut written = self.0.lock();
         let written = &mut *written;
@@ -51,7 +51,7 @@ impl Origins {
         })?;
         let batches = written.logs.entry(log).or_default();
         let known = batches.entry(batch.base).or_insert_with(|| {
-            written.news.push((log, machine));
+            written.unchecked.push((log, machine));
             batch
         });
         ensure(*known == batch, G1, || {
@@ -64,13 +64,13 @@ impl Origins {
         })
     }
 
-    /// What is written is on the disk of the node that writes the log before anybody else has it.
+    /// Checks G2: each new batch reached its origin node's disk first.
     pub(super) fn check(
         &self,
         catalog: &Catalog,
         id_of: impl Fn(Machine) -> model::NodeId,
     ) -> Result<(), Violation> {
-        for (log, machine) in std::mem::take(&mut self.0.lock().news) {
+        for (log, machine) in std::mem::take(&mut self.0.lock().unchecked) {
             let slot = catalog.node(id_of(machine)).map(|node| node.slot.0);
             ensure(slot == Some(log.index.0), G2, || {
                 format!("{log} was first on the disk of machine {machine}, which does not write it")
@@ -79,13 +79,13 @@ impl Origins {
         Ok(())
     }
 
-    /// Where a batch is.
+    /// Returns a batch's log and base offset.
     pub(super) fn place_of(&self, batch: BatchNumber) -> Option<(PartitionId, Offset)> {
         self.0.lock().places.get(&batch).copied()
     }
 
-    /// The first record of a log at or behind an offset: where it is, and its batch.
-    pub(super) fn next_in(&self, log: PartitionId, from: Offset) -> Option<(Offset, Stored)> {
+    /// Returns the offset and batch of the first record at or after `from`.
+    pub(super) fn next_in(&self, log: PartitionId, from: Offset) -> Option<(Offset, StoredBatch)> {
         let written = self.0.lock();
         let batches = written.logs.get(&log)?;
         let around = batches.range(..from).next_back();
@@ -94,7 +94,7 @@ impl Origins {
         Some((from.max(batch.base), *batch))
     }
 
-    /// The logs in which something was written, with how many batches.
+    /// Returns the number of batches in each non-empty log.
     pub(super) fn counts(&self) -> BTreeMap<PartitionIndex, usize> {
         let written = self.0.lock();
         let logs = written.logs.iter();
@@ -102,11 +102,14 @@ impl Origins {
             .collect()
     }
 
-    /// Where a machine differs from what was written.
-    pub(super) fn difference(&self, copies: &BTreeMap<PartitionId, Held>) -> Option<String> {
+    /// Describes the first log in which a machine's replicas differ from the reference.
+    pub(super) fn difference(
+        &self,
+        replicas: &BTreeMap<PartitionId, ReplicaContents>,
+    ) -> Option<String> {
         let written = self.0.lock();
-        let differs = |(log, batches): (&PartitionId, &BTreeMap<Offset, Stored>)| {
-            let held = copies.get(log).map(|held| &held.batches);
+        let differs = |(log, batches): (&PartitionId, &BTreeMap<Offset, StoredBatch>)| {
+            let held = replicas.get(log).map(|held| &held.batches);
             (held != Some(batches)).then(|| {
                 let count = held.map_or(0, BTreeMap::len);
                 format!("{count} of {} batches of {log}", batches.len())

@@ -1,4 +1,4 @@
-//! The world: machines with their disks, the links between them, and what the cluster agrees on.
+//! The simulation state: machines, network and committed catalog.
 
 use std::fmt::{self, Write as _};
 use std::path::Path;
@@ -10,23 +10,23 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::super::links::{Links, Machine};
-use super::agreement::Agreement;
+use super::agreement::MockRaft;
 use super::contents::Witness;
 use super::history::History;
 use super::machine::SimMachine;
-use super::{Report, Scenario, copies};
+use super::{Report, Scenario, in_sync};
 use crate::Violation;
 
-/// How often every invariant is checked.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval between invariant checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
-/// Everything there is. Clones are the same world. It is locked for moments only, never across an await.
+/// A shared handle to the simulation state. Never hold its lock across an await.
 #[derive(Debug, Clone)]
-pub(super) struct World(Arc<Shared>);
+pub(super) struct World(Arc<WorldInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct WorldInner {
     state: Mutex<State>,
     origin: tokio::time::Instant,
 }
@@ -36,7 +36,7 @@ pub(super) struct State {
     pub(super) rng: Rng,
     pub(super) links: Links,
     pub(super) machines: Vec<SimMachine>,
-    pub(super) agreement: Agreement,
+    pub(super) agreement: MockRaft,
     pub(super) witness: Witness,
     pub(super) scenario: Scenario,
     pub(super) history: History,
@@ -48,7 +48,7 @@ pub(super) struct State {
 }
 
 impl World {
-    /// Machines with empty disks, and no process.
+    /// Creates stopped machines with empty disks.
     pub(super) fn new(seed: u64, is_verbose: bool, files: &Path, scenario: Scenario) -> Self {
         let mut rng = Rng::new(seed);
         let machines = *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3);
@@ -58,7 +58,7 @@ impl World {
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))
                 .collect(),
-            agreement: Agreement::new(machines),
+            agreement: MockRaft::new(machines),
             witness: Witness::default(),
             scenario,
             history: History::default(),
@@ -69,7 +69,7 @@ impl World {
             origin,
             rng,
         };
-        Self(Arc::new(Shared {
+        Self(Arc::new(WorldInner {
             state: Mutex::new(state),
             origin,
         }))
@@ -88,18 +88,18 @@ impl World {
         Timestamp::from_millis(EPOCH_MS + elapsed).unwrap_or_default()
     }
 
-    /// Lets time go by. Every invariant is checked meanwhile.
+    /// Advances simulated time, checking the invariants periodically.
     pub(super) async fn pass(&self, time: Duration) -> Result<(), Violation> {
         let until = self.now().after(time);
         while self.now() < until {
-            sleep(LOOK_INTERVAL.min(until.since(self.now()))).await;
+            sleep(CHECK_INTERVAL.min(until.since(self.now()))).await;
             self.lock().check()?;
         }
         Ok(())
     }
 
-    /// Something broke an invariant; the next look tells of it.
-    pub(super) fn judge<T>(&self, judged: Result<T, Violation>) -> Option<T> {
+    /// Returns the value, or stores the violation for the next check to report.
+    pub(super) fn record_violation<T>(&self, judged: Result<T, Violation>) -> Option<T> {
         match judged {
             Ok(value) => Some(value),
             Err(violation) => {
@@ -115,12 +115,12 @@ impl World {
 }
 
 impl State {
-    /// One line of the trace.
+    /// Appends a line to the trace.
     pub(super) fn note(&mut self, event: fmt::Arguments<'_>) {
         let _ = writeln!(self.trace, "{:?} {event}", self.origin.elapsed());
     }
 
-    /// The same, if everything is to be told.
+    /// Appends a line to the trace in verbose mode only.
     pub(super) fn detail(&mut self, event: fmt::Arguments<'_>) {
         if self.is_verbose {
             self.note(event);
@@ -131,10 +131,10 @@ impl State {
         self.machines.iter().position(|machine| machine.id == node)
     }
 
-    /// Looks at the copies at this moment: a client was told something, or the in-sync replicas have changed. What
-    /// one of them lacks now it may have at the next look.
-    pub(super) fn look_at_copies(&mut self) {
-        if let Err(violation) = copies::l1_in_sync_replicas_have_what_was_committed(self) {
+    /// Checks the in-sync replicas immediately. Called after each client response and ISR change, because a lagging
+    /// replica could catch up before the next periodic check.
+    pub(super) fn check_replicas(&mut self) {
+        if let Err(violation) = in_sync::l1_in_sync_replicas_have_what_was_committed(self) {
             self.violation.get_or_insert(violation);
         }
     }
@@ -153,6 +153,6 @@ impl State {
         self.witness
             .origins
             .check(&newest, |machine| self.id_of(machine))?;
-        copies::l1_in_sync_replicas_have_what_was_committed(self)
+        in_sync::l1_in_sync_replicas_have_what_was_committed(self)
     }
 }

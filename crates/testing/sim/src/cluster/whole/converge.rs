@@ -1,4 +1,4 @@
-//! After the faults: a majority alone works at once, all together are in order in the end.
+//! Liveness checks after faults stop: a healthy majority must be available, and the full cluster must converge.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,27 +8,27 @@ use control::{Control, Role};
 use model::{Instant, NodeId, limits};
 
 use super::super::check::{B3, E6, M3, V1, V2, V3};
-use super::super::gossips::Process;
 use super::super::links::Machine;
+use super::super::membership::Process;
 use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Until a proposal must succeed, and one controller be known to all.
+/// Time within which a proposal must succeed and all nodes must agree on the controller.
 const AVAILABLE: Duration = Duration::from_secs(10);
-/// For so long a leader may take one that fell silent for one that answers, and act on it.
+/// Time for which a leader may still treat an unreachable node as responsive.
 const ANSWERED: Duration = Duration::from_secs(2);
-/// From then on leaders change by transfer only.
-const CALM_BEGINS: Duration = Duration::from_secs(15);
-/// Detection, fencing and voters one by one; then twice what a transfer waits for.
-const CALM: Duration = Duration::from_secs(115);
-/// Who is told that leadership is handed over to it leads within this time, or not at all.
+/// Delay after which the leader may change only by transfer.
+const SETTLE_DELAY: Duration = Duration::from_secs(15);
+/// Time for failure detection, fencing and voter changes, plus two transfer delays.
+const SETTLE_TIME: Duration = Duration::from_secs(115);
+/// Time within which the target of a successful transfer becomes leader.
 const FOLLOWED: Duration = Duration::from_secs(2);
-/// Without any change at the end.
+/// The final period, in which the leader must not change.
 const QUIET: Duration = Duration::from_secs(30);
 
 impl World {
-    /// Some voters that are a majority get well; all others stay as they are, or are cut off.
+    /// Heals a majority of the voters (the core), isolates all other machines, and checks availability.
     pub(super) async fn converge_core(&self) -> Result<(), Violation> {
         let core = self.lock().draw_core();
         self.lock().heal_core(&core);
@@ -41,8 +41,8 @@ impl World {
         self.check_available(&core).await
     }
 
-    /// Just before the others fell silent a leader may have begun to let some of them vote. Then nothing is
-    /// agreed on without a majority of those too, so as many of them get well.
+    /// Heals more machines if needed. The leader may have just started a voter change, and joint consensus also needs a
+    /// majority of the new voters.
     fn widen_core(&self, mut core: Vec<Machine>) -> Vec<Machine> {
         let added = self.lock().lacking(&core);
         if !added.is_empty() {
@@ -56,7 +56,7 @@ impl World {
         core
     }
 
-    /// Everything gets well.
+    /// Heals all machines and checks that the cluster converges.
     pub(super) async fn converge_all(&self) -> Result<(), Violation> {
         let machines: Vec<Machine> = (0..self.lock().machines.len()).collect();
         self.lock().heal_core(&machines);
@@ -65,28 +65,28 @@ impl World {
             self.revive(*machine);
         }
         self.check_available(&machines).await?;
-        self.pass(CALM_BEGINS).await?;
+        self.pass(SETTLE_DELAY).await?;
         let (begins, _) = self.lock().leadership();
         let since = self.now();
-        self.pass(CALM).await?;
+        self.pass(SETTLE_TIME).await?;
         let before = self.lock().leadership();
         self.pass(QUIET).await?;
         let state = self.lock();
         state.check_end()?;
         let elections = state.watch.terms() - begins;
-        // One that handed over just before is followed just after.
+        // Also count a transfer that began just before the period and completed within it.
         let since = since.since(Instant::ZERO).saturating_sub(FOLLOWED);
         let transfers = state.watch.transfers_since(Instant::ZERO.after(since));
         ensure(elections <= transfers, V2, || {
-            format!("{elections} new leaders, and leadership was handed over {transfers} times")
+            format!("{elections} new leaders, but only {transfers} transfers")
         })?;
         let after = state.leadership();
         ensure(before == after, V2, || {
-            format!("leaders come and go: {before:?}, {after:?}")
+            format!("the leader changed in the quiet period: {before:?}, {after:?}")
         })
     }
 
-    /// V1 and the first part of V2.
+    /// Checks V1 and the first part of V2.
     async fn check_available(&self, machines: &[Machine]) -> Result<(), Violation> {
         let until = self.now().after(AVAILABLE);
         let mut left = AVAILABLE;
@@ -98,7 +98,7 @@ impl World {
             left = until.since(self.now());
             ensure(!left.is_zero(), V1, || "no proposal succeeds".to_owned())?;
         }
-        // One may be about to hand over just at the end, so any moment will do.
+        // A transfer may be under way at the deadline, so agreement at any earlier moment is enough.
         loop {
             let known = self.lock().v2_one_controller(machines);
             if known.is_ok() || self.now() >= until {
@@ -108,10 +108,10 @@ impl World {
         }
     }
 
-    async fn try_proposal(&self, machines: &[Machine], patience: Duration) -> bool {
+    async fn try_proposal(&self, machines: &[Machine], time_limit: Duration) -> bool {
         let asked = {
             let mut state = self.lock();
-            let command = state.whims.topic();
+            let command = state.generator.topic();
             state
                 .registered_on(machines)
                 .first()
@@ -123,8 +123,8 @@ impl World {
         };
         let asking = self.ask(process, &control, command);
         let mut asking = std::pin::pin!(asking);
-        let until = self.now().after(patience);
-        // What happens meanwhile is checked too.
+        let until = self.now().after(time_limit);
+        // Keep checking invariants while the proposal is pending.
         while self.now() < until {
             let moment = Duration::from_millis(20);
             if let Ok(done) = tokio::time::timeout(moment, &mut asking).await {
@@ -134,7 +134,7 @@ impl World {
                 self.lock().hold(Err(violation));
                 return false;
             }
-            // One that was given up must end, and nobody waits for it.
+            // Stop waiting if the process has exited, for example because its node was removed.
             if self.lock().machine_of(process).is_none() {
                 return false;
             }
@@ -144,8 +144,8 @@ impl World {
 }
 
 impl State {
-    /// A majority of the voters, by their machines; if there is none without those that may not come back,
-    /// all machines.
+    /// Picks random machines that form a majority of every voter set. Returns all machines if that is impossible
+    /// without retired ones.
     fn draw_core(&mut self) -> Vec<Machine> {
         let voters = self.voter_sets();
         let is_whole = |machine: &Machine| {
@@ -172,8 +172,7 @@ impl State {
         core
     }
 
-    /// What has to be added to these machines so that they hold a majority of all sets of voters; all, if
-    /// that is not possible.
+    /// Returns the machines to add to `core` for a majority of every voter set, or all other machines if none suffice.
     fn lacking(&self, core: &[Machine]) -> Vec<Machine> {
         let voters = self.voter_sets();
         let mut others: Vec<Machine> = (0..self.machines.len())
@@ -202,7 +201,7 @@ impl State {
         named.filter(|id| of.contains(id)).count() * 2 > of.len()
     }
 
-    /// These machines are joined with each other, and well; from the others nothing comes.
+    /// Heals the links and disks of `core` and isolates all other machines.
     fn heal_core(&mut self, core: &[Machine]) {
         self.links.heal();
         let others = (0..self.machines.len()).filter(|machine| !core.contains(machine));
@@ -212,7 +211,7 @@ impl State {
                 place.disk.disk.set_sync_time(self.sync);
             }
         }
-        self.note(format_args!("well: {core:?}"));
+        self.note(format_args!("healed: {core:?}"));
     }
 
     pub(super) fn serving_on(&self, machines: &[Machine]) -> Vec<(Process, Control)> {
@@ -226,7 +225,7 @@ impl State {
             .collect()
     }
 
-    /// V2: every registered process knows the same controller.
+    /// Checks V2: all registered processes agree on the controller.
     fn v2_one_controller(&self, machines: &[Machine]) -> Result<(), Violation> {
         let serving = self.registered_on(machines);
         let known: BTreeSet<Option<RaftId>> = serving
@@ -234,11 +233,11 @@ impl State {
             .map(|(_, control)| control.status().controller)
             .collect();
         ensure(known.len() == 1 && !known.contains(&None), V2, || {
-            format!("these are taken for the controller: {known:?}")
+            format!("nodes disagree on the controller: {known:?}")
         })
     }
 
-    /// How often there was a new leader, and who it is.
+    /// Returns the number of leaders so far and the current leader.
     fn leadership(&self) -> (usize, Option<RaftId>) {
         let leaders = self.serving().map(|(_, _, control)| control.status());
         let leader = leaders
@@ -249,8 +248,8 @@ impl State {
 
     fn check_end(&self) -> Result<(), Violation> {
         self.m3_one_process_serves_a_node()?;
-        self.v3_nobody_stays_behind()?;
-        self.b3_voters_are_the_best()?;
+        self.v3_all_nodes_catch_up()?;
+        self.b3_voter_set_is_complete()?;
         self.v2_the_highest_leads()
     }
 
@@ -284,8 +283,8 @@ impl State {
         Ok(())
     }
 
-    /// V3, and E6 for the end: all that was agreed on was seen.
-    fn v3_nobody_stays_behind(&self) -> Result<(), Violation> {
+    /// Checks V3, and E6: the checker has seen every entry that any node holds.
+    fn v3_all_nodes_catch_up(&self) -> Result<(), Violation> {
         for (id, _, control) in self.serving() {
             let status = control.status();
             let last = self.watch.last();
@@ -294,24 +293,24 @@ impl State {
             })?;
             let fed = status.last <= last;
             ensure(fed, E6, || {
-                format!("process {id} knows more than was seen: {status:?}")
+                format!("process {id} has entries that the checker never saw committed: {status:?}")
             })?;
         }
         Ok(())
     }
 
-    fn b3_voters_are_the_best(&self) -> Result<(), Violation> {
+    fn b3_voter_set_is_complete(&self) -> Result<(), Violation> {
         let catalog = self.watch.ledger.catalog();
         let names: BTreeSet<RaftId> = catalog.nodes().map(|node| node.raft_id()).collect();
         let [voters] = self.watch.voters.as_slice() else {
             return Err(Violation::new(
                 B3,
-                format!("a change is half done: {:?}", self.watch.voters),
+                format!("still in joint consensus: {:?}", self.watch.voters),
             ));
         };
-        let strange = voters.difference(&names).next();
-        ensure(strange.is_none(), B3, || {
-            format!("{strange:?} votes, and is no node")
+        let unknown = voters.difference(&names).next();
+        ensure(unknown.is_none(), B3, || {
+            format!("{unknown:?} is a voter but not a registered node")
         })?;
         let fit = self.fit();
         let wanted = limits::voters_among(fit.len());
@@ -337,7 +336,7 @@ impl State {
         })
     }
 
-    /// The nodes that may vote.
+    /// Returns the nodes that are eligible to vote.
     fn fit(&self) -> BTreeSet<NodeId> {
         let catalog = self.watch.ledger.catalog();
         let is_active = |id: &NodeId| {

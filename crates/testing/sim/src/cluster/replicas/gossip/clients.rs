@@ -1,4 +1,4 @@
-//! Clients of a gossiped topic: publishers that keep to one node each, and readers that go from node to node.
+//! Clients of a gossip topic. Each publisher uses one node, and readers switch between nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use super::super::world::World;
 use crate::check::{Violation, ensure};
 use crate::cluster::replicas::publishers::append;
 
-/// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(12);
-/// The same of one that is in a hurry, and asks again before it can know.
-const HASTE: Duration = Duration::from_micros(300);
-/// A node may refuse for so long: it may not have heard of the topic, or its disk may be slow.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+/// A timeout so short that the client retries while its first attempt is still in flight.
+const SHORT_TIMEOUT: Duration = Duration::from_micros(300);
+/// The longest time that a node may reject batches, for example because it does not know the topic yet or its disk is
+/// slow.
 const REFUSING_MAX: Duration = Duration::from_secs(8);
 
-/// Since when a node that runs has taken nothing.
-type Refusing = Option<Instant>;
+/// The time since which a running node has rejected every batch.
+type RejectingSince = Option<Instant>;
 
 impl World {
-    /// Sends each batch until it is taken, and then the next one.
-    pub(super) async fn publish_surely(self, topic: Topic, machine: Machine) {
+    /// Publishes idempotently, retrying each batch until it is acknowledged.
+    pub(super) async fn publish_with_retries(self, topic: Topic, machine: Machine) {
         let grant = self.grant().await;
         let (mut next, mut refusing) = (Sequence::ZERO, None);
         loop {
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// A batch whose answer is lost is never sent again.
+    /// Publishes without retries.
     pub(super) async fn publish_once(self, topic: Topic, machine: Machine) {
         let mut refusing = None;
         loop {
@@ -66,13 +66,13 @@ impl World {
         }
     }
 
-    /// One try. True when the batch was acknowledged.
+    /// Makes one attempt. Returns whether the batch was acknowledged.
     async fn publish_at(
         &self,
         topic: &Topic,
         machine: Machine,
         (number, batch): (BatchNumber, &Batch),
-        refusing: &mut Refusing,
+        refusing: &mut RejectingSince,
     ) -> bool {
         let process = self.lock().machines[machine].process.clone();
         let Some((life, broker)) = process.and_then(|it| Some((it.life, it.broker?))) else {
@@ -81,11 +81,11 @@ impl World {
         };
         let index = PartitionIndex(0);
         let asked = append(&broker, &topic.name, topic.id, index, batch.clone());
-        let patience = match self.lock().rng.below(20) {
-            0 => HASTE,
-            _ => PATIENCE,
+        let time_limit = match self.lock().rng.below(20) {
+            0 => SHORT_TIMEOUT,
+            _ => REQUEST_TIMEOUT,
         };
-        let answer = timeout(patience, life.lives_through(asked)).await;
+        let answer = timeout(time_limit, life.run_until_exit(asked)).await;
         self.lock().detail(format_args!(
             "publish {number} to node {machine}: {answer:?}"
         ));
@@ -93,18 +93,18 @@ impl World {
             Ok(Some(Ok(receipt))) => {
                 *refusing = None;
                 self.lock().history.acknowledged += 1;
-                self.judge(self.g2_it_is_on_the_disk(topic, number, &receipt));
+                self.record_violation(self.g2_acked_batch_is_durable(topic, number, &receipt));
                 true
             }
             Ok(Some(Err(error))) => {
                 let since = *refusing.get_or_insert_with(|| self.now());
                 let is_short = self.now().since(since) < REFUSING_MAX;
-                self.judge(ensure(is_short, G5, || {
+                self.record_violation(ensure(is_short, G5, || {
                     format!("node {machine} runs and has refused since {since:?}: {error}")
                 }));
                 false
             }
-            // It was killed, or got no time.
+            // The request timed out, or the node was killed or paused.
             _ => {
                 *refusing = None;
                 false
@@ -112,34 +112,36 @@ impl World {
         }
     }
 
-    fn g2_it_is_on_the_disk(
+    fn g2_acked_batch_is_durable(
         &self,
         topic: &Topic,
         number: BatchNumber,
         receipt: &Receipt,
     ) -> Result<(), Violation> {
         let place = self.lock().witness.origins.place_of(number);
-        let told = (topic.partition(receipt.partition), receipt.offset);
+        let receipted = (topic.partition(receipt.partition), receipt.offset);
         ensure(
-            place == Some(told) && receipt.mode == Mode::Gossip,
+            place == Some(receipted) && receipt.mode == Mode::Gossip,
             G2,
             || format!("batch {number} is at {place:?}, and the receipt says {receipt:?}"),
         )
     }
 
-    /// Reads from the beginning, forever.
+    /// Reads the topic from the beginning, forever.
     pub(super) async fn follow(self, topic: Topic) {
         let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {
-                self.judge(self.g7_each_record_once_and_in_order(&topic, &polled, &mut next));
+                self.record_violation(
+                    self.g7_each_record_once_and_in_order(&topic, &polled, &mut next),
+                );
                 start = Start::Cursor(polled.cursor);
             }
             self.think(60).await;
         }
     }
 
-    /// What a reader is given of a log is what comes next there.
+    /// Checks that each delivered record is the next record of its origin log.
     pub(super) fn g7_each_record_once_and_in_order(
         &self,
         topic: &Topic,
@@ -148,7 +150,7 @@ impl World {
     ) -> Result<(), Violation> {
         let origins = self.lock().witness.origins.clone();
         ensure(polled.gaps.is_empty(), G7, || {
-            format!("a reader was told of {:?}", polled.gaps)
+            format!("a reader got an unexpected gap: {:?}", polled.gaps)
         })?;
         for delivered in &polled.records {
             let log = topic.partition(delivered.partition);

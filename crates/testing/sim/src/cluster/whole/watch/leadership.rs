@@ -1,4 +1,4 @@
-//! B1: leadership is handed over seldom, and to somebody who can take it.
+//! Checks B1: leadership transfers are rare and go to a suitable node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,21 +9,21 @@ use control::Control;
 use model::Instant;
 
 use super::super::super::check::B1;
-use super::super::super::gossips::Process;
+use super::super::super::membership::Process;
 use super::super::bytes::{Origin, Vote};
 use super::super::world::State;
-use super::{Taken, Transfer, Watch};
+use super::{FollowerProgress, Transfer, Watch};
 use crate::Violation;
 use crate::check::ensure;
 
-/// Entries that may come between the decision and its message.
+/// Number of entries that may be appended between deciding on a transfer and sending it.
 const LAG_MAX: u64 = 8;
 
-/// A node that has answered what was asked so lately counts as one that answers, by all clocks.
+/// A follower that acknowledged a request this recent counts as responsive, even with clock drift.
 const ANSWERED: Duration = Duration::from_millis(600);
 
 impl State {
-    /// A leader tells others that it hands over.
+    /// Records and checks a leadership transfer when the leader first announces it.
     pub(in super::super) fn on_transfer(&mut self, from: Process, vote: Vote, to: RaftId) {
         let leader = (vote.0, vote.1);
         if self.watch.transfers.contains_key(&leader) {
@@ -34,15 +34,15 @@ impl State {
             .get(&from)
             .is_none_or(|process| process.stops);
         let leaves = stops || self.leaves(from, RaftId(vote.1));
-        // One that got no time, and was replaced meanwhile, moves nobody any more.
+        // A leader that was deposed while paused can no longer transfer anything.
         let is_replaced = self.watch.leaders.keys().any(|other| *other > leader);
         let checked = match (is_replaced, stops, leaves) {
             (true, _, _) => Ok(()),
-            (false, true, _) => self.b1_to_the_best_of_those_that_answer(from, leader, to),
-            (false, false, true) => self.b1_to_who_lacks_nothing(to),
+            (false, true, _) => self.b1_target_is_best_responsive_voter(from, leader, to),
+            (false, false, true) => self.b1_target_is_caught_up(to),
             (false, false, false) => self
-                .b1_to_who_lacks_nothing(to)
-                .and_then(|()| self.b1_quiet_and_to_the_steady(from, to)),
+                .b1_target_is_caught_up(to)
+                .and_then(|()| self.b1_rate_limited_and_target_stable(from, to)),
         };
         let transfer = Transfer {
             at: self.now(),
@@ -54,9 +54,8 @@ impl State {
         self.hold(checked);
     }
 
-    /// Whether a leader must not lead any more, so that it hands over at once to any node that can take it: its
-    /// node is drained or gone, as its own catalog says, or it has lost its vote, as its own log says. Both
-    /// may be a moment ahead of what was seen of it.
+    /// Returns whether a leader must transfer immediately, because its node is draining, removed or no longer a voter.
+    /// Reads the leader's own catalog and log, which may be ahead of the checker's.
     fn leaves(&self, process: Process, leader: RaftId) -> bool {
         let control = self
             .processes
@@ -70,20 +69,20 @@ impl State {
         !has_vote || node.is_none_or(is_to_go)
     }
 
-    fn b1_to_who_lacks_nothing(&self, to: RaftId) -> Result<(), Violation> {
-        // Its process may have ended this moment.
+    fn b1_target_is_caught_up(&self, to: RaftId) -> Result<(), Violation> {
+        // The target may have just exited.
         let Some((_, control)) = self.process_of(to) else {
             return Ok(());
         };
         let held = control.status().last.unwrap_or_default();
         let lacks = self.watch.last().unwrap_or_default().saturating_sub(held);
         ensure(lacks <= LAG_MAX, B1, || {
-            format!("handed over to {to:?}, who lacks {lacks} entries")
+            format!("leadership moved to {to:?}, which lacks {lacks} entries")
         })
     }
 
-    /// One that is stopped must go in any case: it takes the best of those that answer it.
-    fn b1_to_the_best_of_those_that_answer(
+    /// Checks that a leader that is shutting down picks its most up-to-date responsive voter.
+    fn b1_target_is_best_responsive_voter(
         &self,
         from: Process,
         leader: Origin,
@@ -103,12 +102,17 @@ impl State {
         let held = heir.status().last;
         let lacks = best.map_or(0, |best| best.saturating_sub(held.unwrap_or_default()));
         ensure(lacks <= LAG_MAX, B1, || {
-            format!("handed over to {to:?}, who has {held:?}, and another that answers {best:?}")
+            format!("leadership moved to {to:?} at {held:?}, but a responsive voter is at {best:?}")
         })
     }
 
-    /// Counts the transfers that the leader knows of and that no drain asked for, by the leader's clock.
-    fn b1_quiet_and_to_the_steady(&self, leader: Process, to: RaftId) -> Result<(), Violation> {
+    /// Checks the transfer rate limit and the target's uptime, on the leader's clock. Only voluntary transfers that the
+    /// leader knows of count.
+    fn b1_rate_limited_and_target_stable(
+        &self,
+        leader: Process,
+        to: RaftId,
+    ) -> Result<(), Violation> {
         let (now, clocks) = (self.now(), self.clocks_of(leader));
         let transfers = self.watch.transfers.values();
         let known = transfers.filter(|it| !it.leaves && it.known_to.contains(&leader));
@@ -116,7 +120,7 @@ impl State {
         let is_early = last
             .is_some_and(|last| clocks.most_between(now, last) < self.timings.between_transfers);
         ensure(!is_early, B1, || {
-            format!("handed over to {to:?} soon after the last time")
+            format!("leadership moved to {to:?} within the rate limit")
         })?;
         let started = self
             .process_of(to)
@@ -124,7 +128,7 @@ impl State {
         let is_steady =
             started.is_none_or(|it| clocks.most_between(now, it.started) >= self.timings.steady);
         ensure(is_steady, B1, || {
-            format!("handed over to {to:?}, who has only started")
+            format!("leadership moved to {to:?}, which started too recently")
         })
     }
 
@@ -136,7 +140,7 @@ impl State {
 }
 
 impl Watch {
-    /// A leader hears that another node has its entries up to `upto`, having asked at `asked`.
+    /// Records that a follower acknowledged entries up to `upto`, for a request sent at `asked`.
     pub(in super::super) fn note_taken(
         &mut self,
         (from, to): (Process, RaftId),
@@ -148,7 +152,7 @@ impl Watch {
         let known = self.taken.get(&(from, to)).filter(|it| it.leader == leader);
         let upto = known.map_or(upto, |known| known.upto.max(upto));
         let asked = known.map_or(asked, |known| known.asked.max(asked));
-        let taken = Taken {
+        let taken = FollowerProgress {
             leader,
             upto,
             asked,
@@ -156,7 +160,7 @@ impl Watch {
         self.taken.insert((from, to), taken);
     }
 
-    /// A process has heard that a leader hands over.
+    /// Records that process `by` received a transfer request.
     pub(in super::super) fn note_transfer_heard(&mut self, vote: Vote, by: Process) {
         if let Some(transfer) = self.transfers.get_mut(&(vote.0, vote.1)) {
             transfer.known_to.insert(by);

@@ -1,16 +1,16 @@
-//! How a process enters the cluster: as `control` does it, and as the controller answers.
+//! Process registration. Mirrors both the joining side and the controller side of `control`.
 
 use catalog::{Addresses, Command, Outcome, RaftId, Refusal, Registration};
 use model::{Site, Timestamp};
 use peer::membership::{Liveness, MemberId};
 
 use super::super::clocks::Clocks;
-use super::super::gossips::{Process, address_of};
+use super::super::membership::{Process, address_of};
 use super::world::World;
 use crate::Violation;
 
 impl World {
-    /// Asks for a place once more.
+    /// Makes one attempt to register a process.
     pub(super) fn register(&mut self, id: Process) -> Result<(), Violation> {
         let Some(process) = self.processes.get(&id) else {
             return Ok(());
@@ -43,7 +43,8 @@ impl World {
         Ok(())
     }
 
-    /// As the one who leads finds out: from the process itself, and from membership if it cannot be asked.
+    /// Returns whether another live process holds the node id. Like the real controller, asks that process first and
+    /// falls back on membership.
     fn holder_is_alive(&self, start: &Registration) -> bool {
         let catalog = self.ledger.catalog();
         let holder = match start.id {
@@ -65,7 +66,7 @@ impl World {
         let Some((process, _)) = of_boot.filter(|(id, _)| self.is_running(**id)) else {
             return false;
         };
-        self.are_joined(leader, *process) || row.is_none_or(|row| row.liveness != Liveness::Down)
+        self.are_connected(leader, *process) || row.is_none_or(|row| row.liveness != Liveness::Down)
     }
 
     fn registered(&mut self, id: Process, outcome: &Outcome) {
@@ -96,14 +97,14 @@ impl World {
         };
         let place = (on, Clocks::default());
         self.gossips.start(self.now, id, place, me);
-        self.spread_roster(id);
+        self.update_members(id);
         self.note(format_args!(
             "process {id} serves node {node} as {incarnation}"
         ));
     }
 
     fn refused(&mut self, id: Process, refusal: &Refusal) {
-        // What holds only for now is tried again.
+        // Transient refusals are retried.
         let for_now = matches!(refusal, Refusal::Limit(_) | Refusal::NoPlace);
         if !for_now {
             self.retire(id, refusal);

@@ -1,4 +1,4 @@
-//! What clients ask for: new commands, late ones, and the same ones again.
+//! Generates random catalog commands, including stale ones and duplicates.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,20 +6,19 @@ use std::time::Duration;
 use catalog::{Catalog, Command, TopicChanges, TopicSettings};
 use model::{Incarnation, Mode, NodeId, PartitionId, PartitionIndex, Rng, Timestamp, TopicId};
 
-/// Commands that are kept to be asked for again.
-const REMEMBERED: usize = 12;
-/// Topics from which on more are deleted than made.
+/// Number of recent commands kept for replay.
+const REPLAY_BUFFER: usize = 12;
+/// Topic count at which deletions start to outnumber creations.
 const TOPICS: usize = 12;
 
-/// Draws commands.
 #[derive(Debug)]
-pub(super) struct Whims {
+pub(super) struct CommandGenerator {
     rng: Rng,
     made: u64,
     earlier: VecDeque<Command>,
 }
 
-impl Whims {
+impl CommandGenerator {
     pub(super) const fn new(seed: u64) -> Self {
         Self {
             rng: Rng::new(seed),
@@ -28,7 +27,7 @@ impl Whims {
         }
     }
 
-    /// The next command, as somebody wants it who sees this catalog.
+    /// Returns a random command from a client that has seen the catalog `seen`.
     pub(super) fn command(&mut self, seen: &Catalog) -> Command {
         if self.rng.chance(15)
             && let Some(command) = self.again()
@@ -36,14 +35,14 @@ impl Whims {
             return command;
         }
         let command = self.draw(seen);
-        if self.earlier.len() == REMEMBERED {
+        if self.earlier.len() == REPLAY_BUFFER {
             self.earlier.pop_front();
         }
         self.earlier.push_back(command.clone());
         command
     }
 
-    /// One that nobody asked for before and that is never refused, unless no node can take a partition.
+    /// Returns a `CreateTopic` with a unique name. It succeeds unless no node can host a partition.
     pub(super) fn topic(&mut self) -> Command {
         self.made += 1;
         let number = u128::from(self.made) << 64 | u128::from(self.rng.next());
@@ -71,7 +70,7 @@ impl Whims {
             0..5 => self.deletion(seen).unwrap_or_else(|| self.topic()),
             5 => self.change(seen).unwrap_or_else(|| self.topic()),
             6 | 7 => self.alteration(seen).unwrap_or_else(|| self.topic()),
-            8 => self.belief(seen).unwrap_or_else(|| self.topic()),
+            8 => self.stale_fence(seen).unwrap_or_else(|| self.topic()),
             _ => Command::TakeProducerIds {
                 count: 1 + self.rng.below(9) as u32,
             },
@@ -101,7 +100,7 @@ impl Whims {
         })
     }
 
-    /// A partition that gets or loses a leader, seen as it is or as it was.
+    /// Returns a command that sets or clears a partition's leader, sometimes with a stale epoch.
     fn alteration(&mut self, seen: &Catalog) -> Option<Command> {
         let partition = PartitionId {
             topic: self.some_topic(seen)?,
@@ -117,8 +116,8 @@ impl Whims {
         })
     }
 
-    /// What a controller believed that was slow to say so.
-    fn belief(&mut self, seen: &Catalog) -> Option<Command> {
+    /// Returns a delayed `Fence` command for a node's previous incarnation.
+    fn stale_fence(&mut self, seen: &Catalog) -> Option<Command> {
         let nodes: Vec<(NodeId, Incarnation)> = seen
             .nodes()
             .map(|node| (node.id, node.incarnation))
