@@ -10,13 +10,13 @@ RUN cargo build --release --locked && deploy/image-root target/release/hark /roo
 FROM scratch
 COPY --from=build /root-of-image/system /
 COPY --from=build --chown=7070:7070 /root-of-image/own /var/lib
-# A number, so that Kubernetes can see that it is not root.
+# A numeric id, so that Kubernetes can verify that the user is not root.
 USER 7070:7070
 ENV HARK_DATA=/var/lib/hark HARK_HTTP=0.0.0.0:7070
 WORKDIR /var/lib/hark
 VOLUME /var/lib/hark
 EXPOSE 7070 7946 7946/udp
 HEALTHCHECK --interval=5s --timeout=6s --start-period=60s CMD ["hark", "ready"]
-# On SIGTERM the node hands its partitions to others. Give it 30 seconds: --stop-timeout 30.
+# On SIGTERM the node transfers its partition leaderships. Allow 30 seconds: --stop-timeout 30.
 ENTRYPOINT ["hark"]
 CMD ["serve"]

@@ -12,12 +12,12 @@ x-container: &container
 
 x-node: &node
   <<: *container
-  # The service "keys" builds it.
+  # The service "keys" builds this image.
   pull_policy: never
   depends_on:
     keys: { condition: service_completed_successfully }
   environment:
-    # Names, which the nodes look up again and again: containers get new addresses.
+    # Host names, which the nodes resolve repeatedly, because containers can get new addresses.
     HARK_PEERS: a,b,c,d
     HARK_PEER_ADDRESS: 0.0.0.0:7946
     HARK_CLUSTER_DIR: /var/lib/hark-keys/node-any
@@ -26,7 +26,7 @@ x-node: &node
   stop_grace_period: 30s
 
 services:
-  # Makes the certificate and the key with which the nodes protect their connections, at the first start.
+  # Creates the certificate and the key for connections between nodes, on the first start.
   keys:
     <<: *container
     build:
@@ -59,7 +59,7 @@ services:
     ports: ["127.0.0.1:${HARK_PORT_D:-8003}:7070"]
     volumes: ["data-d:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
 
-# A name of one letter would be taken for a drive of Windows.
+# A one-letter volume name would be parsed as a Windows drive.
 volumes:
   keys:
   data-a:

@@ -1,7 +1,7 @@
 # Three nodes with TLS and logins, for Kubernetes 1.30 and newer. Create the secrets hark-keys, hark-tls and hark-admin
-# first, and name your image: docs/deploy.md has the commands.
+# first, and set your image: docs/deploy.md has the commands.
 
-# For clients.
+# The service for clients.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +13,7 @@ spec:
   ports:
     - { name: http, port: 7070, targetPort: http }
 ---
-# Gives each node its name. Nodes must find each other before they are ready.
+# A headless service that gives each node a DNS name, even before it is ready: nodes must find each other first.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,7 +29,7 @@ spec:
     - { name: peer, port: 7946, targetPort: peer }
     - { name: gossip, port: 7946, targetPort: gossip, protocol: UDP }
 ---
-# Three copies can miss one, however many nodes there are.
+# Three replicas tolerate one failure, regardless of the cluster's size.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -50,10 +50,10 @@ metadata:
 spec:
   serviceName: hark-nodes
   replicas: 3
-  # No node is ready before the first three have met. Updates still go one by one.
+  # No node is ready until the first three have formed the cluster. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
-  # A node that is back leads its partitions again after ten seconds.
+  # A restarted node regains leadership of its partitions after ten seconds.
   minReadySeconds: 15
   selector:
     matchLabels: *labels
@@ -61,10 +61,10 @@ spec:
     metadata:
       labels: *labels
     spec:
-      # On SIGTERM a node hands its partitions to others, and answers open requests.
+      # On SIGTERM a node transfers its partition leaderships, and completes pending requests.
       terminationGracePeriodSeconds: 45
       automountServiceAccountToken: false
-      # They would be variables that begin with HARK_.
+      # Service links would inject HARK_* variables, which the node could mistake for settings.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -90,7 +90,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: HARK_ADVERTISE
               value: $(HARK_NODE_NAME).hark-nodes.$(NAMESPACE).svc
-            # These found the cluster. Later nodes join it through them.
+            # These nodes bootstrap the cluster. Later nodes join through them.
             - name: HARK_PEERS
               value: hark-0.hark-nodes.$(NAMESPACE).svc,hark-1.hark-nodes.$(NAMESPACE).svc,hark-2.hark-nodes.$(NAMESPACE).svc
             - { name: HARK_PEER_ADDRESS, value: "0.0.0.0:7946" }
@@ -105,7 +105,7 @@ spec:
             - { name: http, containerPort: 7070 }
             - { name: peer, containerPort: 7946 }
             - { name: gossip, containerPort: 7946, protocol: UDP }
-          # An update goes on only when this node's copies have caught up; they have an hour for that.
+          # A rolling update continues only when this node's replicas have caught up, which may take up to an hour.
           startupProbe:
             httpGet: { path: "/readyz?in_sync=true", port: http }
             periodSeconds: 2
@@ -121,7 +121,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           lifecycle:
-            # Meanwhile the service stops sending new clients here.
+            # Gives the service time to stop routing new clients to this pod.
             preStop: { sleep: { seconds: 3 } }
           resources:
             requests: { cpu: 250m, memory: 1Gi }

@@ -1,4 +1,4 @@
-# The rules that depend on time. Run with: promtool test rules alerts.test.yml
+# Unit tests of the time-dependent rules. Run with: promtool test rules alerts.test.yml
 rule_files: [alerts.yml]
 
 tests:
@@ -50,7 +50,7 @@ tests:
   - name: labels of targets do not replace those of the metrics
     interval: 1m
     input_series:
-      # Each node reports all disks. Only that of node 1 is almost full, and fills up.
+      # Each node reports every node's disk. Only node 1's disk is almost full and still filling.
       - { series: 'hark_node_disk_free_bytes{job="hark",instance="a",node="host-a",exported_node="0"}', values: 9000x60 }
       - { series: 'hark_node_disk_used_bytes{job="hark",instance="a",node="host-a",exported_node="0"}', values: 1000x60 }
       - { series: 'hark_node_disk_free_bytes{job="hark",instance="a",node="host-a",exported_node="1"}', values: 1000-4x60 }

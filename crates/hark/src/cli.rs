@@ -1,8 +1,8 @@
-//! The command line.
+//! The command-line definition.
 //!
-//! Every option has a variable of the environment, `HARK_…`, written beside it; an empty one is like none. Only `--yes`,
-//! `--lose-partitions`, `--last` and `--admin` have none: a confirmation that was given yesterday is no confirmation.
-//! Neither has `serve --check`, which would keep every node from starting.
+//! Every option has a `HARK_…` environment variable; an empty variable counts as unset. The confirmations `--yes`,
+//! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `serve
+//! --check`, which would prevent every node from starting.
 
 mod empty;
 #[cfg(test)]
@@ -41,10 +41,9 @@ const CONNECTION_OPTIONS: [&str; 7] = [
 #[derive(Debug, Parser)]
 #[command(name = "hark", version, after_help = CODES_HELP, max_term_width = 100)]
 pub(crate) struct Cli {
-    /// What every command takes.
     #[command(flatten)]
     pub common: CommonOptions,
-    /// What to do; without one the help is printed.
+    /// The subcommand. Without one, the help is printed.
     #[command(subcommand)]
     pub command: Option<Command>,
     /// The connection options of the command line, for suggested commands.
@@ -60,20 +59,20 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a node.
     Serve(Box<::node::ServeOptions>),
-    /// Make the certificates and the key that protect a cluster and its clients.
+    /// Create the certificates and the key that protect a cluster and its clients.
     Init(init::InitArgs),
     /// Run a service that helps nodes find each other.
     Discovery(discovery::DiscoveryArgs),
-    /// Make, list, describe, change and delete topics.
+    /// Create, list, describe, configure and delete topics.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Publish messages: one, or the lines of standard input.
+    /// Publish one message, or each line of standard input.
     Pub(publish::PublishArgs),
-    /// Follow topics.
+    /// Subscribe to topics and print their messages.
     Sub(subscribe::SubscribeArgs),
     /// Show the newest message of a topic, or of one of its keys.
     Last(last::LastArgs),
-    /// Make, rotate and show keys for sealed messages, which no node can read.
+    /// Create, rotate and show keys for sealed (end-to-end encrypted) messages.
     #[command(subcommand)]
     Key(key::KeyCommand),
     /// Subscribe a node to a topic.
@@ -91,17 +90,17 @@ pub(crate) enum Command {
     /// Add, list, change and delete users.
     #[command(subcommand)]
     User(user::UserCommand),
-    /// Add, list and revoke tokens, with which programs log in.
+    /// Add, list and revoke login tokens for programs.
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Say what users may do.
+    /// Manage the access rules of users.
     #[command(subcommand)]
     Acl(acl::AclCommand),
     /// Print or publish the messages in the data directory of a stopped node.
     Export(export::ExportArgs),
     /// Show the state of a node and of its cluster.
     Status,
-    /// Tell by the exit code whether a node serves; needs no login.
+    /// Check whether a node is ready, by exit code; needs no login.
     Ready(ready::ReadyArgs),
     /// Run a cluster on this machine, to try things out.
     #[command(subcommand)]
@@ -112,23 +111,23 @@ pub(crate) enum Command {
     Load(Box<load::LoadArgs>),
     /// Write messages, read them back, and report lost, duplicated or reordered ones.
     Verify(Box<verify::VerifyArgs>),
-    /// Make a report of the logs of `hark load` and `hark verify`: as text, JSON or HTML.
+    /// Summarize the logs of `hark load` and `hark verify` as text, JSON or HTML.
     Analyze(analyze::AnalyzeArgs),
     /// Measure Hark and the limits of this machine.
     Bench(bench::BenchArgs),
     /// Show how messages of a gossiped topic spread over many simulated nodes.
     Simulate(simulate::SimulateArgs),
-    /// Print the completion script of a shell.
+    /// Print the completion script for a shell.
     Completions(completions::CompletionsArgs),
 }
 
-/// Reads the command line and the environment; ends the process with code 2 when they are wrong.
+/// Parses the command line and the environment. Exits with code 2 if they are invalid.
 pub(crate) fn parse() -> Cli {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     read(command(), &arguments).unwrap_or_else(|error| refusal::end(&error, &arguments))
 }
 
-/// What `hark` alone does.
+/// Prints the short help, for `hark` without a subcommand.
 pub(crate) fn print_help() -> Outcome {
     let arguments = ["hark", "-h"].map(OsString::from);
     match read(command(), &arguments) {

@@ -1,4 +1,4 @@
-//! One file per command.
+//! Dispatches subcommands to their implementations.
 
 pub(crate) mod acl;
 pub(crate) mod completions;
@@ -20,7 +20,6 @@ use terminal::exit::Outcome;
 
 use crate::cli::Command;
 
-/// Runs a command to its end.
 pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOptions) -> Outcome {
     match command {
         Command::Serve(options) => ::node::serve(options.over(serve), settings.format),

@@ -1,4 +1,4 @@
-//! Where settings come from: options, then the environment, then the file, then the defaults.
+//! Resolves settings in order of precedence: options, environment variables, the settings file, defaults.
 
 use std::path::{Path, PathBuf};
 
@@ -13,10 +13,10 @@ use terminal::output::Format;
 
 use crate::cli::secrets::Values;
 
-/// Over the options that every command has, below its own.
+/// The help heading of the global options.
 const EVERYWHERE: &str = "Options of every command";
 
-/// What every command takes.
+/// The global options.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct CommonOptions {
     /// Settings file (TOML, tables [serve], [client] and [login] with the long options as keys).
@@ -28,18 +28,16 @@ pub(crate) struct CommonOptions {
         help_heading = EVERYWHERE
     )]
     pub config: Option<PathBuf>,
-    /// How to reach a node.
     #[command(flatten)]
     pub client: ClientOptions,
-    /// How to log in.
     #[command(flatten)]
     pub login: AccessOptions,
-    /// Whether the server stands on the command line itself.
+    /// True if `--server` was given on the command line, rather than in the environment.
     #[arg(skip)]
     pub names_server: bool,
 }
 
-/// How to reach a node and how to show what it says: options and keys of the table `[client]`.
+/// Server and output options, which are also the keys of the table `[client]`.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(crate) struct ClientOptions {
@@ -76,8 +74,8 @@ struct ConfigFile {
     login: AccessOptions,
 }
 
-/// Reads the file, if one is named, and lays the options over it. Also returns its table `[serve]`, and adds its
-/// settings to `values`.
+/// Reads the settings file, if any, and overrides it with the options. Also returns the file's `[serve]` table, and
+/// adds the file's settings to `values`.
 pub(crate) fn load(
     common: CommonOptions,
     values: &mut Values,
@@ -123,13 +121,13 @@ fn serve_keys(file: &toml::Table) -> Vec<String> {
     set.map(|(key, _)| key.clone()).collect()
 }
 
-/// Several servers as one text; none as nothing.
+/// Joins server URLs with commas. Returns `None` for an empty list.
 fn joined(servers: &[UrlText]) -> Option<UrlText> {
     let servers: Vec<&str> = servers.iter().map(UrlText::exposed).collect();
     (!servers.is_empty()).then(|| servers.join(",").into())
 }
 
-/// `"a,b"`, or `["a", "b"]`.
+/// Deserializes either `"a,b"` or `["a", "b"]`.
 fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<UrlText>, D::Error> {
     #[derive(Deserialize)]
     #[serde(

@@ -1,4 +1,4 @@
-//! The program: [`cli`] names the commands, and [`commands`] runs them.
+//! The `hark` binary: [`cli`] defines the commands, and [`commands`] runs them.
 //!
 //! This crate is built without optimisation. Code that must be fast is in [`node`], [`pubsub`] and [`measure`].
 
@@ -24,7 +24,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs one command, with a runtime no larger than it needs.
+/// Runs the command. Each command creates its own async runtime if it needs one.
 fn run(cli: cli::Cli) -> Outcome {
     let Some(command) = cli.command else {
         return cli::print_help();

@@ -1,13 +1,13 @@
-//! Empty variables of the environment.
+//! Treats empty environment variables as unset.
 //!
-//! A compose file that says `HARK_RACK: ${RACK}` sets one where nobody has chosen a rack, and so does `Environment=HARK_RACK=`
-//! of systemd. It means the same as none.
+//! A compose file with `HARK_RACK: ${RACK}` sets an empty variable if `RACK` is undefined. So does systemd's
+//! `Environment=HARK_RACK=`.
 
 use std::ffi::{OsStr, OsString};
 
 use clap::Command;
 
-/// The same command, its options without those variables that are empty.
+/// Detaches each option from its environment variable if that variable is empty.
 pub(super) fn without_empty(command: Command) -> Command {
     without(command, &|name| std::env::var_os(name))
 }
@@ -20,11 +20,11 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
         };
         match option.get_value_delimiter() {
             _ if text.is_empty() => option.env(None::<&'static str>),
-            // Of `${A},${B}`, one may be set and the other not.
+            // A list such as `${A},${B}` has an empty element if only one variable is set.
             Some(delimiter) => match without_gaps(&text, delimiter) {
                 None => option,
                 Some(rest) if rest.is_empty() => option.env(None::<&'static str>),
-                // Parsed once, and for as long as the process lives.
+                // clap needs a static string. Leaking is harmless, because it happens only at startup.
                 Some(rest) => {
                     let rest: &'static str = rest.leak();
                     option.env(None::<&'static str>).default_value(rest)
@@ -42,7 +42,7 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
     })
 }
 
-/// A list without its empty elements, if it has some.
+/// Removes the empty elements of a list. Returns `None` if there are none.
 fn without_gaps(text: &OsStr, delimiter: char) -> Option<String> {
     let elements = text.to_str()?.split(delimiter);
     let kept: Vec<&str> = elements

@@ -92,7 +92,7 @@ fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
     (commands, patterns)
 }
 
-/// Returns why the parser refuses a command. In prose a command may be incomplete.
+/// Returns the parser's error for a command, if any. A command in prose may be incomplete.
 fn parse_error(words: &[String], is_prose: bool) -> Option<String> {
     let is_placeholder = |word: &str| {
         word.contains(['{', '…', '$']) || word.chars().all(|it| it.is_ascii_uppercase())
@@ -117,7 +117,7 @@ fn parse_error(words: &[String], is_prose: bool) -> Option<String> {
     (!is_fine).then(|| error.to_string().lines().next().unwrap().to_owned())
 }
 
-/// Returns the lines of code blocks, and the code spans of prose, with whether they are prose.
+/// Returns the lines of code blocks and the inline code spans. The flag is true for inline spans.
 fn code(text: &str) -> Vec<(String, bool)> {
     let mut found = Vec::new();
     for (index, part) in text.split("```").enumerate() {

@@ -1,4 +1,4 @@
-//! Commands that the program prints, and that the manual shows, work as they stand.
+//! Checks that the commands suggested by the program and the manual can be run as printed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,10 @@ use local::{Roster, try_out};
 
 use super::Cli;
 
-/// What keys are derived for.
+/// Key derivation labels, which look like commands.
 const PURPOSES: [&str; 3] = ["hark batch 1", "hark key", "hark peer proof"];
 
-/// That a shell would start this program with words that it understands. What a person fills in is filled in.
+/// Asserts that the parser accepts a shell command, after replacing placeholders with sample values.
 pub(crate) fn assert_works(line: &str) {
     let line = line.trim();
     let words = words(line);
@@ -27,7 +27,7 @@ pub(crate) fn assert_works(line: &str) {
     }
 }
 
-/// The lines of a text that are commands.
+/// Returns the lines of `text` that are `hark` commands.
 pub(crate) fn commands(text: &str) -> Vec<&str> {
     let lines = text.lines().map(str::trim);
     lines.filter(|line| line.starts_with("hark ")).collect()
@@ -52,7 +52,7 @@ fn words(line: &str) -> Vec<String> {
     words
 }
 
-/// Everything between back quotes that begins with the name of the program, and the lines of examples.
+/// Returns the `hark` commands in code spans and example lines.
 fn mentioned(text: &str) -> Vec<String> {
     let text = text.replace("\\n", "\n");
     let mut found = Vec::new();
@@ -71,14 +71,14 @@ fn mentioned(text: &str) -> Vec<String> {
     found
 }
 
-/// Strings of the source go on behind a backslash at the end of a line.
+/// Joins lines that are continued with a trailing backslash.
 pub(super) fn joined(text: &str) -> String {
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| text + part.trim_start())
 }
 
-/// What is wrong with a command that may be the beginning of one only.
+/// Returns an error if a command names an unknown subcommand or option. The command may be incomplete.
 fn fault(line: &str) -> Option<String> {
     let mut command = Cli::command();
     command.build();
@@ -86,12 +86,12 @@ fn fault(line: &str) -> Option<String> {
     let ends = |word: &str| matches!(word, "|" | "&&" | "&" | ">" | "<" | "#" | "…");
     for word in line.split_whitespace().skip(1) {
         let word = word.trim_end_matches([',', ';', '.', '"', ')']);
-        // What `hark fleet run` is given in quotes is another command.
+        // The quoted argument of `hark fleet run` is a separate command.
         let is_remote = at.get_name() == "run" && word.starts_with('\'');
         if ends(word) || word == "--" || is_remote {
             break;
         }
-        // A part that differs, or the first of several commands.
+        // Drop a format placeholder, or the alternatives after the first.
         let word = word.split(['{', '\\']).next().unwrap_or_default();
         if let Some(option) = word.strip_prefix("--") {
             let name = option.split(['=', '{']).next().unwrap_or_default();
@@ -121,7 +121,7 @@ fn is_name(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 
-/// Files with these endings below a folder, without tests.
+/// Recursively collects the files with the given suffixes, skipping test and build directories.
 pub(super) fn files(dir: &Path, endings: &[&str], to: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();

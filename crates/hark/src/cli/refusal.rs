@@ -1,5 +1,5 @@
-//! Prints the parser's help, version or error. They repeat arguments and variables, so secrets are masked and control
-//! characters are escaped.
+//! Prints clap's help, version or error output. That output echoes arguments and environment variables, so secrets are
+//! masked and control characters are escaped.
 
 use std::ffi::OsString;
 
@@ -13,7 +13,7 @@ use terminal::text::harmless;
 
 use super::{command, read, secrets};
 
-/// Prints the answer to these arguments, and ends the process.
+/// Prints clap's output for these arguments and exits.
 pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
     // Colours are control characters too, so the arguments are parsed again without them.
     let Err(plain) = read(command().styles(Styles::plain()), arguments) else {
@@ -23,7 +23,7 @@ pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
     if shown == plain.render().ansi().to_string() {
         error.exit();
     }
-    // A closed output cannot be reported.
+    // A write error cannot be reported: the output is closed.
     let _ = print(shown.trim_end(), error.use_stderr());
     std::process::exit(error.exit_code());
 }

@@ -1,4 +1,4 @@
-//! Secrets in the wrong place: in an argument, a variable or a setting that expects something else.
+//! Detects and hides misplaced secrets in arguments, environment variables and settings.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -20,11 +20,11 @@ const SECRET_FILES: [&str; 8] = [
 ];
 /// Arguments that are the user's data or commands, and may contain anything.
 const DATA: [&str; 6] = ["message", "key", "header", "exec", "command", "words"];
-/// Options that refuse a secret with advice of their own.
+/// Options whose commands reject a secret with a more specific message.
 const CHECKED_LATER: [&str; 3] = ["token-file", "open", "seal"];
 /// Arguments whose ordinary values may look like `NAME:PASSWORD`.
 const WITH_COLONS: [&str; 3] = ["group", "consumer", "transactional-id"];
-/// Commands that must accept the name of whatever an earlier release has stored.
+/// Commands that must accept any name that an earlier release stored, even one that looks like a secret.
 const REMOVALS: [&str; 3] = ["delete", "remove", "revoke"];
 
 /// The values of a command's arguments, variables and settings.
@@ -35,9 +35,9 @@ pub(crate) struct Values {
 }
 
 struct Value {
-    /// The long option or the key, or the id of a positional argument.
+    /// The long option, the settings key, or the id of a positional argument.
     name: String,
-    /// How an error refers to it.
+    /// The name used in error messages.
     label: String,
     text: String,
 }
@@ -86,7 +86,7 @@ impl Values {
         registry
     }
 
-    /// Refuses a token or a key, before it becomes the name of a file, a node or a topic.
+    /// Rejects a value that contains a token or a key, before it becomes the name of a file, a node or a topic.
     pub(crate) fn refuse_credentials(&self) -> Outcome {
         let exempt = [&DATA[..], &CHECKED_LATER].concat();
         let mut checked = self.other_than(&exempt).filter(|_| !self.is_removal);
@@ -104,7 +104,7 @@ impl Values {
         })
     }
 
-    /// Rewords the failure to open a secret's file if its name may be the secret.
+    /// Removes the file name from an error about opening a secret file, if that name may be the secret itself.
     pub(crate) fn conceal(&self, failure: Failure) -> Failure {
         let is_repeated = |value: &&Value| {
             failure.message.contains("os error")
@@ -137,7 +137,7 @@ impl Value {
         }
     }
 
-    /// Leaves out the login of a URL, which may be a token.
+    /// Returns the value without a URL's user info, where a token is allowed.
     fn without_login(&self) -> &str {
         let is_url = ["server", "discovery"].contains(&self.name.as_str());
         let parts = self.text.rsplit_once('@').filter(|_| is_url);

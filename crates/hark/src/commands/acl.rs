@@ -1,4 +1,4 @@
-//! `hark acl`: what users may do.
+//! `hark acl`: manages access rules.
 
 use std::collections::BTreeSet;
 
@@ -14,33 +14,32 @@ use super::user::{call, with_users};
 
 const PATH: [&str; 2] = ["admin", "acls"];
 
-/// What to do with rules.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AclCommand {
     /// Allow operations, as in: hark acl allow alice read 'orders.*' --group billing
     Allow(RuleArgs),
     /// Forbid operations, whatever other rules allow. Administrators are exempt.
     Deny(RuleArgs),
-    /// Remove the rules that allow or forbid exactly this.
+    /// Remove the allow and deny rules that match these arguments exactly.
     #[command(alias = "delete")]
     Remove(RuleArgs),
     /// List the rules.
     List {
-        /// Only those of this user, of `*` or of `anonymous`.
+        /// List only the rules of this user, of `*` or of `anonymous`.
         who: Option<String>,
     },
 }
 
-/// One rule for each operation and each resource that has it.
+/// Arguments that expand to one rule per resource and applicable operation.
 #[derive(Debug, Args)]
 pub(crate) struct RuleArgs {
     /// A user, `*` for all users, or `anonymous` for clients without a login.
     who: String,
-    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action,
-    /// idempotent-write, admin or all; several with commas between.
+    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write,
+    /// admin or all; separate several with commas.
     #[arg(value_name = "OPERATION,…", value_parser = operations)]
     operations: Operations,
-    /// Topics; a name that ends with `*` stands for all that begin so.
+    /// Topics; a name that ends with `*` matches every topic with that prefix.
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     /// A group, or a prefix and `*`; can be repeated.
@@ -49,7 +48,7 @@ pub(crate) struct RuleArgs {
     /// The cluster: its status, nodes, users and rules.
     #[arg(long, env = "HARK_ACL_CLUSTER")]
     cluster: bool,
-    /// An id of transactional producers, or a prefix and `*`; can be repeated.
+    /// A transactional id, or a prefix and `*`; can be repeated.
     #[arg(long, env = "HARK_ACL_TRANSACTIONAL_ID", value_name = "ID")]
     transactional_id: Vec<String>,
 }
@@ -102,7 +101,7 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
     let mut present = list(context).await?;
     present.retain(|rule| named.contains(rule));
     if present.is_empty() {
-        // Only now, because an earlier release may have stored a rule that is no longer valid.
+        // Validate only now: a rule stored by an earlier release must be removable even if it is no longer valid.
         args.check()?;
         let why = format!(
             "there is no such rule; list them with `{} acl list`",
@@ -110,7 +109,7 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
         );
         return Err(Failure::new(Exit::NotFound, why));
     }
-    // That of the cluster last: it may be the one that allows the others to be removed.
+    // Remove the cluster rule last: it may grant the right to remove rules.
     present.sort_by_key(|rule| rule.name.is_none());
     for rule in &present {
         let request = Request::delete(&PATH)
@@ -163,8 +162,8 @@ impl RuleArgs {
         rules.collect()
     }
 
-    /// Pairs each resource with the operations that it has: `read,write TOPIC --group GROUP` is three rules. An operation
-    /// or resource that fits nothing stays, so that [`check`](Self::check) reports it.
+    /// Pairs each resource with the operations that apply to it: `read,write TOPIC --group GROUP` yields three rules.
+    /// An operation or resource without any valid pair is kept, so that [`check`](Self::check) reports it.
     fn pairs(&self) -> Vec<(Operation, Pattern)> {
         let (Operations(operations), resources) = (&self.operations, self.resources());
         let mut pairs = Vec::new();

@@ -1,4 +1,4 @@
-//! `hark completions`: the completion script of a shell.
+//! `hark completions`: prints a shell completion script.
 
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
@@ -7,14 +7,12 @@ use terminal::output::{Format, Out};
 
 use crate::cli::Cli;
 
-/// Options of `hark completions`.
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
     /// The shell; for bash: `source <(hark completions bash)`.
     shell: Shell,
 }
 
-/// Prints the script.
 pub(crate) fn run(args: &CompletionsArgs) -> Outcome {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "hark", &mut script);

@@ -1,4 +1,4 @@
-//! `hark discovery`: keeps the map of brokers for nodes that start.
+//! `hark discovery`: runs the service from which starting nodes learn their peers' addresses.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,7 +11,6 @@ use terminal::context::Settings;
 use terminal::exit::Outcome;
 use terminal::output::{Format, Out};
 
-/// Options of `hark discovery`.
 #[derive(Debug, Args)]
 pub(crate) struct DiscoveryArgs {
     /// Address to listen on; port 0 chooses a free port.
@@ -22,7 +21,7 @@ pub(crate) struct DiscoveryArgs {
         default_value = "127.0.0.1:7900"
     )]
     pub listen: ListenAddress,
-    /// Host name by which nodes call the service, if it has a dot and is not an IP address; can be repeated.
+    /// Host name that nodes use to reach the service; needed if it has a dot and is not an IP address. Can be repeated.
     #[arg(
         long,
         env = "HARK_DISCOVERY_ALLOW_HOST",
@@ -30,7 +29,7 @@ pub(crate) struct DiscoveryArgs {
         value_delimiter = ','
     )]
     pub allow_host: Vec<HostName>,
-    /// File for the map of nodes.
+    /// File that stores the list of nodes.
     #[arg(
         long,
         env = "HARK_DISCOVERY_FILE",
@@ -40,13 +39,13 @@ pub(crate) struct DiscoveryArgs {
     pub file: PathBuf,
 }
 
-/// Serves until it is told to stop.
+/// Serves until the process is signalled to stop.
 pub(crate) fn run(args: DiscoveryArgs, settings: &Settings) -> Outcome {
     let ready = |address, brokers| say(&args, address, brokers, settings.format);
     node::discovery::serve(&args.listen, &args.file, &args.allow_host, &ready)
 }
 
-/// The command that starts a node. That the service listens on every address does not say where others find it.
+/// Returns the command that starts a node with this service. A wildcard listen address becomes the placeholder `HOST`.
 fn start(listen: &ListenAddress, address: SocketAddr) -> String {
     let host = match (listen.name(), address.ip().is_unspecified()) {
         (Some(name), _) => format!("{name}:{}", address.port()),

@@ -12,10 +12,9 @@ use terminal::exit::Outcome;
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
 
-/// How many partitions get a note below the table.
+/// Maximum number of partition notes below the table.
 const NOTES_MAX: usize = 20;
 
-/// What to do with groups.
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]
 pub(crate) enum GroupCommand {
@@ -23,7 +22,7 @@ pub(crate) enum GroupCommand {
     List,
     /// Show one group: members, progress and lag, to find out why a consumer is stuck.
     Describe {
-        /// Its name.
+        /// The group.
         name: String,
     },
     /// Move a group without members to another position in a topic.
@@ -42,14 +41,13 @@ pub(crate) enum GroupCommand {
         )]
         from: String,
     },
-    /// Delete a group without members, and its commits.
+    /// Delete a group without members, and its committed offsets.
     Delete {
-        /// Its name.
+        /// The group.
         name: String,
     },
 }
 
-/// Does it.
 pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome {
     match command {
         GroupCommand::List => list(&mut context).await?,

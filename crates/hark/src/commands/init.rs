@@ -1,4 +1,4 @@
-//! `hark init`: makes what protects a cluster and its clients beyond one machine.
+//! `hark init`: creates the certificate authority, the cluster key and certificates for nodes, servers and users.
 
 use std::path::PathBuf;
 
@@ -13,16 +13,15 @@ use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{self, Format, Out};
 use terminal::text::quoted;
 
-/// Most certificates made at once.
+/// Maximum number of node certificates per run.
 const NODES_MAX: u16 = 1024;
 
-/// Options of `hark init`.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("whom"))]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true)
     .args(["nodes", "ids", "any", "hosts", "users"]))]
 pub(crate) struct InitArgs {
-    /// Directory for the files; an authority that is already there signs the new certificates.
+    /// Output directory; if it has a certificate authority already, that one signs the new certificates.
     #[arg(
         long,
         env = "HARK_INIT_DIR",
@@ -55,7 +54,7 @@ pub(crate) struct InitArgs {
         value_delimiter = ','
     )]
     pub hosts: Vec<String>,
-    /// Certificates with which these users log in.
+    /// Client certificates with which these users log in.
     #[arg(
         long,
         env = "HARK_INIT_USERS",
@@ -63,16 +62,15 @@ pub(crate) struct InitArgs {
         value_delimiter = ','
     )]
     pub users: Vec<String>,
-    /// Leave certificates that exist as they are, and make only the others. Otherwise they are an
-    /// error.
+    /// Skip certificates that already exist, instead of failing.
     #[arg(long, env = "HARK_INIT_IF_MISSING", value_parser = BoolishValueParser::new())]
     pub if_missing: bool,
-    /// Renew the certificate of --hosts. It keeps its key and its names, and gains new ones.
+    /// Renew the certificate of --hosts. Keeps its key and host names, and adds any new names.
     #[arg(long, env = "HARK_INIT_RENEW", value_parser = BoolishValueParser::new())]
     pub renew: bool,
 }
 
-/// Makes it, and says what goes where.
+/// Creates the certificates and prints where to install them.
 pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     if args.renew {
         return renew(&args, settings);
@@ -215,7 +213,7 @@ fn text(dir: &std::path::Path, made: &Made, sides: &[(ClientSide, PathBuf)]) -> 
     text + "\nKeep ca.key offline: anyone who has it can add nodes to this cluster, and make certificates for users."
 }
 
-/// How the files for the port of clients are used.
+/// Returns usage instructions for a server or user certificate.
 fn usage(side: &ClientSide, dir: &std::path::Path) -> String {
     let file = |name: String| quoted(&dir.join(name).to_string_lossy());
     let [certificate, key] = ["crt", "key"].map(|end| file(format!("{}.{end}", side.stem())));

@@ -21,11 +21,9 @@ use self::clean::CleanArgs;
 use self::recover::RecoverArgs;
 pub(super) use self::show::{cluster_rows, node_label, nodes_table};
 
-/// What to do with nodes.
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]
 pub(crate) enum NodeCommand {
-    /// What a node that runs is asked.
     #[command(flatten)]
     Ask(AskCommand),
     /// Restart a cluster from one survivor after a majority of its voters is lost permanently.
@@ -34,35 +32,35 @@ pub(crate) enum NodeCommand {
     Clean(CleanArgs),
 }
 
-/// What a node that runs is asked.
+/// Subcommands that call a running node.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AskCommand {
     /// List all nodes.
     List,
     /// Print the command that starts another node.
     Add(AddArgs),
-    /// Move the copies of a node to others, and give it nothing new.
+    /// Move a node's replicas to other nodes, and assign it no new ones.
     Drain {
-        /// Its name, or its id in decimal (3) or binary (011, 0b11).
+        /// The node's name, or its id in decimal (3) or binary (011, 0b11).
         node: NodeRef,
     },
-    /// Let a drained node take copies again.
+    /// Let a drained node host replicas again.
     Activate {
-        /// Its name, or its id in decimal (3) or binary (011, 0b11).
+        /// The node's name, or its id in decimal (3) or binary (011, 0b11).
         node: NodeRef,
     },
-    /// Give up the lost data directory of a stopped node, so that it can start with an empty one.
+    /// Declare a stopped node's data directory lost, so that the node can start with an empty one.
     Replace(ForeverArgs),
     /// Remove a node permanently; its id is never used again. Drain it first.
     Remove(ForeverArgs),
 }
 
-/// Options of what cannot be taken back.
+/// Arguments of `hark node replace` and `hark node remove`.
 #[derive(Debug, Args)]
 pub(crate) struct ForeverArgs {
     /// The node's name, or its id in decimal (3) or binary (011, 0b11).
     node: NodeRef,
-    /// Accept the loss of records that only this node has, and of commits that only it knows.
+    /// Accept the loss of records and committed offsets that only this node has.
     #[arg(long)]
     lose_partitions: bool,
     /// Do not ask for confirmation; needed in scripts.
@@ -70,14 +68,13 @@ pub(crate) struct ForeverArgs {
     yes: bool,
 }
 
-/// What cannot be taken back.
+/// A membership change that cannot be undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Forever {
     Replace,
     Remove,
 }
 
-/// Does it.
 pub(crate) fn run(command: NodeCommand, settings: &Settings, data: Option<PathBuf>) -> Outcome {
     match command {
         NodeCommand::Ask(command) => with_client(settings, |context| ask(command, context)),
@@ -100,7 +97,7 @@ async fn ask(command: AskCommand, mut context: Context) -> Outcome {
     context.out.flush()
 }
 
-/// A change that comes to the same when it is made twice.
+/// Builds an idempotent request that changes a node's state.
 fn change(node: &NodeRef, what: &str) -> Request {
     // Decimal digits that look binary could be the name of another node.
     let node = match argument(node) == node.to_string() {
@@ -110,7 +107,7 @@ fn change(node: &NodeRef, what: &str) -> Request {
     Request::post(&["admin", "nodes", &node, what]).harmless()
 }
 
-/// Formats a node for a path. The server never takes an id with the prefix `0b` for a name.
+/// Formats a node for a URL path. Ids get the prefix `0b`, so the server cannot mistake them for names.
 fn exact(node: &NodeRef) -> String {
     match node {
         NodeRef::Id(id) => format!("0b{}", id.binary(1)),
@@ -136,7 +133,7 @@ fn forever(args: &ForeverArgs, what: Forever, program: &str) -> Outcome<Request>
     Ok(request.query_opt("lose_partitions", args.lose_partitions.then_some(true)))
 }
 
-/// A person types the id once more; a script says `--yes`.
+/// Requires confirmation: either `--yes`, or the node's id or name typed at a terminal.
 fn confirm(args: &ForeverArgs, what: Forever, program: &str) -> Outcome {
     if args.yes {
         return Ok(());
@@ -164,7 +161,7 @@ fn confirm(args: &ForeverArgs, what: Forever, program: &str) -> Outcome {
 }
 
 impl Forever {
-    /// The command that needs no confirmation.
+    /// Returns the equivalent command with `--yes`.
     fn typed(self, args: &ForeverArgs) -> String {
         let command = match self {
             Self::Replace => "replace",

@@ -1,4 +1,4 @@
-//! `hark ready`: whether one node serves, for health checks and for scripts that restart nodes.
+//! `hark ready`: checks one node's readiness, for health checks and rolling restarts.
 
 use std::time::Duration;
 
@@ -17,36 +17,35 @@ use tokio::time::{Instant, sleep};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Options of `hark ready`.
 #[derive(Debug, Args)]
 pub(crate) struct ReadyArgs {
-    /// Also require that the node's copies are in sync, so that the next node may be restarted.
+    /// Also require the node's replicas to be in sync, so that the next node can be restarted safely.
     #[arg(long, env = "HARK_READY_IN_SYNC", value_parser = BoolishValueParser::new())]
     in_sync: bool,
-    /// Ask again until the node is ready, for at most this time.
+    /// Retry until the node is ready, for at most this long.
     #[arg(long, short, env = "HARK_READY_TIMEOUT", value_name = "DURATION")]
     timeout: Option<Span>,
-    /// Ask the node that listens on this address, unless --server names another [default: that of
-    /// `hark serve` with the same settings].
+    /// Check the node that listens on this address, unless --server is given [default: the address of `hark serve` with
+    /// the same settings].
     #[arg(long, env = "HARK_HTTP", value_name = "HOST:PORT")]
     http: Option<ListenAddress>,
-    /// Ask the node with this process id, whatever its port and certificate are (Linux; as its user
-    /// or as root).
+    /// Check the node with this process id, whatever its port and certificate (Linux only; run as the node's user or as
+    /// root).
     #[arg(long, env = "HARK_READY_PID", value_name = "PID")]
     pid: Option<u32>,
 }
 
-/// The node to ask.
+/// The node to check.
 enum Target {
     Server(Client),
-    /// The node of the settings, by its URLs without and with TLS.
+    /// The local node from the settings: its plaintext URL and its TLS URL.
     Own([String; 2]),
     Process(u32),
 }
 
-/// Asks, and answers with the exit code. `http` is the address in the settings file.
+/// Runs the check. `http` is the listen address from the settings file.
 pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAddress>) -> Outcome {
-    // Servers that are named for all commands may be other nodes.
+    // A server from the environment or the settings file may be another node, so the local address takes precedence.
     let own = args.http.as_ref().or(http);
     let defaults = [SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS];
     let target = match (args.pid, &settings.server_on_command_line, own) {
@@ -72,7 +71,7 @@ pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAdd
     }))
 }
 
-/// The question needs no login, and a token file may not exist before the node has started.
+/// Drops the credentials: `/readyz` needs no login, and the token file may not exist until the node has started.
 fn without_login(options: &AccessOptions) -> Access {
     Access {
         authorities: options.ca.clone(),
@@ -103,7 +102,7 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
     }
 }
 
-/// Fails if the process is no node; the inner result is the node's answer.
+/// Probes the node with this process id. The outer error means that the process cannot be inspected.
 async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
     let ports = ProcessPorts::of(pid).map_err(|error| {
         let why = format!("cannot find the ports of process {pid}: {error}");
@@ -120,13 +119,13 @@ async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, Ca
     .await
 }
 
-/// Asks without TLS, and with it if the node requires that.
+/// Probes the local node in plaintext, then over TLS if the node requires it.
 async fn ask_own(
     [plain, secure]: &[String; 2],
     in_sync: bool,
 ) -> Outcome<Result<HealthAnswer, CallError>> {
     let client = |url: &str| {
-        // A certificate seldom names the address on which its node listens, and the request holds no secret.
+        // A certificate rarely covers the listen address, and the request contains no secret.
         let access = Access {
             accepts_any_certificate: true,
             ..Access::default()
@@ -143,7 +142,7 @@ async fn ask(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> 
     let request = || Request::get(&["readyz"]).answers_within(ANSWER_MAX);
     let asked = request().query_opt("in_sync", in_sync.then_some(true));
     match client.ask(&asked).await {
-        // An earlier release can only say that it is ready.
+        // Earlier releases do not support `in_sync`.
         Err(error) if error.code() == Some("invalid_query") => client.ask(&request()).await,
         answer => answer,
     }

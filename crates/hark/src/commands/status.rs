@@ -1,4 +1,4 @@
-//! `hark status`: how the node is, and the cluster as it sees it.
+//! `hark status`: shows a node's state and its view of the cluster.
 
 use std::time::Duration;
 
@@ -16,12 +16,11 @@ use terminal::units::Size;
 
 use super::node::{cluster_rows, node_label, nodes_table};
 
-/// Asks and shows.
 pub(crate) async fn run(mut context: Context) -> Outcome {
     let request = Request::get(&["status"]);
     let status: StatusAnswer = match context.client.ask(&request).await {
         Ok(status) => status,
-        // Somebody who looks why a node does not start must not have to wait for it.
+        // Do not retry: the user may be investigating why this node does not start.
         Err(error) if error.code() == Some("not_registered") => return Err(error.into()),
         Err(_) => context.client.call(&request).await?,
     };
@@ -43,7 +42,7 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
     }
     match status.cluster.has_majority {
         true => Ok(()),
-        // All is said above.
+        // The explanation has already been printed.
         false => Err(Failure::new(Exit::NoMajority, "")),
     }
 }
@@ -92,7 +91,7 @@ fn table(status: &StatusAnswer) -> Table {
     table
 }
 
-/// Earlier releases say nothing, and have neither.
+/// Formats the login and TLS modes. Earlier releases support neither and omit both fields.
 fn protection(status: &StatusAnswer) -> String {
     let login = match status.login.as_deref().unwrap_or("off") {
         "off" => "off (no user: every client may do everything)",
@@ -106,7 +105,7 @@ fn protection(status: &StatusAnswer) -> String {
     format!("login {login}, TLS {tls}{}", until.unwrap_or_default())
 }
 
-/// The node's own health first, and then what is wrong around it.
+/// Formats the node's own health, followed by problems elsewhere in the cluster.
 fn health(status: &StatusAnswer) -> String {
     let own = &status.health;
     let mut text = match (&status.reason, &status.waits_for) {
@@ -131,7 +130,7 @@ fn health(status: &StatusAnswer) -> String {
         let (count, of) = (status.partitions_unavailable, status.partitions);
         let away = counted(count, "partition");
         let away = format!("{away} of {of} cannot be read or written: {}", down(status));
-        // Nobody is to read "ok" and look no further.
+        // Omit "ok", or the user might stop reading there.
         text = match text.as_str() {
             "ok" => away,
             _ => format!("{text}; {away}"),
@@ -144,7 +143,7 @@ fn health(status: &StatusAnswer) -> String {
     }
 }
 
-/// How full the file system with the node's data is.
+/// Formats the usage of the file system that holds the node's data.
 fn disk(status: &StatusAnswer) -> String {
     let nodes = &status.cluster.nodes;
     let own = nodes.iter().find(|node| node.id == status.cluster.id);
@@ -157,7 +156,7 @@ fn disk(status: &StatusAnswer) -> String {
     }
 }
 
-/// Other nodes whose store takes nothing, and why.
+/// Describes the other nodes whose storage rejects writes.
 fn ill(status: &StatusAnswer) -> Vec<String> {
     let nodes = status.cluster.nodes.iter();
     let others = nodes.filter(|node| node.id != status.cluster.id);
@@ -170,7 +169,7 @@ fn ill(status: &StatusAnswer) -> Vec<String> {
     ill.collect()
 }
 
-/// The nodes that are down.
+/// Explains unavailable partitions by naming the nodes that are down.
 fn down(status: &StatusAnswer) -> String {
     let nodes = status.cluster.nodes.iter();
     let down = nodes.filter(|node| node.fenced || node.liveness == "down");
@@ -184,21 +183,19 @@ fn down(status: &StatusAnswer) -> String {
     }
 }
 
-/// What it means that no majority answers. A node that waits for one has said so.
+/// Explains a lost majority, unless the health row already shows that the node is waiting.
 fn lost_majority(status: &StatusAnswer) -> Option<String> {
     if status.cluster.has_majority || status.waits_for.is_some() {
         return None;
     }
     let silent = status.cluster.silent_voters.iter().copied().map(NodeId);
     let mut lost = majority::lost(&silent.collect::<Vec<_>>());
-    // As a sentence of its own.
     if let Some(first) = lost.get_mut(..1) {
         first.make_ascii_uppercase();
     }
     Some(format!("{lost}."))
 }
 
-/// Lists the topics that the node is subscribed to.
 fn subscriptions(status: &StatusAnswer) -> String {
     match status.subscriptions.as_slice() {
         [] => "none".to_owned(),

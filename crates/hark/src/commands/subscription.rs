@@ -10,7 +10,6 @@ use terminal::context::Context;
 use terminal::exit::Outcome;
 use terminal::output::{Format, Table};
 
-/// Options of `hark subscribe`.
 #[derive(Debug, Args)]
 pub(crate) struct SubscribeNodeArgs {
     /// The topic, in either mode. It need not exist yet.
@@ -20,7 +19,6 @@ pub(crate) struct SubscribeNodeArgs {
     node: Option<NodeRef>,
 }
 
-/// Options of `hark unsubscribe`.
 #[derive(Debug, Args)]
 pub(crate) struct UnsubscribeNodeArgs {
     /// The topic, in either mode. It need not exist yet.
@@ -68,7 +66,7 @@ async fn change(request: &Request, mut context: Context) -> Outcome {
     context.out.flush()
 }
 
-/// One line a topic.
+/// Prints one line per topic with its subscribed nodes.
 pub(crate) async fn list(mut context: Context) -> Outcome {
     let request = Request::get(&["subscribers"]);
     let answer: SubscribersAnswer = context.client.call(&request).await?;

@@ -1,4 +1,4 @@
-//! `hark token`: what programs log in with.
+//! `hark token`: manages login tokens.
 
 use clap::{Args, Subcommand};
 use hark_client::Request;
@@ -12,7 +12,6 @@ use terminal::units::Span;
 
 use super::user::{call, line, user_name, users, whoami};
 
-/// What to do with tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
     /// Print a new token, which has the rights of its user. It is shown only once.
@@ -20,14 +19,14 @@ pub(crate) enum TokenCommand {
     Add(AddArgs),
     /// List the tokens of all users that you may see.
     List(OwnerArgs),
-    /// End a token at once, and the streams that use it.
+    /// Revoke a token immediately, and close the streams that use it.
     #[command(alias = "delete")]
     Revoke(TokenArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct OwnerArgs {
-    /// Whose; a new or revoked token is otherwise that of the user who is logged in.
+    /// The token's owner; for add and revoke, the default is the logged-in user.
     #[arg(long = "for", env = "HARK_TOKEN_FOR", value_name = "USER", value_parser = user_name)]
     owner: Option<String>,
 }
@@ -44,12 +43,12 @@ pub(crate) struct TokenArgs {
 pub(crate) struct AddArgs {
     #[command(flatten)]
     token: TokenArgs,
-    /// How long it is valid, or `never`.
+    /// Lifetime of the token, or `never` for no expiry.
     #[arg(long, env = "HARK_TOKEN_EXPIRES", value_name = "DURATION", default_value = "90d", value_parser = lifetime)]
     expires: Lifetime,
 }
 
-/// In milliseconds; none is without end.
+/// A token's lifetime in milliseconds. `None` never expires.
 #[derive(Debug, Clone, Copy)]
 struct Lifetime(Option<u64>);
 

@@ -1,4 +1,4 @@
-//! `hark topic`: make, list, describe, change and delete topics.
+//! `hark topic`: create, list, describe, configure and delete topics.
 
 mod table;
 
@@ -23,20 +23,19 @@ use terminal::units::{Size, Span};
 use self::table::{ABOUT_LOGS, logs, partitions, predecessors, publishers, summary};
 use super::node::node_label;
 
-/// How many partitions get a note below the table.
+/// Maximum number of notes below a table.
 const NOTES_MAX: usize = 20;
 
-/// What to do with topics.
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]
 pub(crate) enum TopicCommand {
-    /// Make a topic.
+    /// Create a topic.
     Create(CreateArgs),
     /// List all topics.
     List,
     /// Show one topic: settings and partitions.
     Describe {
-        /// Its name.
+        /// The topic.
         name: TopicName,
     },
     /// Change the settings of a topic, or show them.
@@ -47,7 +46,6 @@ pub(crate) enum TopicCommand {
     Delete(DeleteArgs),
 }
 
-/// Options of `hark topic mode`.
 #[derive(Debug, Args)]
 pub(crate) struct ModeArgs {
     /// The topic.
@@ -60,19 +58,18 @@ pub(crate) struct ModeArgs {
     partitions: Option<u32>,
 }
 
-/// Options of `hark topic create`.
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// Its name: 1 to 249 letters, digits, '.', '_' and '-'.
+    /// Topic name: 1 to 249 letters, digits, '.', '_' and '-'.
     name: TopicName,
-    /// What matters when the network is cut: `leader` keeps the topic consistent, `gossip` accepts
-    /// messages on every node [default: the node's default, normally `leader`].
+    /// Behaviour when the network splits: `leader` keeps the topic consistent, `gossip` accepts messages on every node
+    /// [default: the node's default, normally `leader`].
     #[arg(long, env = "HARK_TOPIC_CREATE_MODE", value_name = "MODE")]
     mode: Option<ModeArg>,
     /// Number of partitions [default: the node's default].
     #[arg(long, short, env = "HARK_TOPIC_CREATE_PARTITIONS", value_name = "N")]
     partitions: Option<u32>,
-    /// Number of copies [default: one on each node, up to three].
+    /// Number of replicas [default: one on each node, up to three].
     #[arg(
         long,
         visible_alias = "rf",
@@ -80,10 +77,10 @@ pub(crate) struct CreateArgs {
         value_name = "N"
     )]
     replication_factor: Option<u16>,
-    /// How long records are kept [default: forever].
+    /// Maximum age of records [default: forever].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION", value_name = "DURATION")]
     retention: Option<Span>,
-    /// How many bytes each partition keeps [default: all].
+    /// Maximum size of each partition [default: no limit].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<Size>,
     /// Size of a segment file [default: 256MiB].
@@ -92,31 +89,29 @@ pub(crate) struct CreateArgs {
     /// Maximum batch size [default: 1MiB, and 64KiB for keys and headers].
     #[arg(long, env = "HARK_TOPIC_CREATE_MAX_MESSAGE_BYTES", value_name = "SIZE")]
     max_message_bytes: Option<Size>,
-    /// Number of in-sync copies needed to accept messages [default: half of the copies].
+    /// Number of in-sync replicas needed to accept messages [default: half of the replicas].
     #[arg(long, env = "HARK_TOPIC_CREATE_MIN_ISR", value_name = "N")]
     min_isr: Option<u16>,
     /// `compact` keeps only the newest message of each key [default: delete].
     #[arg(long, env = "HARK_TOPIC_CREATE_CLEANUP", value_name = "POLICY")]
     cleanup: Option<CleanupArg>,
-    /// Protection of a gossiped topic: with `signed`, no node can change the messages of another
-    /// [default: link].
+    /// Integrity protection of a gossip topic: with `signed`, no node can alter another node's messages [default:
+    /// link].
     #[arg(long, env = "HARK_TOPIC_CREATE_INTEGRITY", value_name = "HOW")]
     integrity: Option<IntegrityArg>,
 }
 
-/// Options of `hark topic config`.
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArgs {
     /// The topic.
     name: TopicName,
-    /// How many partitions the topic has from now on. Readers finish the present ones first, so each key keeps
-    /// its order.
+    /// New number of partitions. Consumers finish the existing partitions first, so each key keeps its order.
     #[arg(long, short, env = "HARK_TOPIC_CONFIG_PARTITIONS", value_name = "N")]
     partitions: Option<u32>,
-    /// How long records are kept, or `default`.
+    /// Maximum age of records, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION", value_name = "DURATION")]
     retention: Option<OrDefault<Span>>,
-    /// How many bytes each partition keeps, or `default`.
+    /// Maximum size of each partition, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<OrDefault<Size>>,
     /// Size of a segment file, or `default`.
@@ -125,7 +120,7 @@ pub(crate) struct ConfigArgs {
     /// Maximum batch size, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_MAX_MESSAGE_BYTES", value_name = "SIZE")]
     max_message_bytes: Option<OrDefault<Size>>,
-    /// Number of copies, or `default`: one on each node, up to three.
+    /// Number of replicas, or `default`: one on each node, up to three.
     #[arg(
         long,
         visible_alias = "rf",
@@ -133,16 +128,14 @@ pub(crate) struct ConfigArgs {
         value_name = "N"
     )]
     replication_factor: Option<OrDefault<u16>>,
-    /// Number of in-sync copies needed to accept messages, or `default`: half of the copies.
+    /// Number of in-sync replicas needed to accept messages, or `default`: half of the replicas.
     #[arg(long, env = "HARK_TOPIC_CONFIG_MIN_ISR", value_name = "N")]
     min_isr: Option<OrDefault<u16>>,
-    /// `compact` keeps only the newest message of each key, `delete` everything within the
-    /// retention.
+    /// `compact` keeps only the newest message of each key; `delete` keeps all messages until retention removes them.
     #[arg(long, env = "HARK_TOPIC_CONFIG_CLEANUP", value_name = "POLICY")]
     cleanup: Option<CleanupArg>,
 }
 
-/// Options of `hark topic delete`.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
     /// The topic, by its exact name.
@@ -152,7 +145,7 @@ pub(crate) struct DeleteArgs {
     yes: bool,
 }
 
-/// The word for what goes in time.
+/// A value of `--cleanup`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum CleanupArg {
     Delete,
@@ -160,7 +153,6 @@ pub(crate) enum CleanupArg {
 }
 
 impl CleanupArg {
-    /// As servers read it.
     const fn name(self) -> CleanupName {
         match self {
             Self::Delete => CleanupName::Delete,
@@ -169,7 +161,7 @@ impl CleanupArg {
     }
 }
 
-/// The word for what protects messages between nodes.
+/// A value of `--integrity`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum IntegrityArg {
     /// Only the connections between nodes are protected
@@ -178,7 +170,7 @@ pub(crate) enum IntegrityArg {
     Signed,
 }
 
-/// A value, or back to the default.
+/// A setting's new value. `None` resets it to the default.
 #[derive(Debug, Clone, Copy)]
 struct OrDefault<T>(Option<T>);
 
@@ -194,7 +186,6 @@ impl<T: std::str::FromStr> std::str::FromStr for OrDefault<T> {
     }
 }
 
-/// Does it.
 pub(crate) async fn run(command: TopicCommand, mut context: Context) -> Outcome {
     match command {
         TopicCommand::Create(args) => create(args, &mut context).await?,
@@ -219,7 +210,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
             segment_bytes: args.segment_bytes.map(|size| size.0),
             max_message_bytes: args.max_message_bytes.map(|size| size.0),
             min_isr: args.min_isr,
-            // What is the default need not be understood by the server.
+            // Omit default values, which an older server may not understand.
             cleanup: args
                 .cleanup
                 .filter(|policy| *policy != CleanupArg::Delete)
@@ -321,7 +312,7 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     Ok(())
 }
 
-/// Prints a note if the topic has a successor now, which shows in a new id.
+/// Warns that offsets jump if the change superseded the topic, which gives it a new id.
 fn note_offset_jump(before: Option<&TopicAnswer>, after: &TopicAnswer) {
     if before.is_some_and(|before| before.id != after.id) {
         note(&format!(
@@ -347,7 +338,8 @@ async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
     Ok(())
 }
 
-/// Warns that readers wait for the messages on nodes that are down. The change stands even if the user may not see the nodes.
+/// Warns that consumers will wait for nodes that are down. Stays silent if the nodes cannot be listed, because the mode
+/// change has already succeeded.
 async fn note_down_nodes(context: &Context) {
     let request = Request::get(&["admin", "nodes"]);
     let Ok(answer) = context.client.call::<ClusterAnswer>(&request).await else {
@@ -376,7 +368,7 @@ async fn delete(args: &DeleteArgs, context: &mut Context) -> Outcome {
     })
 }
 
-/// A person types the name once more; a script says `--yes`.
+/// Requires confirmation: either `--yes`, or the topic's name typed at a terminal.
 fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
     if args.yes {
         return Ok(());

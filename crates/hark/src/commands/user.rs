@@ -1,4 +1,4 @@
-//! `hark user`: who may log in.
+//! `hark user`: manages users and passwords.
 
 use std::path::PathBuf;
 
@@ -19,19 +19,18 @@ use terminal::output::{Table, note};
 
 const NO_ADMINISTRATOR: &str = "hark: no user is an administrator; manage users and rules with --token-file and admin.token from a node's data directory";
 
-/// What to do with users.
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Add a user. With the first one, clients without a login have only the rights of `anonymous`.
+    /// Add a user. Once a user exists, clients without a login have only the rights of `anonymous`.
     #[command(alias = "create")]
     Add(AddArgs),
-    /// List the users; one who may not change them sees only itself.
+    /// List the users. Without the right to change users, you see only yourself.
     List,
-    /// Set a user's password. Its logins with the old one end.
+    /// Set a user's password, and end the logins that used the old one.
     Password(PasswordArgs),
     /// Make a user an administrator, who may do everything.
     Promote(NameArgs),
-    /// Let the rules apply to an administrator again.
+    /// Turn an administrator into an ordinary user, to whom access rules apply.
     Demote(NameArgs),
     /// Delete a user with its tokens and rules.
     Delete(DeleteArgs),
@@ -57,10 +56,10 @@ pub(crate) struct PasswordArgs {
 pub(crate) struct AddArgs {
     #[command(flatten)]
     new: PasswordArgs,
-    /// It may do everything; other users may do what `hark acl` allows.
+    /// Grant all rights; other users may do only what `hark acl` allows.
     #[arg(long)]
     admin: bool,
-    /// It logs in with tokens or certificates only.
+    /// Set no password; the user logs in with tokens or certificates only.
     #[arg(long, env = "HARK_NO_PASSWORD", conflicts_with = "password_file")]
     no_password: bool,
 }
@@ -69,7 +68,7 @@ pub(crate) struct AddArgs {
 pub(crate) struct DeleteArgs {
     #[command(flatten)]
     whom: NameArgs,
-    /// Also if it is the last user, after which every client may do everything.
+    /// Allow deleting the last user, after which every client may do everything.
     #[arg(long)]
     last: bool,
 }
@@ -113,9 +112,9 @@ pub(crate) async fn run(command: UserCommand, mut context: Context) -> Outcome {
 }
 
 async fn add(args: AddArgs, context: &mut Context) -> Outcome {
-    // First, so that nobody types a password for a node that is not there.
+    // Contact the node before prompting, so that the user does not type a password in vain.
     let before = whoami(context).await?;
-    // Before the first user, after which these requests would need a login.
+    // Fetch these now: once the first user exists, the requests need a login.
     let notes = match before.login == "off" {
         true => first_user_notes(context).await?,
         false => Vec::new(),
@@ -154,7 +153,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     Ok(())
 }
 
-/// Returns what the first user changes for clients without a login.
+/// Returns notes on how adding the first user affects clients without a login.
 async fn first_user_notes(context: &Context) -> Outcome<Vec<String>> {
     let rules: AclsAnswer = call(context, &Request::get(&["admin", "acls"])).await?;
     let is_open = |rule: &Acl| rule.principal == ANONYMOUS && rule.effect == EffectName::Allow;
@@ -250,7 +249,7 @@ pub(super) async fn call<T: DeserializeOwned>(context: &Context, request: &Reque
     with_users(context.client.call(request).await)
 }
 
-/// Explains the answer of a release that lacks those routes.
+/// Turns `not_found` from a release without the user routes into a request to upgrade.
 pub(super) fn with_users<T>(answer: Result<T, CallError>) -> Outcome<T> {
     match answer {
         Err(error) if error.code() == Some("not_found") => Err(Failure::failed(
@@ -264,7 +263,7 @@ pub(super) fn user_name(text: &str) -> Result<String, login::Invalid> {
     login::check_user_name(text).map(|()| text.to_owned())
 }
 
-/// One line as a table, which makes foreign text harmless.
+/// Wraps one line in a table, which escapes control characters in untrusted text.
 pub(super) fn line(text: String) -> Table {
     let mut table = Table::default();
     table.row([text]);

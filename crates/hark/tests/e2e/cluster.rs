@@ -24,18 +24,17 @@ use serde_json::Value;
 
 use crate::fixtures::{Node, command};
 
-/// For everything that is waited for: it is noticed at once when it is there, and a machine that
-/// builds something else meanwhile is slow.
+/// The timeout of every wait. It is generous for loaded machines; conditions are polled, so it costs nothing.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Runs a command line against servers, to its end.
+/// Runs a `hark` command against `servers`.
 fn hark_on(servers: &str, arguments: &[&str]) -> Output {
     let mut hark = command();
     hark.args(["--server", servers]).args(arguments);
     hark.output().unwrap()
 }
 
-/// The same; it must succeed.
+/// Runs a `hark` command that must succeed, and returns its stdout.
 fn hark_done(servers: &str, arguments: &[&str]) -> String {
     let output = hark_on(servers, arguments);
     let complaints = String::from_utf8_lossy(&output.stderr);
@@ -43,7 +42,7 @@ fn hark_done(servers: &str, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Makes a topic, tried until the cluster can.
+/// Creates a topic, retrying until the cluster accepts it.
 async fn make_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}");
     crate::until("a topic is made", DEADLINE, async || {
@@ -52,7 +51,7 @@ async fn make_topic(member: &Node, name: &str, partitions: u32) {
     .await;
 }
 
-/// Makes a topic whose partitions have one copy each.
+/// Creates a topic with replication factor 1.
 async fn make_single_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}&rf=1");
     member.post(&target, None).await.unwrap();
@@ -62,7 +61,7 @@ async fn has_topic(member: &Node, name: &str) -> bool {
     member.get(&format!("/admin/topics/{name}")).await.is_ok()
 }
 
-/// The node that leads each partition, by number.
+/// Returns the leader of each partition, in partition order.
 async fn leaders(member: &Node, topic: &str) -> Vec<usize> {
     let replicas = member.get(&format!("/replicas/{topic}")).await.unwrap();
     let leader = |partition: &Value| {

@@ -1,4 +1,4 @@
-//! More connections than a node likes: it goes on serving those who behave.
+//! A node keeps serving well-behaved clients under a flood of connections.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::until;
 const DEADLINE: Duration = Duration::from_secs(60);
 const SLOW_CLIENTS: u64 = 10_000;
 
-/// Ten thousand clients begin a request and never end it. Others are served meanwhile, and the
-/// node lets go of all ten thousand once their time for a request's head is over.
+/// Slowloris: 10,000 clients never finish their request headers. The node serves other clients meanwhile, and closes
+/// all 10,000 connections after the header timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_slow_clients() {
     allow_open_files(SLOW_CLIENTS + 1_000);
@@ -30,22 +30,22 @@ async fn ten_thousand_slow_clients() {
     assert!(publishes(&node).await, "{}", node.printed());
     for mut stream in slow {
         let mut answer = Vec::new();
-        // An answer (408) or a cut: what matters is that it ends.
+        // Either a 408 response or a reset is fine, as long as the connection ends.
         let ended = tokio::time::timeout(DEADLINE, stream.read_to_end(&mut answer)).await;
         assert!(ended.is_ok(), "the node still waits for a request's head");
     }
     assert!(publishes(&node).await, "{}", node.printed());
 }
 
-/// A node that may have few files open turns clients away before its store is short of them: who is connected writes to
-/// more topics than there are files, and reads them all.
+/// With a low file limit, the node rejects new connections before the store runs out of descriptors. A connected client
+/// can still write and read more topics than the limit has files.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_leave_the_store_its_files() {
     const FILES: u32 = 96;
     let (_dir, mut node) = crate::fixtures::single(&[], Some(&format!("ulimit -n {FILES}")))
         .await
         .unwrap();
-    // Goes on using its first connection.
+    // This client keeps reusing its first connection.
     let client = hark_client::plain_http().build().unwrap();
     assert!(publishes_to(&client, &node, "first").await);
     let mut held = Vec::new();
@@ -59,7 +59,7 @@ async fn clients_leave_the_store_its_files() {
     let topics: Vec<String> = (0..FILES + 24)
         .map(|number| format!("topic-{number}"))
         .collect();
-    // The client may find its connection still busy; a new one is refused.
+    // Retry: if the pooled connection is still busy, the client opens a new one, which is rejected.
     for topic in &topics {
         until(topic, DEADLINE, async || {
             publishes_to(&client, &node, topic).await
@@ -109,6 +109,6 @@ async fn publishes_to(client: &reqwest::Client, node: &Node, topic: &str) -> boo
     let Ok(answer) = sent else {
         return false;
     };
-    // Only a connection whose answer was read is used again.
+    // The connection returns to the pool only after the body has been read.
     answer.status().is_success() && answer.bytes().await.is_ok()
 }

@@ -1,4 +1,4 @@
-//! The files in `deploy/`, the container image and `hark fleet`, tested with the real programs around them.
+//! Tests of `deploy/`, the container image and `hark fleet` with real Docker, sshd, systemd and Prometheus.
 
 mod compose;
 mod docker;

@@ -13,13 +13,13 @@ use crate::until;
 
 const ROUND: usize = 120;
 
-/// A Python block of the manual that reads in a group.
+/// A Python code block from the manual that consumes in a group.
 struct Example {
     page: PathBuf,
     code: String,
 }
 
-/// A running copy of an example.
+/// A running instance of an example.
 struct Consumer {
     child: Child,
     output: PathBuf,
@@ -61,7 +61,7 @@ impl Example {
         names.into_iter().find(is_mentioned).unwrap()
     }
 
-    /// Starts the example as printed, but for the port and a pause for each message.
+    /// Starts the example, changing only the port and adding a delay per message.
     fn start(&self, python: &Path, node: &Node, output: PathBuf) -> Consumer {
         let code = self
             .code

@@ -1,5 +1,5 @@
-//! What the end-to-end tests of `hark` add to the [`harness`]: temporary directories, reserved ports, limits, a
-//! network that can be cut, and subscribers.
+//! Fixtures on top of [`harness`]: temporary directories, reserved ports, resource limits, a network that can be
+//! partitioned, and subscribers.
 
 mod cluster;
 mod memory;

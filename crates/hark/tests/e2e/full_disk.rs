@@ -53,7 +53,8 @@ fn tell(file_system: FileSystem, store: &str, test: &str) {
     });
 }
 
-/// The node lives, starts again on the full disk however it ended, and takes records once a topic is deleted.
+/// Checks that a node survives a full disk, restarts on it after a crash or a clean stop, and accepts writes once a
+/// topic is deleted.
 async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     let mut node = crate::fixtures::node(&root.join("data")).unwrap();
     node.options(["--store", store]);
@@ -71,7 +72,8 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     .await;
     node.kill();
     node.up().await.unwrap();
-    // Where each change needs new blocks, another program can take the last ones.
+    // Skip Btrfs and tmpfs: on a file system where every write needs new blocks, another program can use up the last
+    // ones.
     if matches!(file_system, FileSystem::Ext4 | FileSystem::Xfs) {
         for _ in 0..3 {
             node.stop().await.unwrap();
@@ -92,7 +94,7 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     std::fs::remove_file(root.join("other")).unwrap();
 }
 
-/// What a cluster agrees on reaches the node whose disk is full, too, and does not end it.
+/// Checks that a node with a full disk keeps running and applying catalog changes.
 async fn in_a_cluster(root: &Path) {
     let cluster = Cluster::form(2).await.unwrap();
     let mut third = crate::fixtures::node(&root.join("third")).unwrap();

@@ -66,7 +66,7 @@ async fn records(stream: &mut Streaming<SubscribeResponse>, count: usize) -> (Ve
     }
 }
 
-/// Publishes over one stream: a receipt or an error code for each.
+/// Publishes over one stream, and returns a receipt or an error code for each message.
 async fn publish_all(hark: &Hark, messages: Vec<PublishRequest>) -> Vec<Result<Receipt, String>> {
     let responses = hark
         .publish_stream(tokio_stream::iter(messages))
@@ -284,7 +284,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
     const COUNT: usize = 20_000;
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     create(&node, json!({"name": "t"})).await;
-    // All on one connection, whose window is larger than those of the slow streams together.
+    // All streams share one connection, whose flow-control window exceeds the sum of the slow streams' windows.
     let endpoint = Endpoint::from_shared(node.url())
         .unwrap()
         .initial_stream_window_size(64 << 10);
@@ -363,7 +363,7 @@ async fn a_group_shares_partitions_and_continues_at_its_commits() {
     let ((of_a, cursor), (of_b, _)) = (records(&mut a, 10).await, records(&mut b, 10).await);
     assert!(of_a.iter().all(|it| it.partition != of_b[0].partition));
 
-    // Only a has finished. It gets what b had, and nothing of its own again.
+    // Only `a` commits. After `b` leaves, `a` receives `b`'s records, and none of its own again.
     commit(&hark, "a", cursor).await.unwrap();
     drop(b);
     let leave = UnsubscribeRequest {

@@ -19,7 +19,7 @@ use crate::until;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// The status of a publish over plain HTTP.
+/// Publishes over plain HTTP, and returns the status.
 async fn publish(node: &crate::fixtures::Node, login: Option<(&str, &str)>) -> u16 {
     let request = hark_client::plain_http()
         .build()
@@ -162,7 +162,7 @@ async fn guessing_is_slowed_down_for_the_guesser_only() {
     assert_eq!(it.logins_failed().await, 40);
 }
 
-/// Such a user may not see the status, from which commands learn the other nodes.
+/// This user may not read `/status`, from which commands normally discover the other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
     let mut cluster = Cluster::form(3).await.unwrap();
@@ -189,7 +189,7 @@ async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
     .await;
 }
 
-/// Returns the status of an anonymous read, or 0 without an answer.
+/// Returns the status of an anonymous read, or 0 if the node does not respond.
 async fn anonymous_status(node: &crate::fixtures::Node) -> u16 {
     let http = hark_client::plain_http().build().unwrap();
     let request = http.get(node.url() + "/admin/topics");
@@ -236,7 +236,7 @@ async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
     .await;
 }
 
-/// A node that forgot a change in a crash would undo it.
+/// A node that lost the change in a crash would accept the old password again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_a_user_outlasts_a_crash() {
     let mut cluster = Cluster::form(3).await.unwrap();
@@ -267,7 +267,7 @@ async fn a_change_of_a_user_outlasts_a_crash() {
         with_the_change += usize::from(status == 401);
         cluster.node(node).kill();
     }
-    // All but the controller may lag.
+    // Followers may lag, but at least the controller must have persisted the change.
     assert!(with_the_change > 0);
 }
 

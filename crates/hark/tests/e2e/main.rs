@@ -3,7 +3,7 @@
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails here"
+    reason = "a panic fails the test"
 )]
 #![expect(clippy::print_stderr, reason = "figures, shown with --nocapture")]
 
@@ -21,7 +21,7 @@ mod proxy;
 
 use std::time::{Duration, Instant};
 
-/// Waits until `condition` holds, without holding up the tasks of the test.
+/// Polls `condition` until it holds, without blocking the test's other tasks.
 async fn until(what: &str, deadline: Duration, mut condition: impl AsyncFnMut() -> bool) {
     let started = Instant::now();
     while !condition().await {

@@ -1,7 +1,7 @@
-//! The main job on real input: a text of over 50,000 lines goes through `hark pub` into 8
-//! partitions while a group of two follows by long poll and one subscriber by server-sent events.
-//! Again and again the node is killed while it takes lines, and started again while more come. In
-//! the end every line is there exactly once, in order per key, for each of them.
+//! Crash recovery of a single node under realistic load.
+//!
+//! `hark pub` writes over 50,000 lines to 8 partitions while the node is repeatedly killed and restarted. A group of
+//! two long-polling members and an SSE consumer must each receive every line exactly once, in order per key.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -17,7 +17,6 @@ use crate::until;
 const TOPIC: &str = "sources";
 const PARTITIONS: &str = "8";
 const DEADLINE: Duration = Duration::from_secs(120);
-/// How often the node is killed.
 const KILLS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -56,7 +55,7 @@ async fn main_job(options: &[&str]) {
     let (publisher, allow) = publish(&node.url(), TOPIC, lines.clone());
     for kill in 1..=KILLS {
         let before = published(&node).await;
-        // What is left of the input shows that the publisher is not done, whatever its speed.
+        // Withhold the rest of the input, so that the publisher cannot finish before the kill.
         allow.send(lines.len() * kill / (KILLS + 1)).unwrap();
         until("more is published", DEADLINE, async || {
             published(&node).await > before
@@ -84,7 +83,7 @@ async fn main_job(options: &[&str]) {
     assert_eq!(per_key(&events), expected(&lines), "what the events said");
 }
 
-/// Waits until the publisher has ended well, and gives what it complained of.
+/// Waits for the publisher to exit successfully, and returns its stderr.
 pub(crate) async fn finished(publisher: Child) -> String {
     let ended = tokio::task::spawn_blocking(|| publisher.wait_with_output());
     let ended = ended.await.unwrap().unwrap();
@@ -107,7 +106,7 @@ fn create_topic(node: &Node) {
     );
 }
 
-/// `hark pub` with the text on its standard input, as far as the sender allows.
+/// Starts `hark pub`. Sending `n` on the returned channel feeds it the input up to line `n`.
 pub(crate) fn publish(servers: &str, topic: &str, lines: Vec<Line>) -> (Child, Sender<usize>) {
     let mut publisher = command()
         .args(["--server", servers, "pub", topic, "--key-separator", "\t"])
@@ -134,7 +133,7 @@ fn write_as_allowed(mut input: impl Write, lines: &[Line], allowed: &Receiver<us
     }
 }
 
-/// How many lines the topic holds.
+/// Returns the number of records in the topic.
 async fn published(node: &Node) -> u64 {
     let url = format!("{}/admin/topics/{TOPIC}", node.url());
     let topic: Value = hark_client::plain_http()
@@ -152,7 +151,7 @@ async fn published(node: &Node) -> u64 {
     ends.map(|end| end.and_then(Value::as_u64).unwrap()).sum()
 }
 
-/// A checksum of every key's lines in order.
+/// Returns an order-sensitive checksum of each key's lines.
 pub(crate) fn expected(lines: &[Line]) -> BTreeMap<String, u64> {
     let mut sums = BTreeMap::new();
     for line in lines {
@@ -161,8 +160,8 @@ pub(crate) fn expected(lines: &[Line]) -> BTreeMap<String, u64> {
     sums
 }
 
-/// The same checksum of what was seen, in order of position: a line twice, missing or out of order
-/// gives another one.
+/// Returns the checksums of the received records. They differ from [`expected`] if a line is duplicated, missing or
+/// reordered.
 pub(crate) fn per_key(seen: &Seen) -> BTreeMap<String, u64> {
     let mut sums = BTreeMap::new();
     for (key, message) in seen.positions().into_values() {
@@ -171,7 +170,7 @@ pub(crate) fn per_key(seen: &Seen) -> BTreeMap<String, u64> {
     sums
 }
 
-/// FNV-1a over the line and its end.
+/// Adds a line and its newline to the key's FNV-1a checksum.
 fn add(sums: &mut BTreeMap<String, u64>, key: &str, text: &str) {
     let sum = sums.entry(key.to_owned()).or_insert(0xcbf2_9ce4_8422_2325);
     for byte in text.bytes().chain([b'\n']) {

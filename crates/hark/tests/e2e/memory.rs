@@ -1,4 +1,4 @@
-//! A node with little memory, and clients that want much of it at the same time.
+//! A memory-limited node under many concurrent, memory-hungry clients.
 
 use std::time::{Duration, Instant};
 
@@ -12,23 +12,23 @@ use wire::{BatchBuilder, Compression};
 
 use crate::fixtures::{MemoryGroup, Node};
 
-/// Of the node, in bytes.
+/// The node's memory limit in bytes.
 const LIMIT: u64 = 512 << 20;
-/// Clients of each kind.
+/// The number of clients of each kind.
 const CLIENTS: usize = 60;
 const LARGE: usize = 1 << 20;
 const SMALL_PUBLISHES: usize = 300;
-/// How long a receipt may take in 99 of 100 cases. One that waits for the memory of slow clients takes five seconds.
+/// The p99 limit for publish latency. A publish that waits for memory held by slow clients takes five seconds.
 const RECEIPT_WITHIN: Duration = Duration::from_secs(1);
-/// Readers of one kind: most of the connections that the node takes.
+/// The number of stalled readers: close to the node's connection limit.
 const READERS: usize = 1700;
 const DEADLINE: Duration = Duration::from_secs(180);
 
 const WEBSOCKET: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                          sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
-/// Slow readers, writers and WebSockets, large lists and batches that expand a thousandfold: each alone would take more
-/// than there is. The node lives, and a quiet client does not wait for them.
+/// Slow readers, writers and WebSockets, large listings and compression bombs: without budgets, each kind alone would
+/// exhaust the memory. The node must survive, and must not delay a light client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_that_takes_memory_at_once() {
     let (_group, _dir, mut node) = small_node().await;
@@ -77,7 +77,7 @@ async fn all_that_takes_memory_at_once() {
     );
 }
 
-/// What the node remembers about each record of an answer adds up when the records are small.
+/// With small records, the per-record overhead of a pending response dominates its memory use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_stall_in_a_backlog_of_small_records() {
     for (path, headers) in [
@@ -94,7 +94,7 @@ async fn readers_stall_in_a_backlog_of_small_records() {
             readers.push(connect(&node, &head).await);
         }
         for reader in &mut readers {
-            // More than a head, or a refusal.
+            // Longer than response headers or an error, so the read must include records.
             let mut records = [0; 2000];
             let read = timeout(DEADLINE, reader.read_exact(&mut records)).await;
             let (ended, printed) = (node.exit_status(), || node.printed());
@@ -111,7 +111,7 @@ async fn readers_stall_in_a_backlog_of_small_records() {
 async fn small_node() -> (Option<MemoryGroup>, TempDir, Node) {
     allow_open_files(20_000);
     let group = MemoryGroup::new(LIMIT);
-    // Where no group can be made, what is only mapped counts too.
+    // Without a cgroup, limit the address space instead. That also counts untouched mappings, so double the limit.
     let limit = group.as_ref().map_or_else(
         || format!("ulimit -v {}", 2 * LIMIT / 1024),
         MemoryGroup::join,
@@ -120,7 +120,7 @@ async fn small_node() -> (Option<MemoryGroup>, TempDir, Node) {
     (group, dir, node)
 }
 
-/// With as many partitions as give each event of a stream the longest cursor.
+/// Fills a topic with small records. Its partition count maximizes the cursor length of each stream event.
 async fn fill_with_small_records(node: &Node) {
     let create = "/admin/topics?name=small&partitions=64";
     node.post(create, None).await.unwrap();
@@ -134,7 +134,7 @@ async fn fill_with_small_records(node: &Node) {
     answer.await.unwrap().error_for_status().unwrap();
 }
 
-/// Topics of which the answers are large.
+/// Creates topics that produce large responses.
 async fn prepare(node: &Node) {
     let client = hark_client::plain_http().build().unwrap();
     let send = async |path: &str, body: Vec<u8>| {
@@ -155,10 +155,10 @@ async fn prepare(node: &Node) {
     send("/topics/expands/batches?partition=0", expanding()).await;
 }
 
-/// A batch of 64 KiB with a message of 64 MiB.
+/// Returns a 64 KiB batch that decompresses to a 64 MiB message.
 fn expanding() -> Vec<u8> {
     let mut builder = BatchBuilder::new(Timestamp::default());
-    // What it is replaced with must be smaller.
+    // A placeholder record. The builder uses the compressed payload only if it is smaller than this.
     let record = Record {
         value: Some(vec![0; LARGE].into()),
         ..Record::default()
@@ -188,7 +188,7 @@ fn put_varint(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// A connection that the system holds little for.
+/// Connects with a tiny receive buffer, so that responses back up in the node, and sends `head`.
 async fn connect(node: &Node, head: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
@@ -205,7 +205,7 @@ async fn take_slowly(mut stream: TcpStream) {
     }
 }
 
-/// Much at once, and then little.
+/// Sends a 10 MiB burst, then a trickle.
 async fn send_slowly(mut stream: TcpStream) {
     let mut sent = stream.write_all(&vec![b' '; 10 * LARGE]).await;
     while sent.is_ok() {
@@ -214,7 +214,7 @@ async fn send_slowly(mut stream: TcpStream) {
     }
 }
 
-/// How long the receipt of a small message takes in 99 of 100 cases.
+/// Publishes small messages, and returns their p99 latency.
 async fn publish_quietly(node: &Node) -> Duration {
     let client = hark_client::plain_http().build().unwrap();
     let url = format!("{}/publish", node.url());
@@ -230,7 +230,7 @@ async fn publish_quietly(node: &Node) -> Duration {
     percentile_99(times)
 }
 
-/// How long the disk takes beside it for a small write, with the time until the test gets its turn.
+/// Returns the p99 latency of a small synced write, including scheduling delay, as a baseline.
 async fn write_beside() -> Duration {
     let file = tempfile::tempfile().unwrap();
     let mut times = Vec::new();

@@ -1,4 +1,4 @@
-//! The configurations for nginx and HAProxy in the manual, with the real programs in front of a node that restarts.
+//! Runs the manual's nginx and HAProxy configurations in front of a node that restarts.
 //!
 //! A test is skipped if its proxy is not installed.
 
@@ -161,7 +161,7 @@ impl Proxy {
         Process::start(&mut command, Some(it.path(output).as_ref())).unwrap()
     }
 
-    /// Returns the block of the manual with other addresses and paths. Two of its three nodes are down.
+    /// Returns the manual's configuration with local addresses and paths. Two of its three backends are down.
     fn configuration(self, it: &Secured, front: SocketAddr) -> String {
         let fence = format!("```{}\n", self.name());
         let (_, rest) = MANUAL.split_once(&fence).unwrap();

@@ -1,4 +1,4 @@
-//! Host names in every option, variable and setting that takes an address; addresses that are not available.
+//! Host names in every option, variable and setting that takes an address, and errors for unavailable addresses.
 
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
@@ -16,7 +16,7 @@ enum Source {
     File,
 }
 
-/// Returns a command that has these settings from one source. `table` is their table in a settings file.
+/// Passes `settings` to a command through `source`. `table` names their table in the settings file.
 fn with(source: Source, mut command: Command, table: &str, settings: &[(&str, &str)]) -> Command {
     let mut text = format!("[{table}]\n");
     for (name, value) in settings {
@@ -91,7 +91,7 @@ fn systemd_retries_an_unavailable_address_but_not_invalid_settings() {
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     let [tcp, udp] = [tcp.local_addr(), udp.local_addr()].map(|it| it.unwrap().to_string());
-    // No name server is asked for a label of this length.
+    // This label is too long for DNS, so the lookup fails without a query.
     let unknown = format!("{}:0", "a".repeat(64));
     let cases = [
         ("HARK_HTTP", &*tcp, 5, "is in use"),

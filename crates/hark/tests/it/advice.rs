@@ -1,4 +1,4 @@
-//! What a message advises helps: each is provoked, followed to the letter, and then the thing works.
+//! Checks the advice in error messages: each test provokes an error, follows the advice literally, and expects success.
 
 mod cluster;
 mod commands;
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::support::{Answer, Node, hark, run};
 
-/// A directory in which a person types commands.
+/// A temporary directory in which shell commands run.
 struct Shell {
     directory: TempDir,
     server: Option<String>,
@@ -34,7 +34,7 @@ impl Shell {
         }
     }
 
-    /// One whose commands talk to this server.
+    /// Returns a shell whose commands connect to `server`.
     fn of(server: &str) -> Self {
         let server = Some(server.to_owned());
         Self {
@@ -49,7 +49,7 @@ impl Shell {
 
     fn command(&self, line: &str) -> Command {
         let mut shell = Command::new("sh");
-        // Without the settings of the person who runs the tests.
+        // Ignore the developer's own settings.
         for (name, value) in hark(&[]).get_envs() {
             match value {
                 Some(value) => shell.env(name, value),
@@ -65,12 +65,12 @@ impl Shell {
         shell
     }
 
-    /// Runs a line as it is typed.
+    /// Runs a shell command.
     fn line(&self, line: &str) -> Answer {
         run(&mut self.command(line))
     }
 
-    /// Runs a line that starts a node, and does.
+    /// Runs a `hark serve` command, and returns the started node.
     fn node(&self, line: &str) -> Node {
         let mut command = self.command(&format!("exec {line}"));
         command.env("HARK_OUTPUT", "json");
@@ -82,14 +82,14 @@ impl Shell {
         stop(self.node(line));
     }
 
-    /// Runs a line that works; what it printed.
+    /// Runs a command that must succeed, and returns its stdout and stderr.
     fn ok(&self, line: &str) -> String {
         let answer = self.line(line);
         assert_eq!(answer.code, Some(0), "{line}: {answer:?}");
         answer.stdout + &answer.stderr
     }
 
-    /// Runs a line that fails; the advice with it.
+    /// Runs a command that must fail, and returns its stderr.
     fn refused(&self, line: &str) -> String {
         let answer = self.line(line);
         assert!(
@@ -100,7 +100,7 @@ impl Shell {
     }
 }
 
-/// The part of a message between these words: what is to be typed.
+/// Extracts the text between `before` and `after` from a message.
 fn between(said: &str, before: &str, after: &str) -> String {
     let rest = said.split_once(before).map(|(_, rest)| rest);
     let typed = rest.and_then(|rest| rest.split_once(after));
@@ -110,12 +110,12 @@ fn between(said: &str, before: &str, after: &str) -> String {
         .to_owned()
 }
 
-/// Sends a node one request; head and body of its answer.
+/// Sends one HTTP request, and returns the raw response.
 fn http(url: &str, method: &str, target: &str, body: &[u8]) -> String {
     http_as(url.trim_start_matches("http://"), url, method, target, body)
 }
 
-/// The same, calling the node by another name.
+/// Like [`http`], with a custom `Host` header.
 fn http_as(host: &str, url: &str, method: &str, target: &str, body: &[u8]) -> String {
     let mut connection = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
     let head = format!(
@@ -133,7 +133,7 @@ fn stop(node: Node) {
     assert_eq!(node.wait().0, Some(0));
 }
 
-/// Starts a node on free ports of this machine, with its data in this directory.
+/// Returns the command that starts a node on free loopback ports with the data directory `data`.
 fn serve(data: &str) -> String {
     format!(
         "hark serve --http 127.0.0.1:0 --peer-address 127.0.0.1:0 --log-level error --data {data}"

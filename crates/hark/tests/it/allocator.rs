@@ -1,4 +1,4 @@
-//! The program and the C library's allocator.
+//! Interaction of the binary with the C library's allocator.
 
 use std::fs;
 use std::process::Command;
@@ -7,7 +7,8 @@ use crate::support::{Node, hark, run};
 
 const SERVE: &str = "serve --http 127.0.0.1:0 --peer-address 127.0.0.1:0 --output json --data data";
 
-/// Allocates before `main`, and within a call that allocators make when they start, as libfaketime does.
+/// A preloaded library that, like libfaketime, allocates before `main` and inside `clock_gettime`, which allocators
+/// call during initialization.
 const LIBRARY: &str = r#"
 #include <stdlib.h>
 #include <sys/syscall.h>

@@ -1,4 +1,4 @@
-//! The benchmark measures what it says, however little. Its numbers are not looked at here.
+//! Smoke tests of `hark bench` with tiny workloads. They check that results exist, not their values.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::reading::until;
 use crate::support::{Process, hark, nobody, run, signal};
 
-/// The names of the results of one small run, and their values.
+/// Runs a small benchmark, and returns the name and value of each result.
 fn measured(args: &[&str]) -> Vec<(String, f64)> {
     let directory = tempfile::tempdir().unwrap();
     let json = directory.path().join("results.json");
@@ -36,7 +36,7 @@ fn measured(args: &[&str]) -> Vec<(String, f64)> {
     results.iter().map(row).collect()
 }
 
-/// It would fill a topic of the node that somebody works with.
+/// Honouring `HARK_SERVER` would fill a topic on a node that is in real use.
 #[test]
 fn a_server_named_for_all_commands_is_left_alone() {
     let directory = tempfile::tempdir().unwrap();
@@ -129,7 +129,7 @@ fn every_measurement_gives_results_beside_the_limits_of_the_machine() {
     }
 }
 
-/// How many processes were started with this path among their arguments.
+/// Counts the processes whose command line contains `path`.
 fn processes_with(path: &Path) -> usize {
     let path = path.to_str().unwrap();
     let processes = fs::read_dir("/proc").unwrap();
@@ -139,7 +139,7 @@ fn processes_with(path: &Path) -> usize {
         .count()
 }
 
-/// Whether a directory holds a file or directory of this name, at any depth.
+/// Returns whether `directory` contains an entry with this name, at any depth.
 fn holds(directory: &Path, name: &str) -> bool {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut paths = entries.map(|entry| entry.path());
@@ -148,7 +148,7 @@ fn holds(directory: &Path, name: &str) -> bool {
 
 #[test]
 fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
-    // What it does, a file that is there by then, and the number of processes.
+    // Each case: the arguments, a file that exists once the benchmark runs, and the number of processes.
     let cases: [(&[&str], &str, usize); 3] = [
         (&["disk", "--limits-for=1h"], "limit", 1),
         (

@@ -1,4 +1,4 @@
-//! Help, usage, completions, and what happens without a server.
+//! Help, usage errors, completions, and commands without a reachable server.
 
 use expect_test::expect_file;
 

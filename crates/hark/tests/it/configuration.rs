@@ -1,4 +1,4 @@
-//! Options, environment, file and defaults, in this order; and what is refused.
+//! The precedence of options, environment, settings file and defaults, and errors for invalid settings.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -67,7 +67,7 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
     }
 }
 
-/// As docker compose and systemd pass what is not set.
+/// Docker Compose and systemd pass undefined values as empty variables.
 #[test]
 fn an_empty_variable_is_like_none() {
     let mut command = hark(&["--server", &nobody(), "pub", "t", "m"]);
@@ -201,7 +201,7 @@ fn a_key_is_given_once_and_never_as_an_argument() {
     );
 }
 
-/// A file that only its owner can read.
+/// Writes a file that only its owner can read.
 fn secret(path: &Path, text: &str) {
     fs::write(path, text).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
@@ -219,7 +219,7 @@ fn a_bad_key_is_noticed_before_anything_is_written() {
     assert!(!data.exists());
 }
 
-/// The text as editors and shells on Windows save it.
+/// Encodes text as Windows tools do: with CRLF, in UTF-16 with and without a BOM, and in UTF-8 with a BOM.
 fn saved(text: &str) -> [Vec<u8>; 3] {
     let text = text.replace('\n', "\r\n");
     let utf_16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -1,4 +1,4 @@
-//! `hark sub` before there is a topic.
+//! `hark sub` on a topic that does not exist yet.
 
 use std::io::{BufReader, Read as _, read_to_string};
 use std::process::Stdio;

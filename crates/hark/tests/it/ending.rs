@@ -1,4 +1,4 @@
-//! What a node says when it ends.
+//! A node's warnings at shutdown.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `hark sub --exec`: a command for each message, whose exit code says whether it is done.
+//! `hark sub --exec`: runs a command for each message, and commits the message if the command succeeds.
 
 use std::fs;
 use std::io::{BufReader, Read as _};
@@ -15,7 +15,7 @@ fn publish(node: &Node, options: &[&str], lines: &str) {
     run_with_input(&mut node.hark(&args), lines).exits(0);
 }
 
-/// Runs the command in this directory for the messages of a group, with these options.
+/// Runs `hark sub --exec command` in `directory` as a member of group `g`.
 fn exec(node: &Node, directory: &Path, command: &str, options: &[&str]) -> Answer {
     let args = ["sub", "jobs", "--group", "g", "--exec", command];
     run(node.hark(&[&args, options].concat()).current_dir(directory))
@@ -57,7 +57,7 @@ fn a_command_gets_the_bytes_and_the_place_of_its_message() {
     assert_eq!(committed(&node), Some(1));
 }
 
-/// To the shell it succeeds, so messages would be lost.
+/// An empty command exits with 0, so every message would be committed unprocessed.
 #[test]
 fn an_empty_command_is_refused() {
     let (directory, node) = node();
@@ -143,7 +143,7 @@ fn a_command_may_wait_for_its_topic() {
 fn commands_run_at_once_but_not_for_the_same_key() {
     let (directory, node) = node();
     publish(&node, &["--key-separator", ":"], "a:1\nb:2\na:3\nb:4\n");
-    // Each waits until a command for the other key runs, too.
+    // Each command waits until a command for the other key has started, which proves that they run concurrently.
     let command = "read -r n; touch $HARK_KEY; i=0; while [ ! -e a ] || [ ! -e b ]; do \
                    i=$((i+1)); [ $i -lt 400 ] || exit 1; sleep 0.01; done; echo $HARK_KEY$n";
     let options = ["--jobs", "4", "--retries", "0", "--until", "end"];
@@ -168,7 +168,7 @@ fn commands_run_at_once_but_not_for_the_same_key() {
 fn a_signal_lets_the_command_finish_and_begins_no_other() {
     let (directory, node) = node();
     publish(&node, &[], "1\n2\n3\n");
-    // It takes longer than the session.
+    // The command outlasts the session timeout.
     let command = "read -r n; touch begun; sleep 1.5; echo $n >> done";
     let args = [
         "sub",
@@ -243,7 +243,7 @@ fn a_reader_without_a_group_runs_the_messages_from_before_and_after_a_change_in_
 fn messages_that_were_overtaken_run_before_the_member_leaves() {
     let (directory, node) = node();
     publish(&node, &["--key-separator", ":"], "a:1\na:2\nb:3\na:4\n");
-    // The first message ends only after the third has stopped `hark sub`.
+    // The first message's command finishes only after the third has signalled `hark sub` to stop.
     let command = "read -r n; echo $n; case $n in \
                    1) until [ -e stopped ]; do sleep 0.02; done; sleep 0.5;; \
                    3) kill $PPID; touch stopped;; esac";

@@ -1,4 +1,5 @@
-//! `hark sub --exec --failed-topic`: no message blocks the worker, and each can be found again.
+//! `hark sub --exec --failed-topic` (a dead-letter topic): no message blocks the worker, and every failed message can
+//! be traced.
 
 use std::path::Path;
 
@@ -6,12 +7,12 @@ use serde_json::{Value, json};
 
 use crate::support::{Answer, Node, node, run};
 
-/// Publishes a bad message, and a good one behind it.
+/// Publishes a bad message followed by a good one.
 fn publish(node: &Node, topic: &str, bad: &Value) {
     node.publish_records(topic, &[bad.clone(), json!({"message": "good"})]);
 }
 
-/// Runs a worker that accepts only the good message, and checks that it gets there.
+/// Runs a worker that accepts only the good message, and asserts that it processes that message.
 fn work(node: &Node, directory: &Path, topic: &str, failed: &str, options: &[&str]) -> Answer {
     let mut sub = node.hark(&["sub", topic, "--group", "g", "--until", "end"]);
     sub.args(["--retries", "0", "--failed-topic", failed]);
@@ -33,7 +34,7 @@ fn many_headers(count: usize) -> Value {
 fn a_message_is_set_aside_with_as_much_as_fits() {
     let (directory, node) = node();
     let long = |bytes: usize| "x".repeat(bytes);
-    // Options of the failed topic, the message, and the parts that are left out.
+    // Each case: the failed topic's options, the message, and the parts that must be omitted.
     let cases = [
         ("", json!({"message": long(1_500_000)}), ""),
         (
@@ -117,7 +118,7 @@ fn a_user_who_may_only_write_to_the_failed_topic_continues() {
         let mut admin = node.hark(&Vec::from_iter(words.split(' ')));
         run(admin.env("HARK_TOKEN_FILE", directory.path().join("data/admin.token"))).exits(0);
     }
-    // A refusal that no smaller record avoids ends the command, also for a pattern.
+    // An error that a smaller record cannot avoid stops the command, even with a topic pattern.
     let words = "sub j* -f earliest --retries 0 --failed-topic forbidden --exec false";
     let refused = run(&mut node.hark(&Vec::from_iter(words.split(' ')))).exits(77);
     refused.warns("cannot set offset 0");

@@ -1,4 +1,4 @@
-//! Nodes that find each other: by a list, a file, a service; who is refused; what a person is told.
+//! Cluster formation by peer list, peers file and discovery service, and the errors for rejected nodes.
 
 use std::fs;
 use std::io::{BufReader, Read as _, Write as _};
@@ -14,12 +14,12 @@ use crate::support::{Node, Process, hark, next_line, run};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Addresses on which nobody listens, neither over TCP nor over UDP.
+/// Returns addresses that are free for both TCP and UDP.
 pub(crate) fn free(count: usize) -> Vec<SocketAddr> {
     harness::free_addresses(count).unwrap()
 }
 
-/// Starts nodes at once, each with its options: none is there before all are.
+/// Starts one node per option list. They start concurrently, because none is ready until the cluster forms.
 fn together(directory: &Path, options: &[Vec<String>]) -> Vec<Node> {
     std::thread::scope(|scope| {
         let starts: Vec<_> = (0..)
@@ -42,7 +42,7 @@ fn strings(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-/// They agree on one cluster, which exactly one of them has founded; their ids.
+/// Asserts that the nodes are in one cluster with exactly one founder, and returns their ids.
 fn check_one_cluster(nodes: &[Node]) -> Vec<u64> {
     let of = |key: &str| {
         nodes
@@ -63,7 +63,7 @@ fn check_one_cluster(nodes: &[Node]) -> Vec<u64> {
     of("id").iter().map(|id| id.as_u64().unwrap()).collect()
 }
 
-/// Something published at the first is read at the last.
+/// Asserts that a message published on the first node can be read on the last.
 fn check_one_system(nodes: &[Node]) {
     let (first, last) = (&nodes[0], &nodes[nodes.len() - 1]);
     first.ok(&["topic", "create", "t", "--partitions", "6"]);
@@ -96,7 +96,7 @@ fn three_with_one_file_form_a_cluster_and_come_back_to_it() {
     for node in nodes {
         assert_eq!(node.wait().0, Some(0));
     }
-    // Their logs know where everybody is: no file, no id. And one is enough of two thirds to begin.
+    // Restart without peers file or ids: both are stored in the data directories.
     let again = together(
         directory.path(),
         &addresses_of(&[addresses[2], addresses[0], addresses[1]]),
@@ -114,7 +114,7 @@ fn addresses_of(addresses: &[SocketAddr]) -> Vec<Vec<String>> {
     addresses.iter().map(options).collect()
 }
 
-/// All that its log knows of the others is wrong; one hint is enough to find them all.
+/// Every stored peer address is stale; one current address in `--peers` is enough to find all nodes.
 #[test]
 fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
     let directory = tempfile::tempdir().unwrap();
@@ -142,7 +142,7 @@ fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
     }
 }
 
-/// Of two nodes one votes. The other one knows only where that was.
+/// Both nodes move. The learner knows only the voter's old address, so the voter must contact it.
 #[test]
 fn a_voter_finds_who_waits_for_it() {
     let directory = tempfile::tempdir().unwrap();
@@ -198,10 +198,10 @@ fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
     second.signal("TERM");
     assert_eq!(second.wait().0, Some(0));
     refused("second", &["--id", "7"], "belongs to node 0");
-    // It runs once more, so the copy is an old one now.
+    // Restarting the original makes the copy stale.
     let _second = Node::start(&at("second"), &peers);
     refused("copy", &[], "old copy");
-    // The advice comes first, and works as it is printed.
+    // The first command in the message is the advice, and works as printed.
     let mut again = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
     let advised = run(again.args(peers).arg("--data").arg(at("copy"))).stderr;
     let command = advised.split('`').nth(1).unwrap();
@@ -269,7 +269,7 @@ fn a_discovery_service_brings_nodes_together_and_forgets_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let map = directory.path().join("brokers.json");
     let (service, url) = discovery(&map, "127.0.0.1:0");
-    // One that only listens: it sees what is pushed.
+    // A fake node that receives the service's pushes.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let watcher = json!({"peer": "192.0.2.1:1", "http": format!("http://{}", listener.local_addr().unwrap())});
     register(&url, &watcher);
@@ -338,7 +338,7 @@ fn get(url: &str, path: &str) -> Value {
     curl(&[&format!("{url}{path}")])
 }
 
-/// The body of the next request.
+/// Accepts one HTTP request, and returns its JSON body.
 fn pushed(listener: &TcpListener) -> Value {
     let (mut stream, _) = listener.accept().unwrap();
     let mut reader = BufReader::new(stream.try_clone().unwrap());
@@ -450,7 +450,7 @@ fn a_new_node_takes_the_id_in_its_certificate() {
     let joined = start(0, &["--peers", founder.banner["peer"].as_str().unwrap()]);
     assert_eq!(check_one_cluster(&[founder, joined]), [1, 0]);
 
-    // It would be alone forever.
+    // With an id that its certificate does not name, the node could never connect to a peer.
     let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--peer-address"]);
     command.args(["127.0.0.1:0", "--id", "0", "--cluster-dir", &certified(2)]);
     let refused = run(command.arg("--data").arg(directory.path().join("other"))).exits(5);

@@ -1,4 +1,4 @@
-//! What no stranger, no wrong key and no lost file can do to a cluster.
+//! Protection against forged gossip, wrong cluster keys, lost files and open permissions.
 
 use std::fs::{self, Permissions};
 use std::io::BufReader;
@@ -30,8 +30,8 @@ impl Exchange for NoCalls {
     }
 }
 
-/// Gossips as a later start of node 0, to node 0 itself and to node 1. Anyone with the cluster key can do so, and a node
-/// that was removed still has it.
+/// Impersonates a later incarnation of node 0 in gossip to nodes 0 and 1. Anyone with the cluster key can do this,
+/// including a removed node.
 fn lie(cluster: &str, to: [&Node; 2]) -> Gossip {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_nonblocking(true).unwrap();
@@ -51,7 +51,7 @@ fn lie(cluster: &str, to: [&Node; 2]) -> Gossip {
     let socket = tokio::net::UdpSocket::from_std(socket).unwrap();
     let clocks = Arc::new(broker::seams::SystemClock::new());
     let gossip = Gossip::start(options, socket, clocks, Arc::new(NoCalls));
-    // It speaks to nobody whom it takes for itself.
+    // Register the targets as nodes 1 and 2, because a node does not gossip to its own id.
     let registered = |(id, node): (u16, &Node)| Registered {
         id: NodeId(id),
         address: node.banner["peer"].as_str().unwrap().to_owned(),
@@ -94,7 +94,7 @@ fn gossip_of_a_later_start_stops_no_node() {
     });
 }
 
-/// Starts a node that does not get far; what it says on standard error first.
+/// Starts a node, and returns it with the first line of its stderr.
 fn first_words(data: &Path, options: &[&str]) -> (Process, String) {
     let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
     command.args(options).arg("--data").arg(data);
@@ -170,7 +170,7 @@ fn a_data_directory_is_closed_to_others_or_they_are_named() {
     drop(Node::start(&data, &[]));
     assert_eq!(mode(&data), 0o700);
     assert_eq!(mode(&data.join("control.db")), 0o600);
-    // Somebody has opened it since, and may need that.
+    // The operator may have opened the directory on purpose, so the node only warns.
     fs::set_permissions(&data, Permissions::from_mode(0o755)).unwrap();
     let (_child, said) = first_words(&data, &[]);
     assert!(said.contains("(mode 0755): run chmod 700"), "{said}");

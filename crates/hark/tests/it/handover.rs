@@ -1,5 +1,5 @@
-//! While nothing fails, each message is processed once, and those of one key one after the other, whatever changes in the
-//! group or the topic.
+//! Without failures, each message is processed exactly once and in order per key, across rebalances and changes of
+//! partition count or mode.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,18 +15,18 @@ use crate::support::{Node, PATIENCE, Process, node, run, run_with_input, signal}
 
 const KEYS: usize = 8;
 const SESSION: Duration = Duration::from_secs(3);
-/// Logs the begin and the end of message `$n` of `$key`. The first one of each key lasts until the file `go` exists.
+/// A job that logs the start and end of message `$n` of `$key`. It blocks until the file `go` exists.
 const JOB: &str = "echo $key begin $n >>log; until [ -e go ]; do sleep 0.05; done; sleep 0.02; echo $key end $n >>log";
 
 /// A node with the topic `jobs`, and the directory of its workers.
 struct Scene {
     directory: TempDir,
     node: Node,
-    /// Messages of each key so far.
+    /// The number of messages published per key so far.
     rounds: usize,
 }
 
-/// `hark sub`, and the worker behind its pipe.
+/// A `hark sub` process, and the worker that reads its output, if any.
 struct Member(
     Process,
     #[expect(dead_code, reason = "killed when dropped")] Option<Process>,
@@ -170,7 +170,7 @@ fn a_member_that_is_stopped_waits_for_its_busy_worker() {
     scene.until_logged(1);
     signal(&first.0.0, "TERM");
     let second = scene.join("jobs");
-    // Longer than a worker gets that is not seen working.
+    // Exceed the shutdown grace period of a worker that does not appear busy.
     sleep(Duration::from_secs(6));
     scene.go();
     assert_eq!(first.0.0.wait().unwrap().code(), Some(0));

@@ -1,4 +1,4 @@
-//! What is repeated from outside shows no password, and makes no terminal obey.
+//! Echoed input never reveals a password or passes escape sequences to the terminal.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -11,30 +11,29 @@ use std::time::Duration;
 use crate::support::{Process, hark, nobody, run};
 
 const PASSWORD: &str = "PassWord1";
-/// How long a node may take to say that it waits for others.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Clears the screen in two ways, rings, and turns the direction of writing.
+/// Two clear-screen sequences, a bell and a right-to-left override.
 const ORDERS: &str = "a\u{1b}[2J\u{9b}2J\u{7}\u{202e}z";
 
-/// A server that gives this answer to every request.
+/// Starts a server that sends this response to every request, and returns its address.
 fn answering(head: &'static str, body: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
         for connection in listener.incoming() {
             let mut connection = connection.unwrap();
-            // The requests of these tests come in one piece.
+            // One read is enough for these small requests.
             let _ = connection.read(&mut [0; 8192]);
             let length = body.len();
             let end = format!("content-length: {length}\r\nconnection: close\r\n\r\n{body}");
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = connection.write_all(format!("HTTP/1.1 {head}\r\n{end}").as_bytes());
         }
     });
     address
 }
 
-/// Runs a command that fails, or shows help; all that it printed.
+/// Runs a command, and returns its stdout and stderr.
 fn said(command: &mut Command) -> String {
     let answer = run(command);
     answer.stdout + &answer.stderr
@@ -63,12 +62,12 @@ fn no_command_shows_the_password_of_a_server() {
         format!("ann:{PASSWORD}@{refused}"),
         format!("http://{PASSWORD}@{refused}"),
         format!("http://{refused},http://ann:{PASSWORD}@{refused}"),
-        // Refused as invalid.
+        // Invalid URLs.
         format!("https://ann:{PASSWORD}@{refused}"),
         format!("http://ann:{PASSWORD}@{refused}x"),
         format!("http://ann:pass/{PASSWORD}@{refused}"),
         format!("http://ann:{PASSWORD}@"),
-        // Answers that are none of Hark.
+        // Servers that are not Hark.
         format!(
             "http://ann:{PASSWORD}@{}",
             answering("302 Found\r\nlocation: /login", String::new())
@@ -90,7 +89,7 @@ fn no_command_shows_the_password_of_a_server() {
             assert_hidden(&named, server);
             assert_hidden(&said(hark(command).env("HARK_SERVER", server)), server);
         }
-        // The option was forgotten, and the variable is explained.
+        // The URL as a stray argument, as the wrong option's value, and as a variable shown in the help.
         assert_hidden(&said(&mut hark(&["status", server])), server);
         assert_hidden(&said(&mut hark(&["serve", "--http", server])), server);
         for help in [&["--help"], &[][..], &["serve", "--help"]] {

@@ -108,7 +108,7 @@ fn logs_of_several_processes_are_held_against_each_other() {
     assert_eq!(column(&both, "strange", "message"), ["from somebody else"]);
     assert_eq!(both["verdict"], "correct");
 
-    // Messages go missing, one comes twice, and one is changed.
+    // Duplicate one message, corrupt one, and delete the oldest records.
     let last = node.ok(&["last", "t", "--json"]);
     let last: Value = serde_json::from_str(&last).unwrap();
     let (key, message) = (
@@ -132,7 +132,7 @@ fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports(
     let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));
     until_logged(&log, "acknowledged");
     node.signal("STOP");
-    // The length of the fault, not a wait for something.
+    // This sleep is the duration of the fault.
     std::thread::sleep(std::time::Duration::from_secs(1));
     node.signal("CONT");
     signal(&load, "INT");
@@ -185,7 +185,7 @@ fn what_makes_no_sense_is_refused_and_overwrites_nothing() {
             .warns(cause);
     }
     assert_eq!(fs::read_to_string(dir.join("log")).unwrap(), log);
-    // As a redirection in PowerShell saves it.
+    // PowerShell redirection writes UTF-16 with CRLF.
     let utf_16 = format!("\u{feff}{}", log.replace('\n', "\r\n"));
     fs::write(
         dir.join("other"),

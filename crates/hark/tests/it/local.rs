@@ -8,12 +8,12 @@ use test_support::eventually;
 
 use crate::support::{Answer, Node, hark, run};
 
-/// Another controller is there within three seconds; a machine that does something else has longer.
+/// Elections should finish within 3 s; the rest is slack for loaded machines.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// How far above its HTTP port a node's port for other nodes is.
+/// The offset from a node's HTTP port to its peer port.
 const PEER_PORTS_ABOVE: u16 = 876;
 
-/// A local cluster that is stopped with its test.
+/// A local cluster that is stopped on drop.
 pub(crate) struct Local<'a>(pub(crate) &'a Path);
 
 impl Local<'_> {
@@ -29,13 +29,13 @@ impl Drop for Local<'_> {
     }
 }
 
-/// The first of this many free HTTP ports in a row, with those for other nodes.
+/// Returns the first of `nodes` consecutive free HTTP ports whose peer ports are free too.
 pub(crate) fn free_base(nodes: u16) -> u16 {
     let is_free = |port| {
         TcpListener::bind(("127.0.0.1", port)).is_ok()
             && UdpSocket::bind(("127.0.0.1", port)).is_ok()
     };
-    // Tests that run at the same time begin elsewhere.
+    // Start the search at a different port in each test process.
     let bases = (20_000..30_000).step_by(usize::from(nodes));
     let begin = usize::try_from(std::process::id()).unwrap() % bases.len();
     let base = bases.cycle().skip(begin).find(|base| {
@@ -59,7 +59,7 @@ fn a_cluster_that_has_formed_bears_the_loss_of_its_first_node() {
     let server = format!("127.0.0.1:{}", base + 1);
     eventually("the others make a topic", DEADLINE, || {
         let made = run(&mut hark(&["--server", &server, "topic", "create", "t"]));
-        // One that seemed to fail may have been made.
+        // An attempt that reported failure may still have created the topic.
         made.code == Some(0) || made.stderr.contains("exists already")
     });
 }
@@ -92,7 +92,7 @@ fn a_node_that_ends_at_its_start_says_why() {
         .run(&["up", "--nodes", "1", "--base-port", &base.to_string()])
         .exits(0);
     local.run(&["stop", "0"]).exits(0);
-    // Another node on its port does not pass for it.
+    // Another node on the same port must not be mistaken for node 0.
     let other = Node::start_at(
         &format!("127.0.0.1:{base}"),
         &directory.path().join("other"),

@@ -1,4 +1,4 @@
-//! A way to a node that loses answers: what was asked is done, and nobody hears of it.
+//! A TCP proxy that loses responses, so a request takes effect without the client learning of it.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-/// Forwards connections to a node, and cuts one whenever its turn has come, in place of an answer.
+/// Forwards connections to a node, and closes the connection instead of forwarding every `period`th response.
 #[derive(Debug)]
 pub(crate) struct LossyWay {
     pub(crate) url: String,
@@ -16,7 +16,6 @@ pub(crate) struct LossyWay {
 #[derive(Debug)]
 struct State {
     node: SocketAddr,
-    /// One in this many answers is lost.
     period: u64,
     answers: AtomicU64,
 }
@@ -31,7 +30,7 @@ impl LossyWay {
             answers: AtomicU64::new(0),
         });
         let shared = Arc::clone(&state);
-        // They end with the process, or when both ends have closed.
+        // The threads are detached; each connection's threads exit when it closes.
         thread::spawn(move || {
             for client in listener.incoming() {
                 let (client, state) = (client.unwrap(), Arc::clone(&shared));
@@ -41,7 +40,7 @@ impl LossyWay {
         Self { url, state }
     }
 
-    /// How many answers were lost so far.
+    /// Returns the number of responses dropped so far.
     pub(crate) fn lost(&self) -> u64 {
         self.state.answers.load(Ordering::SeqCst) / self.state.period
     }
@@ -49,7 +48,7 @@ impl LossyWay {
 
 impl State {
     fn carry(&self, client: &TcpStream) {
-        // A node that is away is a connection that is cut.
+        // If the node is down, close the client's connection.
         let Ok(node) = TcpStream::connect(self.node) else {
             return;
         };
@@ -65,7 +64,7 @@ impl State {
     }
 }
 
-/// Copies until an end closes or a piece may not pass; then both directions end.
+/// Copies until either side closes or `may_pass` returns false, then shuts down both sockets.
 fn copy(mut from: &TcpStream, mut to: &TcpStream, may_pass: impl Fn() -> bool) {
     let mut piece = vec![0; 1 << 16];
     while let Ok(length @ 1..) = from.read(&mut piece) {
@@ -73,6 +72,6 @@ fn copy(mut from: &TcpStream, mut to: &TcpStream, may_pass: impl Fn() -> bool) {
             break;
         }
     }
-    // Either may be closed already.
+    // Either socket may be closed already.
     drop((from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both)));
 }

@@ -1,10 +1,10 @@
-//! The binary as a user runs it: what it prints, and how it ends.
+//! Tests of the `hark` binary's output and exit codes.
 
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::panic,
-    reason = "a test fails so"
+    reason = "a panic fails the test"
 )]
 
 mod addresses;

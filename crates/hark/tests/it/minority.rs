@@ -1,4 +1,4 @@
-//! A node whose cluster has lost a majority of its voters: what it says, and what it still does.
+//! A node whose cluster has lost its majority: its error messages, and the operations that still work.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,14 +10,14 @@ use test_support::eventually;
 use crate::several::{cluster, until_formed};
 use crate::support::{Node, PATIENCE, run};
 
-/// The first of three voters, which knows that the others are dead. There is a topic `t` of six partitions.
+/// Starts three voters with a six-partition topic `t`, kills two, and returns the survivor once it has noticed.
 fn survivor() -> (TempDir, Node) {
     let (directory, mut nodes) = cluster();
     until_formed(&nodes);
     eventually("it has run for a while", PATIENCE, || {
         nodes[0].json(&["status"])["uptime_ms"].as_u64() > Some(4_000)
     });
-    // Of one copy each, so that some can be published to without the others.
+    // With one replica each, the survivor's partitions stay writable.
     nodes[0].ok(&["topic", "create", "t", "--partitions", "6", "--rf", "1"]);
     let survivor = nodes.remove(0);
     for dead in &nodes {
@@ -78,7 +78,7 @@ fn what_such_a_node_holds_can_still_be_published_to_exactly_once() {
     ];
     run(&mut node.hark(&publish)).exits(0);
 
-    // It cannot make a topic, and says so in time.
+    // Creating a topic is impossible, and must fail promptly.
     let begun = Instant::now();
     let refused = run(&mut node.hark(&["pub", "u", "hello", "--retry-for", "2s"])).exits(6);
     refused.warns("nodes 1 and 2 are down");

@@ -1,4 +1,4 @@
-//! A node is away, and with it the only copies of some partitions: commands say what they cannot show.
+//! Commands report incomplete results when the only replica of some partitions is down.
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -7,7 +7,8 @@ use test_support::eventually;
 use crate::several::{cluster, until_formed};
 use crate::support::{Node, PATIENCE, hark, run};
 
-/// Two nodes of three. `t` has a message in each of its six partitions, two of which went with node 2.
+/// Starts three nodes and kills node 2. `t` has one message in each of six partitions, two of which are now
+/// unavailable.
 fn without_one() -> (TempDir, Vec<Node>) {
     let (directory, mut nodes) = cluster();
     until_formed(&nodes);
@@ -23,7 +24,7 @@ fn without_one() -> (TempDir, Vec<Node>) {
     (directory, nodes)
 }
 
-/// The partitions that an answer names.
+/// Returns the partitions that a response lists as unavailable.
 fn named(answer: &Value) -> Vec<u64> {
     let unavailable = answer["unavailable"].as_array().unwrap();
     assert!(unavailable.iter().all(|it| it["node"] == 2), "{answer}");
@@ -58,7 +59,6 @@ fn nothing_ends_or_counts_as_if_it_were_complete() {
     assert!(status.contains(says), "{status}");
 }
 
-/// A node that was started without the others it was told of.
 #[test]
 fn a_node_that_waits_for_its_peers_says_for_whom() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The life of a node: start, banner, lock, keys, stop.
+//! A node's lifecycle: startup, banner, directory lock, encryption keys and shutdown.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -56,11 +56,11 @@ fn an_address_in_use_is_refused() {
     answer.warns(address);
 }
 
-/// Its name server may be a little late; the others look the name up themselves.
+/// The node's DNS record may appear late, and only its peers need to resolve it.
 #[test]
 fn a_node_starts_before_its_own_name_is_known() {
     let data = tempfile::tempdir().unwrap();
-    // No name server is asked for a name like this.
+    // This label is too long for DNS, so the lookup fails without a query.
     let name = "a".repeat(64);
     let node = Node::start(data.path(), &["--advertise", &name]);
     assert!(node.banner["peer"].as_str().unwrap().starts_with(&name));
@@ -90,7 +90,7 @@ fn a_signal_ends_it_in_order_and_nothing_is_lost() {
     );
 }
 
-/// A start can take long, here forever: the file that names the engine is a pipe without a writer.
+/// Startup hangs here, because the `ENGINE` file is a FIFO without a writer.
 #[test]
 fn a_signal_ends_a_start_that_is_not_done() {
     let data = tempfile::tempdir().unwrap();
@@ -166,7 +166,7 @@ fn an_encrypted_directory_wants_its_key() {
     answer.warns("chmod 600");
 }
 
-/// `hark.db` lists what a node holds: without it, or with an older one, all partitions would start empty.
+/// `hark.db` lists the node's partitions. With a missing or older file, they would all start empty.
 #[test]
 fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
     let (directory, first) = node();

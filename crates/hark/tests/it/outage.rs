@@ -1,4 +1,4 @@
-//! Commands that go on while their node dies and comes back, or its answers are lost.
+//! `hark pub` and `hark sub` across node restarts and lost responses.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Write as _};
@@ -17,7 +17,7 @@ use crate::support::{
 
 const HALF: usize = 2000;
 
-/// `hark pub` and its standard input.
+/// Starts `hark pub`, and returns it with its stdin.
 fn start_publisher(node: &Node, topic: &str, acks: &Path) -> (Child, ChildStdin) {
     let args = ["pub", topic, "--acks-file", acks.to_str().unwrap()];
     let mut publisher = node.begin(&args);
@@ -33,7 +33,7 @@ fn restart(node: Node, data: &Path) -> Node {
     Node::start_at(&address, &data.join("data"), &[])
 }
 
-/// Everything in a topic, which must be `count` messages: those of each key in order of position.
+/// Asserts that a topic has `count` messages, and returns them by key in offset order.
 fn by_key(node: &Node, topic: &str, count: usize) -> BTreeMap<String, Vec<String>> {
     let described = node.json(&["topic", "describe", topic]);
     let partitions = described["partitions"].as_array().unwrap().iter();
@@ -51,7 +51,7 @@ fn by_key(node: &Node, topic: &str, count: usize) -> BTreeMap<String, Vec<String
     keys
 }
 
-/// Lines of several keys for `--key-separator :`, and what a topic should hold then.
+/// Returns input for `--key-separator :`, and the expected messages by key.
 fn keyed(count: usize) -> (String, BTreeMap<String, Vec<String>>) {
     let mut keys: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut text = String::new();
@@ -71,7 +71,7 @@ fn publisher_and_followers_survive_a_killed_node() {
     let follow = ["sub", "t", "--from", "earliest", "-n", &count, "-t", "60"];
     let alone = node.begin(&follow);
     let member = node.begin(&[&follow[..], &["--group", "g", "--consumer", "c"]].concat());
-    // A command that never reached a server gives up soon.
+    // Wait for both to connect: a command that has never reached a server gives up quickly.
     eventually("both followers are there", PATIENCE, || {
         node.json(&["status"])["counters"]["polls_waiting"] == 2
     });
@@ -94,7 +94,7 @@ fn publisher_and_followers_survive_a_killed_node() {
     assert_eq!(group["commits"][0]["lag"], 0);
 }
 
-/// Who says how long to retry also means a node that is restarting when the command begins.
+/// An explicit `--retry-for` also covers a node that is down when the command starts.
 #[test]
 fn a_node_that_is_away_at_the_start_is_waited_for_if_asked() {
     let (data, node) = node();
@@ -126,7 +126,7 @@ fn a_node_that_is_away_at_the_start_is_waited_for_if_asked() {
     assert_eq!(finish(follower).exits(0).stdout, "m\n");
 }
 
-/// Batches are under way at every kill; the answers to some of them are never heard.
+/// Batches are in flight at every kill, so some of their responses are lost.
 #[test]
 fn lines_under_way_at_a_kill_are_there_once() {
     const PIECES: usize = 40;
@@ -138,7 +138,7 @@ fn lines_under_way_at_a_kill_are_there_once() {
         let of_piece = piece * 50..(piece + 1) * 50;
         input.write_all(lines(of_piece).as_bytes()).unwrap();
         if piece == 0 {
-            // A publisher that finds no server at its start gives up.
+            // Wait for the first receipt: a publisher that has never reached a server gives up.
             until_acknowledged(&acks, 50);
         }
         if piece % 10 == 5 {
@@ -174,8 +174,7 @@ fn lines_whose_answers_are_lost_are_there_once() {
 #[test]
 fn a_message_whose_answer_is_lost_is_there_once() {
     let (_data, node) = node();
-    // The first answers are the producer's identity and who else there is; the third, the receipt, is
-    // lost.
+    // The first two responses are the producer id and the node list. The third, the receipt, is lost.
     let way = LossyWay::to(node.banner["address"].as_str().unwrap(), 3);
     let answer = run(node.hark(&["pub", "t", "m"]).env("HARK_SERVER", &way.url));
     assert_eq!(
@@ -192,8 +191,7 @@ fn a_message_whose_answer_is_lost_is_there_once() {
 fn giving_up_says_what_is_safe_and_what_is_not_known() {
     let (data, node) = node();
     let acks = data.path().join("acks");
-    // The answers are the producer's identity, who else there is, the first receipt, and one that is
-    // lost.
+    // The producer id, the node list and the first receipt arrive. The second receipt is lost.
     let way = LossyWay::to(node.banner["address"].as_str().unwrap(), 4);
     let mut publish = node.hark(&["pub", "t", "--retry-for", "0s", "--acks-file"]);
     publish.arg(&acks).env("HARK_SERVER", &way.url);

@@ -12,7 +12,7 @@ use crate::support::{
     Node, PATIENCE, Running, finish, lines, next_line, node, piped, run, run_with_input, signal,
 };
 
-/// Each prints the topic, a colon and the message.
+/// The consumer modes of `hark sub`. Each prints `TOPIC:MESSAGE`.
 const WAYS: [&[&str]; 5] = [
     &["--topic-separator", ":"],
     &["--topic-separator", ":", "--order", "hlc"],
@@ -140,7 +140,7 @@ fn nothing_to_read_and_what_makes_no_sense_are_told() {
     for (words, code, cause) in cases {
         run(&mut sub(&node, words, &[])).exits(code).warns(cause);
     }
-    // Failed messages are not read again, although their topic matches.
+    // The failed topic is not consumed, although it matches the pattern.
     publish(&node, "x.in", "poison");
     let words = "x.* -f earliest -n 2 -t 3s --exec false --retries 0 --failed-topic x.failed";
     run(&mut sub(&node, words, &[])).exits(7);

@@ -1,4 +1,4 @@
-//! `hark sub` as people use it: how it begins and ends, and what it leaves behind.
+//! `hark sub`: start positions, exit conditions, and the resulting group state.
 
 use std::io::{BufRead as _, BufReader, read_to_string};
 use std::process::Child;
@@ -10,16 +10,16 @@ use serde_json::Value;
 
 use crate::support::{Node, Process, hark, next_line, nobody, node, run, signal};
 
-/// What ends by itself must do so within this time, on a busy machine too.
+/// The timeout for commands that should exit on their own, with slack for loaded machines.
 const SOON: Duration = Duration::from_secs(8);
 
-/// A topic with these many messages: their numbers, each as a line of this length.
+/// Publishes the numbers `0..count`, each padded to `length` characters.
 fn numbers(node: &Node, topic: &str, count: usize, length: usize) {
     let lines: String = (0..count).map(|n| format!("{n:<length$}\n")).collect();
     crate::support::run_with_input(&mut node.hark(&["pub", topic]), &lines).exits(0);
 }
 
-/// The code with which it ends soon, and what it has complained of.
+/// Waits for a command to exit, and returns its exit code and stderr.
 fn end(child: Child) -> (Option<i32>, String) {
     let mut child = Process(child);
     until("it ends", || child.0.try_wait().unwrap().is_some());
@@ -32,7 +32,7 @@ pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
     test_support::eventually(what, SOON, holds);
 }
 
-/// How many messages of `t` are read up to its end, with these options.
+/// Reads `t` to its end with extra options, and returns the message count.
 fn count_to_end(node: &Node, more: &[&str]) -> usize {
     let args = [
         "sub", "t", "--until", "end", "--from", "earliest", "-t", "20",
@@ -40,7 +40,7 @@ fn count_to_end(node: &Node, more: &[&str]) -> usize {
     node.ok(&[&args, more].concat()).lines().count()
 }
 
-/// Members and commits of a group: how many, and the offset in partition 0.
+/// Returns a group's member count and its committed offset in partition 0.
 fn group(node: &Node, name: &str) -> (usize, Option<u64>) {
     let answer = run(&mut node.hark(&["--output", "json", "group", "describe", name]));
     let Ok(group) = serde_json::from_str::<Value>(&answer.stdout) else {
@@ -60,7 +60,7 @@ fn a_reader_that_ends_early_loses_nothing() {
     drop(output);
     assert_eq!((line.trim(), end(sub)), ("0", (Some(0), String::new())));
     assert_eq!(group(&node, "g").0, 0, "it has left");
-    // Nobody knows whether the reader had finished with the message.
+    // The reader may not have finished the message, so it is redelivered.
     let next = node.ok(&["sub", "t", "--group", "g", "-n", "1"]);
     assert_eq!(next.trim(), "0");
     let next = node.ok(&["sub", "t", "--group", "g", "-n", "499"]);
@@ -127,7 +127,7 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
             for _ in 0..3 {
                 lines.recv_timeout(SOON).unwrap().unwrap();
             }
-            // Twice, as when a terminal and a script both pass it on.
+            // Signal twice, as when both a terminal and a script forward the signal.
             signal(&sub, name);
             signal(&sub, name);
             assert_eq!(end(sub), (Some(code), String::new()), "{args:?}");

@@ -1,4 +1,4 @@
-//! `hark ready`, and what else containers need of a node.
+//! `hark ready`, and other features for running nodes in containers.
 
 use std::fs;
 
@@ -97,7 +97,7 @@ fn clients_are_told_the_advertised_address() {
     eventually("it is registered", PATIENCE, || {
         node.json(&["status"])["nodes"][0]["http"] == "localhost:1"
     });
-    // It is not there, so the name that the user gave counts.
+    // The advertised address is unreachable, so the client must keep using the address that the user gave.
     node.ok(&["verify", "--duration", "100ms"]);
 }
 

@@ -18,7 +18,7 @@ struct Keyed {
     node: Node,
 }
 
-/// The ways in which `hark sub` reads.
+/// The consumer modes of `hark sub`.
 const WAYS: [&str; 4] = ["", "--order hlc", "--group g", "--group e --exec ./print"];
 
 impl Keyed {
@@ -103,7 +103,7 @@ fn a_message_that_stays_closed_ends_the_reading_before_it_unless_told_otherwise(
         let stopped = run(&mut it.hark(&read)).exits(1);
         assert_eq!(stopped.stdout, "one\n", "{way}");
         stopped.warns("offset 1 of partition 0: it is sealed for other keys");
-        // A group goes on where it was, and has lost nothing.
+        // A group resumes at the message that could not be opened.
         let first = if way.contains("group") { "" } else { "one\n" };
         let skipped = run(&mut it.hark(&format!("{read} --open theirs --unopened skip"))).exits(0);
         assert_eq!(skipped.stdout, format!("{first}two\nfour\n"), "{way}");

@@ -1,4 +1,5 @@
-//! Misplaced secrets appear in no error and no log, and become no name. `cli::secrets` tries every argument in the parser.
+//! Misplaced secrets never appear in errors or logs, and are never stored as names. The unit tests of `cli::secrets`
+//! cover every argument.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +14,7 @@ const STORAGE_KEY: &str = "1:9f3c1a7be04d58226c90fe1b37a4d5c8e2716b09d4f3a85c10b
 const CLUSTER_KEY: &str = "9f3c1a7be04d58226c90fe1b37a4d5c8e2716b09d4f3a85c10be97f26d48a3c5";
 const PRIVATE_KEY: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIJ7k/Qx2Lw9Zr+Tb5Vn0Hd3Yp8Gs/Uc1Xe6Ra4FmKtWq\n-----END PRIVATE KEY-----";
 const PASSWORD: &str = "sesame";
-/// The last one has no shape: only its place shows that it is a secret.
+/// The last secret has no recognizable format; only its position marks it as a secret.
 const SECRETS: [&str; 6] = [
     TOKEN,
     STORAGE_KEY,
@@ -164,7 +165,7 @@ fn a_node_neither_stores_nor_repeats_a_token_in_a_request() {
         );
         run(curl.arg(format!("{}{path}", node.url))).exits(0).stdout
     };
-    // Messages are data, and stay as they are.
+    // Message payloads are never redacted.
     node.ok(&["pub", "t", TOKEN]);
     assert_eq!(node.ok(&["last", "t"]).trim(), TOKEN);
     request("/admin/users", Some(json!({"name": "ann"})));
@@ -206,7 +207,7 @@ fn a_node_neither_stores_nor_repeats_a_token_in_a_request() {
     assert_no_secret(&describe_by_grpc(&node, admin.trim(), TOKEN));
     let mut revoke = node.hark(&["token", "revoke", TOKEN, "--for", "ann"]);
     refused(revoke.env("HARK_TOKEN", admin.trim()));
-    // A hash is a valid name, but it may be a key.
+    // A hex string is a valid topic name, but is masked in logs because it may be a key.
     request("/admin/topics", Some(json!({"name": CLUSTER_KEY})));
     node.signal("TERM");
     assert_no_secret(&node.complaint().1);

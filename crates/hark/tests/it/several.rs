@@ -1,4 +1,4 @@
-//! Commands and several nodes: any of them answers, and one that dies is passed over.
+//! Commands against a cluster: failover between nodes, and `hark node`.
 
 use std::io::{BufReader, Read as _, Write as _, read_to_string};
 use std::process::{Child, ChildStdout, Stdio};
@@ -11,7 +11,7 @@ use crate::support::{Node, PATIENCE, Process, lines, next_line, run, until_ackno
 
 const HALF: usize = 1000;
 
-/// A cluster of three.
+/// Starts a three-node cluster.
 pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<Node> = Vec::new();
@@ -30,7 +30,7 @@ fn id(node: &Node) -> u64 {
     node.banner["id"].as_u64().unwrap()
 }
 
-/// The node that leads the only partition of a topic, and another one.
+/// Returns the leader of a topic's only partition, and one other node.
 fn leader_and_other<'a>(nodes: &'a [Node], topic: &str) -> (&'a Node, &'a Node) {
     let described = nodes[0].json(&["topic", "describe", topic]);
     let leads = |node: &&Node| described["partitions"][0]["leader"] == id(node);
@@ -61,7 +61,7 @@ fn a_publisher_and_a_follower_go_on_when_the_only_server_they_know_dies() {
 
     input.write_all(lines(0..HALF).as_bytes()).unwrap();
     until_acknowledged(&acks, HALF);
-    // Before it shows anything it knows where else to go.
+    // The consumer discovers the other nodes before it prints its first message.
     let mut messages = next_line(&mut read);
     other.signal("KILL");
     input.write_all(lines(HALF..2 * HALF).as_bytes()).unwrap();
@@ -98,7 +98,7 @@ fn servers_are_named_one_by_one_or_together_and_a_dead_one_is_passed_over() {
     }
 }
 
-/// Waits until every node sees all of them alive and voting, under one controller.
+/// Waits until every node reports a controller, and all nodes as live voters.
 pub(crate) fn until_formed(nodes: &[Node]) {
     eventually("all see all alive and voting", PATIENCE, || {
         nodes.iter().all(|node| {
@@ -163,7 +163,7 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
         let answer = run(&mut nodes[0].hark(args)).exits(5);
         answer.warns(says);
     }
-    // What it takes for gossiped topics must be elsewhere too, before and after it stops.
+    // Gossip messages that the node accepts before and after the drain must survive its removal.
     nodes[0].ok(&["topic", "create", "g", "--mode", "gossip"]);
     nodes[2].ok(&["pub", "g", "before"]);
     nodes[0].json(&["node", "drain", "2"]);
@@ -204,7 +204,7 @@ fn a_node_that_was_just_killed_can_be_given_up_in_a_moment() {
     let refused = run(&mut nodes[0].hark(&replace)).exits(5);
     let says = "stop it first, and try again in a few seconds";
     refused.warns(says);
-    // It may have taken messages that no other node has.
+    // The node may have accepted messages that no other node has.
     eventually("its removal needs a confirmation", PATIENCE, || {
         let refused = run(&mut nodes[0].hark(&["node", "remove", "2", "--yes"])).exits(5);
         refused.stderr.contains("accept their loss")

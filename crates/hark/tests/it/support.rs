@@ -1,4 +1,4 @@
-//! Running the binary.
+//! Helpers for running the binary.
 
 use std::io::{BufRead, BufReader, Write as _, read_to_string};
 use std::path::Path;
@@ -13,13 +13,13 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-/// How long a node may take to say that it runs.
+/// The timeout for a node to print its banner.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long a test waits for a condition.
+/// The timeout for polled conditions.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A command of the binary that sees none of the settings of the person who runs the tests.
+/// Returns a `hark` command that ignores the developer's own settings.
 pub(crate) fn hark(args: &[&str]) -> Command {
     let mut command = Program::at(env!("CARGO_BIN_EXE_hark")).command();
     command
@@ -29,7 +29,6 @@ pub(crate) fn hark(args: &[&str]) -> Command {
     command
 }
 
-/// What a command answered.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) code: Option<i32>,
@@ -58,20 +57,18 @@ impl Answer {
     }
 }
 
-/// Runs a command to its end.
 pub(crate) fn run(command: &mut Command) -> Answer {
     answer(command.output().unwrap())
 }
 
-/// Runs a command to its end with this standard input.
 pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Answer {
     let mut child = piped(command);
     let mut stdin = child.stdin.take().unwrap();
     let input = input.to_owned();
-    // From another thread: the command may answer before it has read everything.
+    // Write from another thread: the command may fill its output pipe before it has read all input.
     let writer = thread::spawn(move || stdin.write_all(input.as_bytes()));
     let answer = finish(child);
-    // A command that ends early closes the pipe; its answer says why.
+    // A command that exits early closes the pipe; its output explains why.
     drop(writer.join().unwrap());
     answer
 }
@@ -101,25 +98,25 @@ pub(crate) fn signal(child: &Child, name: &str) {
     assert!(sent.unwrap().success());
 }
 
-/// Starts a command with pipes for its input and both outputs.
+/// Spawns a command with piped stdin, stdout and stderr.
 pub(crate) fn piped(command: &mut Command) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Waits for the end of a [`piped`] command.
+/// Waits for a [`piped`] command to exit.
 pub(crate) fn finish(child: Child) -> Answer {
     answer(child.wait_with_output().unwrap())
 }
 
-/// The next line, with its line end.
+/// Reads one line, including its terminator.
 pub(crate) fn next_line(from: &mut impl BufRead) -> String {
     let mut line = String::new();
     from.read_line(&mut line).unwrap();
     line
 }
 
-/// A command that runs, and the lines that it has printed so far.
+/// A running command, and the lines that it has printed so far.
 #[derive(Debug)]
 pub(crate) struct Running {
     pub(crate) process: Process,
@@ -151,7 +148,7 @@ impl Running {
     }
 }
 
-/// A running node whose banner and pipes a test reads.
+/// A running node, with its JSON banner and output pipes.
 #[derive(Debug)]
 pub(crate) struct Node {
     process: Process,
@@ -161,12 +158,12 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node on this directory with these options of `serve`.
+    /// Starts a node on a free port, with extra options for `hark serve`.
     pub(crate) fn start(data: &Path, options: &[&str]) -> Self {
         Self::start_at("127.0.0.1:0", data, options)
     }
 
-    /// The same at this address.
+    /// Starts a node on the HTTP address `address`.
     pub(crate) fn start_at(address: &str, data: &Path, options: &[&str]) -> Self {
         let mut command = hark(&["--output", "json", "serve", "--http", address]);
         command.arg("--data").arg(data).args(options);
@@ -180,7 +177,7 @@ impl Node {
         let (tell, told) = mpsc::channel();
         thread::spawn(move || {
             let line = next_line(&mut stdout);
-            // Nobody listens any more after the deadline.
+            // The receiver is gone if the start has timed out.
             let _ = tell.send((stdout, line));
         });
         let Ok((stdout, line)) = told.recv_timeout(START_PATIENCE) else {
@@ -200,26 +197,26 @@ impl Node {
         }
     }
 
-    /// A command that talks to this node.
+    /// Returns a command that connects to this node.
     pub(crate) fn hark(&self, args: &[&str]) -> Command {
         let mut command = hark(args);
         command.env("HARK_SERVER", &self.url);
         command
     }
 
-    /// Runs a command that talks to this node and must succeed; its output.
+    /// Runs a command against this node, asserts success, and returns its stdout.
     pub(crate) fn ok(&self, args: &[&str]) -> String {
         let answer = run(&mut self.hark(args));
         assert_eq!(answer.code, Some(0), "{args:?}: {answer:?}");
         answer.stdout
     }
 
-    /// Starts a command that talks to this node, with pipes.
+    /// Spawns a [`piped`] command against this node.
     pub(crate) fn begin(&self, args: &[&str]) -> Child {
         piped(&mut self.hark(args))
     }
 
-    /// Publishes over HTTP, which takes records that `hark pub` cannot express.
+    /// Publishes over HTTP, which accepts records that `hark pub` cannot express.
     pub(crate) fn publish_records(&self, topic: &str, records: &[Value]) {
         let lines: String = records.iter().map(|it| format!("{it}\n")).collect();
         let mut curl = Command::new("curl");
@@ -229,7 +226,7 @@ impl Node {
         run_with_input(&mut curl, &lines).exits(0);
     }
 
-    /// Its JSON output.
+    /// Runs a command with `--output json`, and parses its output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         serde_json::from_str(&self.ok(&[&["--output", "json"], args].concat())).unwrap()
     }
@@ -238,32 +235,32 @@ impl Node {
         self.process.0.id()
     }
 
-    /// Sends it a signal by name.
+    /// Sends a signal such as `"TERM"` to the node.
     pub(crate) fn signal(&self, name: &str) {
         signal(&self.process.0, name);
     }
 
-    /// Waits for its end; the code and what else it printed.
+    /// Waits for the node to exit. Returns the exit code and the stdout after the banner.
     pub(crate) fn wait(mut self) -> (Option<i32>, String) {
         let rest = read_to_string(self.stdout).unwrap();
         (self.process.0.wait().unwrap().code(), rest)
     }
 
-    /// Waits for its end by itself; the code and what it said on standard error.
+    /// Waits for the node to exit. Returns the exit code and stderr.
     pub(crate) fn complaint(mut self) -> (Option<i32>, String) {
         let said = read_to_string(self.process.0.stderr.take().unwrap()).unwrap();
         (self.process.0.wait().unwrap().code(), said)
     }
 }
 
-/// A node on a directory of its own.
+/// Starts a node in a temporary directory.
 pub(crate) fn node() -> (TempDir, Node) {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(&data.path().join("data"), &[]);
     (data, node)
 }
 
-/// An address on which nobody listens.
+/// Returns the URL of a closed port.
 pub(crate) fn nobody() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())

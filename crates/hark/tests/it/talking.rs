@@ -1,4 +1,4 @@
-//! Commands that talk to a node.
+//! Basic client commands against a single node.
 
 use serde_json::Value;
 
@@ -153,7 +153,7 @@ fn lines_go_in_and_come_out_in_order_per_key() {
     }
 }
 
-/// The lines of each key, in their order.
+/// Groups lines by key, preserving their order.
 fn by_key(text: &str) -> std::collections::BTreeMap<&str, Vec<&str>> {
     let mut keys = std::collections::BTreeMap::new();
     for line in text.lines() {

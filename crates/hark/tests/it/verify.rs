@@ -9,14 +9,14 @@ use test_support::eventually;
 use crate::local::{Local, free_base};
 use crate::support::{Node, Process, hark, nobody, node, run, signal};
 
-/// A node is started again within a moment; a machine that does something else has longer.
+/// Restarts are normally quick; this leaves slack for loaded machines.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
 }
 
-/// The report of a run that must succeed.
+/// Runs `hark verify`, asserts success, and returns its report.
 fn verified(command: &mut Command) -> Value {
     let answer = run(command).exits(0);
     let report: Value = serde_json::from_str(&answer.stdout).unwrap();

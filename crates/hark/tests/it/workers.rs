@@ -1,4 +1,4 @@
-//! Workers behind `hark sub --group`, which take their time and end in every way.
+//! Commits of `hark sub --group` when it pipes into workers that are slow, fail or are killed.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::reading::until;
 use crate::support::{Node, Process, node, run, run_with_input, signal};
 
-/// A member of the group, whose session is short so that others soon take over.
+/// The arguments of a group member, with a short session timeout for quick rebalances.
 const SUB: [&str; 6] = [
     "sub",
     "jobs",
@@ -22,10 +22,10 @@ const SUB: [&str; 6] = [
     "1s",
 ];
 
-/// What each worker has handled, in its order.
+/// The processed messages as `(worker, message)`, in order.
 type Handled = Arc<Mutex<Vec<(&'static str, String)>>>;
 
-/// `hark sub` and a program behind it that handles one line after the other.
+/// A `hark sub` process, and a thread that processes its output line by line.
 struct Worker {
     sub: Process,
     program: JoinHandle<()>,
@@ -41,7 +41,7 @@ impl Worker {
         let program = spawn(move || {
             for line in output.lines() {
                 sleep(work);
-                // Killed in the middle of its work.
+                // A killed worker does not finish its current message.
                 let killed = killed.lock().unwrap();
                 if *killed {
                     return;
@@ -56,14 +56,14 @@ impl Worker {
         }
     }
 
-    /// Kills both, as when their machine dies.
+    /// Kills `hark sub` and the worker together, as in a machine crash.
     fn kill(mut self) {
         *self.is_killed.lock().unwrap() = true;
         self.sub.0.kill().unwrap();
         self.program.join().unwrap();
     }
 
-    /// Stops `hark sub`; its reader finishes what it has.
+    /// Stops `hark sub` gracefully, and lets the worker finish its input.
     fn stop(mut self) {
         signal(&self.sub.0, "TERM");
         assert_eq!(self.sub.0.wait().unwrap().code(), Some(0));
@@ -76,7 +76,7 @@ fn publish(node: &Node, count: usize) {
     run_with_input(&mut node.hark(&["pub", "jobs"]), &lines).exits(0);
 }
 
-/// Who has handled each message.
+/// Returns the workers that processed each message.
 fn by_message(handled: &Handled) -> BTreeMap<String, Vec<&'static str>> {
     let mut messages = BTreeMap::new();
     for (name, message) in &*handled.lock().unwrap() {
@@ -119,7 +119,7 @@ fn every_message_is_handled_when_workers_end() {
         .into_values()
         .filter(|who| who.len() > 1);
     for who in twice {
-        // What it had finished and not committed yet.
+        // Only messages that the killed worker had processed but not committed may be duplicated.
         assert!(who.len() == 2 && who.contains(&"killed"), "{who:?}");
     }
 }
@@ -129,7 +129,7 @@ fn a_slow_worker_gets_every_message_once() {
     let (_data, node) = node();
     publish(&node, 100);
     let handled = Handled::default();
-    // All of them take three times as long as the session.
+    // The whole backlog takes three session timeouts to process.
     let slow = Worker::start(&node, "slow", Duration::from_millis(30), &handled);
     until("all is handled", || by_message(&handled).len() == 100);
     slow.stop();
@@ -138,7 +138,7 @@ fn a_slow_worker_gets_every_message_once() {
     assert_eq!(group["commits"][0]["lag"], 0, "{group}");
 }
 
-/// `hark sub` and a shell script that reads from it.
+/// Starts `hark sub` piped into a shell script.
 fn pipeline(node: &Node, script: &str, options: &[&str]) -> (Process, Child) {
     let (from, to) = std::io::pipe().unwrap();
     let mut sub = node.hark(&[&SUB, options].concat());
@@ -162,7 +162,7 @@ fn committed(node: &Node) -> Option<u64> {
 fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
     let (_data, node) = node();
     publish(&node, 2);
-    // It fails in the last job, after the session would have ended.
+    // The worker fails on the last job, after more than a session timeout.
     let script = "while read -r _ job; do [ \"$job\" != 0 ] || n=$((n+1)); [ \"$n\" != 2 ] || { sleep 1.5; exit 1; }; done";
     let (mut sub, mut worker) = pipeline(&node, script, &[]);
     until("all is committed while nothing follows", || {
@@ -178,7 +178,7 @@ fn the_last_message_is_finished_when_its_worker_asks_for_more_and_not_before() {
 
 #[test]
 fn a_worker_finishes_its_last_message_when_the_reading_ends() {
-    // What ends the reading, what becomes of the job, and what is committed.
+    // Each case: the `--count` option (SIGTERM if empty), the job, and the expected committed offset.
     for (count, job, expected) in [
         (&[][..], "sleep 0.7", Some(1)),
         (&[], "sleep 0.7; exit 1", None),

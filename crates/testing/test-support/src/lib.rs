@@ -1,6 +1,6 @@
 //! Helpers shared by tests.
 //!
-//! Tests here never sleep for luck: [`eventually`] waits for a condition with a deadline.
+//! Instead of sleeping for a fixed time, tests poll a condition with [`eventually`].
 
 mod rights;
 mod skip;
@@ -14,10 +14,10 @@ pub use rights::{RequiredRights, required_rights};
 pub use skip::{skip, skip_without_docker};
 pub use small_disk::{FileSystem, fill_disk, on_small_disk};
 
-/// Waits until `condition` holds, and fails the test when it does not within `deadline`.
+/// Polls `condition` until it holds.
 ///
 /// # Panics
-/// When the deadline passes first.
+/// If it does not hold within `deadline`.
 pub fn eventually(what: &str, deadline: Duration, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
     while !condition() {
@@ -29,11 +29,10 @@ pub fn eventually(what: &str, deadline: Duration, mut condition: impl FnMut() ->
     }
 }
 
-/// Lets this process, and those it starts, have `wanted` files and connections open: many systems
-/// begin with 1,024 and allow more on request.
+/// Raises the soft limit on open files to `wanted`, for this process and its children. Many systems default to 1,024.
 ///
 /// # Panics
-/// When the system does not allow it.
+/// If the hard limit is lower.
 pub fn allow_open_files(wanted: u64) {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -49,11 +48,11 @@ pub fn allow_open_files(wanted: u64) {
 
 /// Checks a codec against bytes that an earlier release wrote. Never regenerate these; add lines for new messages.
 ///
-/// Each line of `tests/golden/NAME.txt` has a kind, the bytes in hexadecimal and, optionally, the value as `Debug`
-/// prints it. `reread` decodes the bytes of a kind, and returns the value encoded again and printed.
+/// Each line of `tests/golden/NAME.txt` has a kind, the bytes in hexadecimal and, optionally, the value's `Debug`
+/// output. `reread` decodes the bytes of a kind, and returns the re-encoded bytes and the `Debug` output.
 ///
 /// # Panics
-/// When bytes or value differ.
+/// If the bytes or the value differ.
 pub fn check_golden<B: AsRef<[u8]>>(name: &str, reread: impl Fn(&str, Vec<u8>) -> (B, String)) {
     let lines = std::fs::read_to_string(format!("tests/golden/{name}.txt")).unwrap_or_default();
     assert!(!lines.is_empty(), "no samples named {name}");

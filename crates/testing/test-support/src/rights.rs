@@ -1,18 +1,18 @@
-//! The manual's table of rights, against which tests check the code.
+//! Parses the manual's table of required rights, so that tests can compare it with the code.
 
 /// One row of the table.
 #[derive(Debug)]
 pub struct RequiredRights {
     /// The first column, such as "create a topic".
     pub action: String,
-    /// Each as an operation and a kind of resource, such as `("create", "topic")`.
+    /// The rights as pairs of operation and resource kind, such as `("create", "topic")`.
     pub rights: Vec<(String, String)>,
 }
 
 /// Returns the rows of the table under "Rules" in `docs/security.md`.
 ///
 /// # Panics
-/// When the manual has no such table.
+/// If the table is missing.
 #[must_use]
 pub fn required_rights() -> Vec<RequiredRights> {
     let manual = std::fs::read_to_string("../../../docs/security.md").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Tests that need a program or a privilege that the machine may lack.
+//! Skips tests that need a program or a privilege that the machine lacks.
 
 use std::env;
 use std::io::{self, Write as _};

@@ -1,7 +1,6 @@
-//! A small disk for one test, which may fill it.
+//! A small private file system for disk-full tests.
 //!
-//! The test runs once more in a process of its own, and only that process and its children see the disk:
-//! whatever becomes of them, nothing stays mounted.
+//! The test re-executes itself in a new mount namespace, so the mount disappears with the process, even after a crash.
 
 use std::env;
 use std::fs::File;
@@ -9,24 +8,22 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// Where the disk is mounted, for the process that may use it.
+/// The environment variable that passes the mount point to the child process.
 const INSIDE: &str = "HARK_TEST_SMALL_DISK";
-/// How that process ends when the disk cannot be mounted.
+/// The child's exit code if mounting fails.
 const NOT_MOUNTED: i32 = 77;
 const IMAGE_BYTES: u64 = 320 << 20;
 
-/// What the disk is formatted with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileSystem {
-    /// Writes in place.
+    /// Overwrites blocks in place.
     Ext4,
-    /// Writes in place what no reflink copy shares.
+    /// Overwrites blocks in place, unless a reflink copy shares them.
     Xfs,
-    /// Writes every block to a new place.
+    /// Copy-on-write: even an overwrite needs free space.
     Btrfs,
-    /// The same on a larger disk, of which a quota allows only as much.
+    /// Btrfs on a larger disk, limited by a quota.
     BtrfsQuota,
-    /// Memory.
     Tmpfs,
 }
 
@@ -47,7 +44,7 @@ impl FileSystem {
         }
     }
 
-    /// What a shell does with the new disk, mounted at `$2`, before it is used.
+    /// Returns the shell command that sets up the file system after it is mounted at `$2`.
     const fn prepare(self) -> &'static str {
         match self {
             Self::BtrfsQuota => "btrfs quota enable \"$2\" && btrfs qgroup limit 300M \"$2\"",
@@ -55,7 +52,7 @@ impl FileSystem {
         }
     }
 
-    /// The program that formats an image.
+    /// Returns the `mkfs` command, if the file system needs an image.
     fn format(self) -> Option<Command> {
         let (program, options): (_, &[&str]) = match self {
             Self::Ext4 => ("mkfs.ext4", &["-q", "-F"]),
@@ -65,18 +62,18 @@ impl FileSystem {
         };
         let mut command = Command::new(program);
         command.args(options);
-        // Where Debian has them, which is not in every user's path.
+        // Debian installs `mkfs` in directories that are not on an ordinary user's path.
         let path = env::var("PATH").unwrap_or_default();
         command.env("PATH", format!("{path}:/usr/sbin:/sbin"));
         Some(command)
     }
 }
 
-/// Runs `story` in the root directory of a new disk of 320 MiB. `test` is the full name of the test
-/// that calls this, such as `full_disk::ext4`. Says so and returns where nothing can be mounted.
+/// Runs `body` with the mount point of a new 320 MiB file system, or skips the test if mounting is impossible. `test`
+/// is the full name of the calling test, such as `full_disk::ext4`.
 ///
 /// # Panics
-/// When the story does.
+/// If `body` panics.
 pub fn on_small_disk(file_system: FileSystem, test: &str, story: impl FnOnce(&Path)) {
     if let Some(root) = env::var_os(INSIDE) {
         return story(Path::new(&root));
@@ -106,7 +103,8 @@ pub fn on_small_disk(file_system: FileSystem, test: &str, story: impl FnOnce(&Pa
     crate::skip(&format!("to mount {name}: {skipped}"));
 }
 
-/// Writes a file until no block is left on its disk. There may have been none for its name.
+/// Writes to `file` until its disk is full. Does nothing if the file cannot be created, as on a disk that is already
+/// full.
 pub fn fill_disk(file: &Path) {
     let Ok(mut file) = File::create(file) else {
         return;
@@ -116,7 +114,7 @@ pub fn fill_disk(file: &Path) {
     }
 }
 
-/// Makes the disk and runs the test where it is mounted.
+/// Creates the file system, and runs the test in a child process that has it mounted.
 fn run_inside(file_system: FileSystem, test: &str) -> io::Result<Output> {
     let folder = tempfile::tempdir()?;
     let (image, root) = (folder.path().join("image"), folder.path().join("root"));

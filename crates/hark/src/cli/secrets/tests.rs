@@ -1,4 +1,4 @@
-//! Every kind of secret in every argument of clap's command tree.
+//! Passes every kind of secret to every argument, and checks that none is printed.
 
 use std::ffi::OsString;
 
@@ -32,7 +32,7 @@ const SECRETS: [(&str, &str); 8] = [
     ("https://ann:Hunter2!@hark.example", "Hunter2"),
 ];
 
-/// Returns each command without subcommands, with its arguments and those of the commands above it.
+/// Returns the leaf subcommands, each with its own and its inherited arguments.
 fn leaves(command: &Command) -> Vec<Command> {
     if !command.has_subcommands() {
         return vec![command.clone()];
@@ -65,7 +65,7 @@ fn no_argument_of_any_command_repeats_a_secret() {
     root.build();
     let mut tried = std::collections::BTreeSet::new();
     for command in leaves(&root) {
-        // The value must be reached, whatever else the command requires.
+        // Missing required arguments would end parsing before the value is checked.
         let mut command = command
             .styles(Styles::plain())
             .mut_args(|it| it.required(false));

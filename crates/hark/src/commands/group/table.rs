@@ -1,4 +1,4 @@
-//! Tables about groups.
+//! Output tables of `hark group`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,6 @@ use pubsub::subscribe::Crowd;
 use terminal::output::Table;
 use terminal::time::{now, rough};
 
-/// All groups.
 pub(super) fn list(groups: &[GroupAnswer]) -> Table {
     let mut table = Table::new(&["GROUP", "STATE", "GENERATION", "MEMBERS", "TOPICS", "LAG"]);
     for group in groups {
@@ -24,7 +23,6 @@ pub(super) fn list(groups: &[GroupAnswer]) -> Table {
     table
 }
 
-/// What holds for the whole group.
 pub(super) fn summary(group: &GroupAnswer) -> Table {
     let state = match group.members.is_empty() {
         true => format!("{}, nobody reads", group.state),
@@ -57,7 +55,7 @@ pub(super) fn members(group: &GroupAnswer) -> Table {
     table
 }
 
-/// What is wrong with the members, and what helps.
+/// Returns warnings about duplicate consumer names and idle members, each with a remedy.
 pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
     let shared = group.members.iter().filter(|member| member.is_shared);
     let shared = shared.filter_map(|member| member.consumer.as_ref()).map(|name| {
@@ -74,7 +72,7 @@ pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
     shared.chain(crowds).collect()
 }
 
-/// How far the group is in each partition, and who reads it.
+/// Lists the committed offset, lag and assigned consumer of each partition.
 pub(super) fn positions(group: &GroupAnswer) -> Table {
     let committed = group.commits.iter().map(|it| (it, it.offset.to_string()));
     let uncommitted = group.uncommitted.iter().map(|it| (it, "-".to_owned()));
@@ -103,19 +101,19 @@ fn reader(group: &GroupAnswer, of: &GroupCommitAnswer) -> String {
     name.map_or_else(|| "nobody".to_owned(), Clone::clone)
 }
 
-/// Servers of earlier releases count only what was committed.
+/// Returns the group's total lag. Earlier releases report lag only for partitions with a committed offset.
 fn lag(group: &GroupAnswer) -> Option<u64> {
     let committed = || group.commits.iter().map(|commit| commit.lag).sum();
     group.lag.or_else(committed)
 }
 
-/// A number, or a mark in the place of one that nobody could tell.
+/// Formats a number, or `?` if it is unknown.
 fn known(number: Option<u64>) -> String {
     number.map_or_else(|| "?".to_owned(), |number| number.to_string())
 }
 
 fn ago(time: i64) -> String {
-    // The node's clock may be ahead of this one.
+    // The node's clock may be ahead of the local clock.
     let elapsed = u64::try_from(now().saturating_sub(time)).unwrap_or(0);
     format!("{} ago", rough(Duration::from_millis(elapsed)))
 }

@@ -1,7 +1,6 @@
-//! `hark node add`: the commands that start another node of this cluster.
+//! `hark node add`: prints the commands that start another node of this cluster.
 //!
-//! Nothing is changed here. A node registers when it starts, and the id that is named is only the one
-//! that it would be given now.
+//! The cluster is not changed. A node registers when it starts, so the suggested id is free now but not reserved.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -18,14 +17,13 @@ use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
 
-/// What stands in the place of the new node's host, which only the person knows.
+/// Placeholder for the new node's host, which the operator fills in.
 const HOST: &str = "HOST";
-/// Peers named at most: one that answers is enough.
+/// Maximum number of addresses in `--peers`. One reachable peer is enough to join.
 const PEERS_MAX: usize = 5;
-/// Where `hark init` writes unless told otherwise.
+/// The default output directory of `hark init`.
 const CLUSTER_DIR: &str = "hark-cluster";
 
-/// Options of `hark node add`.
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
     /// Let the cluster choose an id that begins with these binary digits, as in 01xx [default: the
@@ -35,24 +33,24 @@ pub(crate) struct AddArgs {
     /// Host name or address of the new node [default: HOST, to be filled in].
     #[arg(long, env = "HARK_NODE_ADD_HOST", value_name = "HOST")]
     host: Option<String>,
-    /// What fails together with the new node, such as a rack.
+    /// Failure domain of the new node, such as its rack.
     #[arg(long, env = "HARK_NODE_ADD_RACK", value_name = "NAME")]
     rack: Option<String>,
 }
 
-/// What to type.
+/// The commands and instructions for adding a node.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Plan {
-    /// The id that the node would have; none when the cluster chooses within a site.
+    /// The suggested id, or `None` if the cluster chooses one within a site.
     id: Option<u16>,
-    /// Nothing was changed by asking.
+    /// Always false: this command does not change the cluster.
     changed: bool,
-    /// Makes the certificate, if the new node needs one.
+    /// The `hark init` command, if the new node needs a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     init: Option<String>,
-    /// Where the new node is to run.
+    /// The `hark serve` command for the new node.
     serve: String,
-    /// What has to be changed before the new node can join.
+    /// Instructions to reconfigure the existing nodes before the new node can join.
     #[serde(skip_serializing_if = "Option::is_none")]
     first: Option<&'static str>,
     /// The directory that `init` creates, if it must be copied to another machine.
@@ -66,7 +64,7 @@ struct Plan {
     tls: Option<&'static str>,
 }
 
-/// The protection of the existing nodes.
+/// The TLS setup of the existing nodes.
 #[derive(Debug, Default)]
 struct Protection {
     has_certificates: bool,
@@ -91,10 +89,11 @@ impl Protection {
     }
 }
 
-/// Looks for the authority that signed a node's certificate: in the default place, and around the node's directory.
+/// Finds the certificate authority that signed a node's certificate. Searches the default directory, the node's cluster
+/// directory and its parent.
 fn find_authority(cluster_dir: &Path) -> Option<PathBuf> {
     let certificate = |dir: &Path| fs::read(dir.join("ca.crt")).ok();
-    // The directory of a node on another machine cannot be compared.
+    // `None` if the node runs on another machine; any authority is accepted then.
     let expected = certificate(cluster_dir);
     let places = [
         Some(Path::new(CLUSTER_DIR)),
@@ -108,15 +107,14 @@ fn find_authority(cluster_dir: &Path) -> Option<PathBuf> {
     found.map(Path::to_owned)
 }
 
-/// For a cluster within one machine that is to grow beyond it.
+/// Instructions for a loopback-only cluster without certificates that gets a node on another machine.
 const OPEN_FIRST: &str = "The nodes that run now can be reached from their own machine only. Give them certificates first, \
      and\nstart them again with --cluster-dir, --peer-address 0.0.0.0:7946 and --advertise.";
 
-/// The same for a cluster that has certificates already.
+/// Like [`OPEN_FIRST`], for a cluster that already has certificates.
 const OPEN_PORTS_FIRST: &str = "The nodes that run now can be reached from their own machine only. Start them again with\n\
      --peer-address 0.0.0.0:7946 and --advertise.";
 
-/// Asks the cluster, and says what to type.
 pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
     let status: StatusAnswer = context.client.call(&Request::get(&["status"])).await?;
     let plan = plan(args, &status.cluster, &Protection::of(&status))?;
@@ -192,7 +190,7 @@ fn serve(
     line
 }
 
-/// Those that are alive, or all if none is.
+/// Returns the peer addresses of live nodes, or of all nodes if none is alive.
 fn peers(cluster: &ClusterAnswer) -> String {
     let of = |wanted: fn(&str) -> bool| {
         let nodes = cluster
@@ -209,7 +207,7 @@ fn peers(cluster: &ClusterAnswer) -> String {
     }
 }
 
-/// Whether a host, with a port or without, is this machine.
+/// Returns whether an address, with or without a port, is a loopback address.
 fn is_loopback(peer: &str) -> bool {
     let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
     let ip = peer.parse().map(|address: SocketAddr| address.ip());

@@ -10,8 +10,8 @@ use serde_json::json;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Format, Out};
 
-/// The files of `docs/formats.md`. Those by which a data directory is known come last, so that an interrupted command can
-/// be repeated.
+/// The files listed in `docs/formats.md`. The ones that identify a data directory are deleted last, so that an
+/// interrupted run can be repeated.
 const FILES: [&str; 14] = [
     "hark.db",
     "hark-log.sqlite",
@@ -28,7 +28,7 @@ const FILES: [&str; 14] = [
     "ENGINE",
     "NODE.LOCK",
 ];
-/// What may follow each of these names.
+/// Suffixes that each name in [`FILES`] may have.
 const ENDINGS: [&str; 8] = [
     "-wal",
     "-shm",
@@ -40,7 +40,7 @@ const ENDINGS: [&str; 8] = [
     "",
 ];
 
-/// Whether a name in a folder is the node's.
+/// A predicate for the directory entries that belong to the node.
 type IsOwn = fn(&str) -> bool;
 
 const FOLDERS: [(&str, IsOwn); 3] = [
@@ -58,23 +58,22 @@ const FOLDERS: [(&str, IsOwn); 3] = [
     }),
 ];
 
-/// Options of `hark node clean`.
 #[derive(Debug, Args)]
 pub(crate) struct CleanArgs {
     /// Data directory of the stopped node [default: ./hark-data].
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Do it. Without this, the command only names the directory.
+    /// Delete the data. Without this, the command only prints the directory's name.
     #[arg(long)]
     yes: bool,
 }
 
-/// `data` is the directory in the settings file.
+/// Runs the command. `data` is the data directory from the settings file.
 pub(crate) fn run(args: CleanArgs, format: Format, data: Option<PathBuf>) -> Outcome {
     let data = args.data.or(data).unwrap_or_else(|| "hark-data".into());
     let data = std::path::absolute(&data).unwrap_or(data);
     let (shown, doing) = (data.display(), || format!("clean {}", data.display()));
-    // A directory that this user cannot look into is not an empty one.
+    // An unreadable directory must not be reported as empty.
     unless_missing(fs::read_dir(&data).map(drop)).while_doing(doing())?;
     let has_data = is_data_directory(&data);
     if has_data && !args.yes {
@@ -109,7 +108,7 @@ fn delete(data: &Path) -> io::Result<()> {
     fs::File::open(data)?.sync_all()
 }
 
-/// A folder stays if it has other files, or is a link or another disk.
+/// Deletes the node's entries, then the folder itself unless it has other files or is a symlink or mount point.
 fn delete_in(folder: &Path, is_own: IsOwn) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

@@ -1,7 +1,7 @@
-//! `hark node recover`: restart agreement from a survivor, when a majority of the voters is lost permanently.
+//! `hark node recover`: restarts Raft from one surviving node after a majority of the voters is lost permanently.
 //!
-//! Works on the data directory of a node that does not run. Without `--yes` it only explains, so that the
-//! survivors can be compared.
+//! Operates on the data directory of a stopped node. Without `--yes` it only prints the node's state, so that the
+//! operator can compare survivors.
 
 mod living;
 mod show;
@@ -20,7 +20,6 @@ use terminal::output::{Format, Out};
 
 use self::show::{Action, RecoverAnswer};
 
-/// Options of `hark node recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
     /// Data directory of the stopped node [default: ./hark-data].
@@ -29,12 +28,11 @@ pub(crate) struct RecoverArgs {
     /// Rejoin the cluster with this id, which was recovered from another node.
     #[arg(long, env = "HARK_NODE_RECOVER_REJOIN", value_name = "CLUSTER")]
     rejoin: Option<ClusterId>,
-    /// Do it. Without this, the command only shows what this node knows and what may be lost.
+    /// Recover now. Without this, the command only shows this node's state and the possible losses.
     #[arg(long)]
     yes: bool,
 }
 
-/// Runs the command.
 pub(crate) fn run(args: RecoverArgs, settings: &Settings, data: Option<PathBuf>) -> Outcome {
     let data = args.data.or(data);
     let data = data.unwrap_or_else(|| PathBuf::from("hark-data"));
@@ -55,7 +53,7 @@ async fn act(
     out: &mut Out,
 ) -> Outcome {
     check_whole(data)?;
-    // No node uses the directory while this is held.
+    // Prevents a node from starting on this directory.
     let _lock = lock_directory(data)?;
     let store = SqliteStore::open(&SqliteStore::path_in(data));
     let store = store.map_err(|error| refused(&error.into()))?;
@@ -88,7 +86,8 @@ async fn act(
     }
 }
 
-/// Opening either database would make it. Without `hark.db` the node would not start afterwards.
+/// Checks that both databases exist. Opening a missing one would create it, and without `hark.db` the node could not
+/// start after the recovery.
 fn check_whole(data: &Path) -> Outcome {
     let databases = [SqliteStore::path_in(data), data.join("hark.db")];
     for path in &databases {

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, for a person.
+//! Output tables of `hark node list` and `hark status`.
 
 use std::time::Duration;
 
@@ -9,12 +9,11 @@ use terminal::text::ID_DIGITS_MIN;
 use terminal::time::{now, rough};
 use terminal::units::Size;
 
-/// Every node, a row for each.
 pub(in crate::commands) fn nodes_table(cluster: &ClusterAnswer) -> Table {
     table_at(cluster, now())
 }
 
-/// What holds for the whole cluster, as names and values.
+/// Returns the cluster-wide rows of the status table.
 pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static str, String); 3] {
     let id = cluster.cluster.as_deref().unwrap_or("none yet");
     let controller = match cluster.controller {
@@ -100,7 +99,7 @@ fn since(since: i64, now: i64) -> String {
     if since <= 0 {
         return "-".to_owned();
     }
-    // The node's clock may be ahead of this one.
+    // The node's clock may be ahead of the local clock.
     let elapsed = u64::try_from(now.saturating_sub(since)).unwrap_or(0);
     format!("{} ago", rough(Duration::from_millis(elapsed)))
 }
@@ -122,7 +121,7 @@ fn state(node: &NodeAnswer) -> String {
     format!("{}{fenced}", node.state)
 }
 
-/// What to know of the disk of a node: that it is full, or how much is free.
+/// Formats a node's free disk space, or its storage failure.
 fn disk(node: &NodeAnswer) -> String {
     match (node.health.as_deref(), node.disk) {
         (Some("disk_full"), _) => "full".to_owned(),

@@ -1,4 +1,4 @@
-//! Tables about a topic.
+//! Output tables of `hark topic`.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,6 @@ use terminal::text::escaped;
 use terminal::time::rfc3339;
 use terminal::units::{Size, Span};
 
-/// All topics.
 pub(super) fn list(TopicsAnswer { topics, node_names }: &TopicsAnswer) -> Table {
     let mut table = Table::new(&[
         "TOPIC",
@@ -25,7 +24,7 @@ pub(super) fn list(TopicsAnswer { topics, node_names }: &TopicsAnswer) -> Table 
         "BEHIND",
     ]);
     for topic in topics {
-        // A plus stands for what could not be counted.
+        // A `+` marks totals that exclude unavailable partitions.
         let more = if topic.unavailable.is_empty() {
             ""
         } else {
@@ -66,7 +65,7 @@ fn replicas_by_state(topic: &TopicSummary) -> (Vec<u16>, Vec<u16>) {
     (in_sync, behind.into_iter().collect())
 }
 
-/// Lists the parts of a topic from before changes of its mode or partitions.
+/// Lists a topic's predecessors, which hold the records from before a change of mode or partition count.
 pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&["BEFORE", "MODE", "PARTITIONS", "RECORDS", "SIZE"]);
     for predecessor in &topic.predecessors {
@@ -81,11 +80,11 @@ pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// Below the logs of a gossiped topic.
+/// The note printed below the origin logs of a gossip topic.
 pub(super) const ABOUT_LOGS: &str = "Each node writes its own log, which is a partition to readers. Offsets in \
     it begin at the time when the node started to write, so they are large, and they have gaps.";
 
-/// The logs of a gossiped topic: one for each node that has written to it.
+/// Lists the origin logs of a gossip topic, one for each node that has written to it.
 pub(super) fn logs(topic: &TopicAnswer) -> Table {
     let header = [
         "LOG",
@@ -129,7 +128,7 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
     ]);
     for partition in &topic.partitions {
         let bounds = partition.start.zip(partition.end);
-        // Servers of earlier releases do not count them.
+        // Earlier releases do not report a record count.
         let counted = bounds.map(|(start, end)| end.saturating_sub(start));
         let records = partition.records.or(counted);
         table.row([
@@ -153,7 +152,7 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// Who has published lately.
+/// Lists the topic's recent publishers.
 pub(super) fn publishers(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&["PUBLISHER", "PROGRAM", "PRODUCER", "MESSAGES", "LAST"]);
     for publisher in &topic.publishers {
@@ -179,7 +178,7 @@ fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
     }
 }
 
-/// A value, or a mark in the place of one that nobody could tell.
+/// Formats a value, or `?` if it is unknown.
 fn known(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }
@@ -247,7 +246,7 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// What holds, and whether the topic sets it or follows the node.
+/// Formats a setting's effective value, marked as the default unless the topic overrides it.
 fn setting(own: Option<u64>, holds: Option<u64>, show: impl Fn(u64) -> String) -> String {
     let value = holds.map_or_else(|| "no limit".to_owned(), show);
     match own {

@@ -1,4 +1,4 @@
-//! A table of present values that three nodes keep. One of them was away, and gets what compaction has left of it.
+//! A replica that was down catches up from a compacted log.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ fn newest(lines: &[Line]) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The last text of each key in a node's own copy, and how many there were.
+/// Reads a node's own replica. Returns the last value of each key, and the number of records.
 async fn read(member: &Node, node: usize) -> (BTreeMap<String, String>, usize) {
     let (mut table, mut count) = (BTreeMap::new(), 0);
     let mut place = "from=earliest".to_owned();

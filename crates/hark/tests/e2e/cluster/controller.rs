@@ -1,5 +1,4 @@
-//! One controller at a time, by preference the highest id: what happens when it dies, when it is
-//! held, and when it is back.
+//! Controller election when nodes are killed, paused and restarted. The node with the highest id is preferred.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,9 +7,8 @@ use super::{DEADLINE, has_topic, make_topic};
 use crate::fixtures::{Cluster, Signal};
 use crate::until;
 
-/// A new controller is to be there after 3 s; a machine that does something else has longer.
+/// Elections should finish within 3 s; the rest is slack for loaded machines.
 const NEW_CONTROLLER: Duration = Duration::from_secs(10);
-/// How long a process is held.
 const HELD: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -29,14 +27,14 @@ async fn there_is_one_controller_whatever_happens_to_it() {
     for member in &cluster.nodes {
         assert!(has_topic(member, "before").await);
     }
-    // It goes to the highest id once that has been steady for half a minute.
+    // The highest id takes over once that node has been stable for 30 s.
     until("the highest id leads", DEADLINE * 2, async || {
         cluster.agreed().await.unwrap() == 4
     })
     .await;
 }
 
-/// Kills a node; the others have a controller at once, and decide. Then it is back.
+/// Kills a node, checks that the remaining nodes elect a controller and create a topic, then restarts it.
 async fn killed(cluster: &mut Cluster, victim: usize) {
     cluster.node(victim).kill();
     let died = Instant::now();
@@ -54,7 +52,7 @@ async fn killed(cluster: &mut Cluster, victim: usize) {
     assert!(has_topic(cluster.node(victim), "between").await);
 }
 
-/// Holds a node for a while: the others decide without it, and it follows them when it goes on.
+/// Pauses a node, creates a topic without it, and checks that it catches up when resumed.
 async fn held(cluster: &mut Cluster, victim: usize) {
     let topic = format!("while-{victim}-is-held");
     cluster.node(victim).signal(Signal::STOP).unwrap();
@@ -62,14 +60,14 @@ async fn held(cluster: &mut Cluster, victim: usize) {
     another_leads(cluster, victim).await;
     let other = *others.first().unwrap();
     make_topic(cluster.node(other), &topic, 5).await;
-    // What has to pass here is time itself.
+    // The pause must last its full duration; there is no condition to poll.
     tokio::time::sleep(HELD.saturating_sub(since.elapsed())).await;
     cluster.node(victim).signal(Signal::CONT).unwrap();
     cluster.agreed().await.unwrap();
     assert!(has_topic(cluster.node(victim), &topic).await);
 }
 
-/// Every node but the victim says that another one is the controller.
+/// Waits until every other node reports a controller other than `victim`.
 async fn another_leads(cluster: &mut Cluster, victim: usize) {
     for id in others(victim) {
         let member = cluster.node(id);

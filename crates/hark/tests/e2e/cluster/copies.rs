@@ -1,4 +1,4 @@
-//! A topic with three copies outlives the node that leads it, in the middle of a real job.
+//! A topic with three replicas survives the loss of its leader under load.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use crate::main_job::{expected, finished, per_key, publish};
 use crate::until;
 
 const TOPIC: &str = "sources";
-/// The node that is killed; readers are at the others.
+/// The node that is killed. Consumers connect to the other nodes.
 const VICTIM: usize = 1;
-/// From the death of a leader until a publish through another node is acknowledged, at most. Mostly it takes a
-/// tenth; a machine that does something else meanwhile is slow.
+/// Maximum time from a leader's crash to the next acknowledged publish. Typically 1 s; the rest is slack for loaded
+/// machines.
 const FAILOVER: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -88,7 +88,7 @@ async fn the_death_of_any_node_holds_up_publishers_only_for_a_moment() {
     }
 }
 
-/// The least number of copies in sync of any partition.
+/// Returns the size of the smallest in-sync replica set of the topic.
 async fn in_sync(member: &Node) -> usize {
     let replicas = member.get(&format!("/replicas/{TOPIC}")).await.unwrap();
     let partitions = replicas["partitions"].as_array().unwrap().iter();

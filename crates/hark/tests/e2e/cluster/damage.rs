@@ -1,4 +1,4 @@
-//! A disk that gives back other bytes than were written to it.
+//! Repair of a corrupted segment file from another replica.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ async fn damaged_records_are_put_back_from_another_copy() {
     .await;
 }
 
-/// The segment files below a directory that hold these bytes, and where.
+/// Returns each segment file under `directory` that contains `text`, with the byte offset of the match.
 fn segments_with(directory: &Path, text: &[u8]) -> Vec<(PathBuf, usize)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {

@@ -1,4 +1,4 @@
-//! The ways in which nodes find each other.
+//! Cluster formation by peers file, by discovery service, and with certificates.
 
 use std::fs;
 use std::time::Duration;
@@ -33,8 +33,8 @@ async fn by_a_peers_file() {
     }
 }
 
-/// Nodes find each other through the service and get their ids from the cluster. Its death harms
-/// nobody, not even a node that starts again; and it comes back with all that it knew.
+/// The cluster keeps working while the service is down, even if a node restarts. The service keeps its list across a
+/// restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn by_a_discovery_service() {
     let mut cluster = Cluster::new(3).unwrap();
@@ -74,7 +74,7 @@ async fn by_a_discovery_service() {
     .await;
 }
 
-/// Certificates and the key of `hark init`; a node without them is not let in.
+/// A node without the certificates and the key from `hark init` cannot join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_certificates() {
     let mut cluster = Cluster::new(3).unwrap();
@@ -97,7 +97,7 @@ async fn with_certificates() {
     let mut without = crate::fixtures::node(&cluster.path("without")).unwrap();
     without.options(["--id", "3", "--peers", &peers]);
     without.start().unwrap();
-    // With the certificate of another node it cannot have the id that it wants.
+    // A node cannot register under an id that its certificate does not name.
     let mut false_one = crate::fixtures::node(&cluster.path("false")).unwrap();
     let another = secrets.join("node-3");
     false_one.options(["--id", "5", "--peers", &peers]);
@@ -126,7 +126,7 @@ fn discovery(cluster: &Cluster, address: &str) -> Process {
     Process::start(&mut discovery, Some(&cluster.path("discovery.out"))).unwrap()
 }
 
-/// How many brokers with an id the service knows.
+/// Returns the number of nodes that have registered an id with the discovery service.
 async fn known(url: &str) -> Option<usize> {
     let client = hark_client::plain_http().timeout(Duration::from_secs(3));
     let answer = client.build().unwrap().get(format!("{url}/brokers")).send();
@@ -140,7 +140,7 @@ async fn known(url: &str) -> Option<usize> {
     )
 }
 
-/// The id that each node was given.
+/// Returns the id assigned to each node.
 async fn by_id(cluster: &Cluster) -> Vec<usize> {
     let mut ids = Vec::new();
     for member in &cluster.nodes {

@@ -1,6 +1,8 @@
-//! A gossiped topic on five nodes in network namespaces, with a publisher, a reader and a member of a group on each of
-//! them. The network is cut into two halves for ten seconds and heals. In the end every reader has every message of
-//! every publisher exactly once, in the publisher's order, and the group has all of them too. It reads on in both halves.
+//! A gossip topic during a ten-second network partition. Each of five nodes, in its own network namespace, has a
+//! publisher, a consumer and a group member.
+//!
+//! Every consumer must receive every message exactly once, in its publisher's order. The group must receive every
+//! message too, and keep reading on both sides of the partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -16,12 +18,12 @@ use super::{DEADLINE, hark_done};
 use crate::fixtures::{Net, Node};
 
 const TOPIC: &str = "news";
-/// How long the halves are apart.
+/// The duration of the network partition.
 const CUT: Duration = Duration::from_secs(10);
-/// Between two messages of a publisher.
+/// The interval between a publisher's messages.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// The messages of each publisher, by its node.
+/// Message sequence numbers, by the publisher's node id.
 type Messages = BTreeMap<usize, Vec<u64>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -87,7 +89,7 @@ async fn both_halves_take_messages_and_all_readers_have_them_once() {
     );
 }
 
-/// Parts the halves. The group must read on in both of them.
+/// Partitions the network, checks that the group makes progress on both sides, and heals it.
 async fn cut_for_a_while(net: &Net, group: &Group) {
     each_cut(|from, to| net.cut(from, to).unwrap());
     sleep(CUT / 2).await;
@@ -106,16 +108,16 @@ async fn cut_for_a_while(net: &Net, group: &Group) {
     each_cut(|from, to| net.heal(from, to).unwrap());
 }
 
-/// What the members of one group have read together.
+/// The combined progress of the group's members.
 #[derive(Default)]
 struct Group {
-    /// The node and the number of each message.
+    /// The publisher's node id and the sequence number of each received message.
     seen: Mutex<BTreeSet<(usize, u64)>>,
-    /// How many messages the member at each node got.
+    /// The number of messages received by the member on each node.
     read_by: [AtomicUsize; NODES as usize],
 }
 
-/// Reads as a member of the group until it is stopped.
+/// Consumes as a group member until the task is aborted.
 async fn read_in_group(id: usize, member: &Node, group: &Group) {
     let mut place = String::new();
     loop {
@@ -123,7 +125,7 @@ async fn read_in_group(id: usize, member: &Node, group: &Group) {
             "/poll?topic={TOPIC}&group=g&consumer=c{id}&session_timeout_ms=2000&timeout_ms=300&max=50{place}"
         );
         let Ok(answer) = member.get(&target).await else {
-            // Its group has another coordinator, or none for a moment.
+            // The group's coordinator has changed or is briefly unavailable.
             place.clear();
             sleep(Duration::from_millis(50)).await;
             continue;
@@ -139,7 +141,8 @@ async fn read_in_group(id: usize, member: &Node, group: &Group) {
     }
 }
 
-/// Publishes until it is over; every message must be taken, whatever the network does. Gives how many there were.
+/// Publishes until `is_over` is set, and returns the message count. Every publish must succeed, even during the
+/// partition.
 async fn publish(id: usize, member: &Node, is_over: &AtomicBool) -> u64 {
     let mut count = 0;
     while !is_over.load(Ordering::SeqCst) {
@@ -151,7 +154,7 @@ async fn publish(id: usize, member: &Node, is_over: &AtomicBool) -> u64 {
     count
 }
 
-/// Reads until as many messages have come as were published, and a moment longer.
+/// Reads until all published messages have arrived and one more poll is empty.
 async fn read(member: &Node, counted: &tokio::sync::OnceCell<usize>) -> Messages {
     let (mut messages, mut count) = (Messages::new(), 0);
     let mut place = "from=earliest".to_owned();

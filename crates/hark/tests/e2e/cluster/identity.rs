@@ -1,4 +1,4 @@
-//! Who may be a node, and who is told why not.
+//! Processes with a duplicate, stale or foreign node identity are rejected with an explanation.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,6 @@ use super::{DEADLINE, hark_done, hark_on, make_single_topic, make_topic};
 use crate::fixtures::Cluster;
 use crate::until;
 
-/// The exit code of whatever is refused.
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,7 +30,7 @@ async fn a_process_that_is_not_the_node_is_refused_and_told_why() {
     a_copy_beside_its_original(&mut cluster, &peers).await;
     a_copy_that_is_older(&mut cluster, &peers).await;
     a_node_of_another_cluster(&cluster, &peers).await;
-    // After all of this the cluster is as it was.
+    // The rejected processes have not harmed the cluster.
     cluster.agreed().await.unwrap();
     make_topic(cluster.node(0), "whole", 3).await;
 }
@@ -71,7 +70,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     assert!(again.contains("choose another --id"), "{again}");
 }
 
-/// A node that votes alone needs nobody to register it.
+/// A sole voter registers itself, so no other node can detect the duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_beside_a_node_that_stands_alone_is_refused() {
     let mut cluster = Cluster::new(1).unwrap();
@@ -88,7 +87,7 @@ async fn a_copy_beside_a_node_that_stands_alone_is_refused() {
     );
 }
 
-/// The second process finds the directory locked; on other ports it does not get further.
+/// A second process on the same directory fails on the lock, even with different ports.
 async fn the_same_directory_twice(cluster: &mut Cluster) {
     let data = cluster.node(1).data.clone();
     let second = refused_at(&data, &[]).await;
@@ -103,12 +102,12 @@ async fn a_copy_beside_its_original(cluster: &mut Cluster, peers: &str) {
     cluster.agreed().await.unwrap();
 }
 
-/// A backup of a node that has run since.
+/// Starts a backup of a node that has run since the backup was taken.
 async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
     cluster.node(2).stop().await.unwrap();
     let (copy, original) = (cluster.path("backup"), cluster.node(2).data.clone());
     copy_directory(&original, &copy);
-    // Two starts, for the one that follows a copy may have failed half-way.
+    // Restart twice: a directory that is one boot behind is tolerated, because that boot may have failed halfway.
     for _ in 0..2 {
         start_again(cluster, 2).await;
         cluster.node(2).stop().await.unwrap();
@@ -130,7 +129,7 @@ async fn a_node_of_another_cluster(cluster: &Cluster, peers: &str) {
     assert_eq!(known["nodes"].as_array().map(Vec::len), Some(3), "{known}");
 }
 
-/// A process with a directory of its own beside the cluster's that must be refused: what it said.
+/// Starts a node in a new directory, asserts that it is rejected, and returns its error output.
 async fn refused(cluster: &Cluster, name: &str, options: &[&str]) -> String {
     refused_at(&cluster.path(name), options).await
 }

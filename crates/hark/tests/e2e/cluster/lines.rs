@@ -1,6 +1,5 @@
-//! The main job on three nodes: 20,000 lines go through `hark pub` into 12 partitions while one node
-//! after the other is killed and comes back, and subscribers follow through different nodes. In the end
-//! every line is there exactly once, in order per key, for each of them.
+//! `hark pub` writes 20,000 lines to 12 partitions on three nodes, while two nodes are killed and restarted in turn.
+//! Consumers on different nodes must each receive every line exactly once, in order per key.
 
 use serde_json::Value;
 use tokio::task::JoinHandle;
@@ -12,7 +11,7 @@ use crate::until;
 
 const TOPIC: &str = "sources";
 const LINES: usize = 20_000;
-/// Who is killed: first one that the publisher does not talk to, then the one that it does.
+/// The nodes to kill: first one that the publisher is not connected to, then the publisher's own node.
 const VICTIMS: [usize; 2] = [2, 0];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,7 +62,7 @@ async fn a_real_text_survives_the_death_of_nodes() {
     assert_eq!(per_key(&events), expected(&lines), "what the events said");
 }
 
-/// A group of two, and events: through different nodes.
+/// Starts two group members and an SSE consumer, each on a different node.
 fn subscribe(
     cluster: &Cluster,
     group: &Seen,
@@ -84,7 +83,7 @@ fn subscribe(
     ]
 }
 
-/// How many lines the topic holds.
+/// Returns the number of records in the topic.
 fn published(topic: &Value) -> u64 {
     let partitions = topic["partitions"].as_array().unwrap().iter();
     partitions

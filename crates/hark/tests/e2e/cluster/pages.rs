@@ -1,7 +1,7 @@
-//! What any web page can make a browser send changes nothing, whatever the route.
+//! Cross-site request forgery: no request that a foreign web page can trigger may change the cluster.
 //!
-//! The routes come from `GET /`, which prints the table of the door, and their parameters from its description. So a new
-//! route is tested by itself, and a new parameter as soon as [`written`] has a value for it.
+//! The routes come from `GET /` and their parameters from `/openapi.json`. New routes are therefore covered
+//! automatically, and a new parameter as soon as [`query_parameter`] has a value for it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use crate::fixtures::Cluster;
 
 const NODES: usize = 3;
-/// A gossiped topic that one node keeps.
+/// A gossip topic with one replica.
 const TOPIC: &str = "spread";
-/// A group with a member that has messages to commit.
+/// A group whose member has uncommitted messages.
 const GROUP: &str = "work";
-/// Enough for the parts of an answer that is complete or has begun.
+/// The time to read a response body. Streams never end on their own.
 const ANSWER_WAIT: Duration = Duration::from_millis(20);
-/// Every answer has parts that change by themselves.
+/// Response fields that change without any request, and are excluded from the comparison.
 const RESTLESS: [&str; 10] = [
     "bytes",
     "client",
@@ -40,7 +40,7 @@ const FOREIGN: (&str, &str) = ("origin", "http://evil.example");
 
 type Headers = &'static [(&'static str, &'static str)];
 
-/// What elements of a page send with GET. The last one is a script that asks only for the head.
+/// Requests that page elements send without a preflight. The last is a script's HEAD request.
 const ELEMENTS: [(&str, Method, Headers); 7] = [
     ("image", Method::GET, &[FIREFOX, ("accept", "image/*")]),
     (
@@ -86,7 +86,7 @@ const ELEMENTS: [(&str, Method, Headers); 7] = [
     ("script", Method::HEAD, &[FIREFOX]),
 ];
 
-/// What a form sends, and a script that was not allowed to.
+/// The headers of a cross-origin form submission or script request.
 const FORM: Headers = &[
     FIREFOX,
     FOREIGN,
@@ -95,7 +95,7 @@ const FORM: Headers = &[
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_pages_change_nothing() {
-    // The highest id founds. Otherwise it would become the controller after half a minute, which is a change.
+    // Bootstrap on the highest id. Otherwise that node would become controller after 30 s and change the state.
     let mut cluster = Cluster::new(NODES).unwrap();
     cluster.introduce();
     cluster.node(NODES - 1).options(["--bootstrap"]);
@@ -147,7 +147,7 @@ async fn foreign_pages_change_nothing() {
         }
     }
     assert!(changes.is_empty(), "{}", changes.join("\n"));
-    // A program may do by GET what a page may not.
+    // Control: the same GET from a non-browser client does change the state.
     for member in &cluster.nodes {
         let poll = format!("/poll?topic={TOPIC}&timeout_ms=0");
         member.get(&poll).await.unwrap();
@@ -155,7 +155,7 @@ async fn foreign_pages_change_nothing() {
     assert_ne!(state(&cluster).await, before);
 }
 
-/// Makes topics and a group, and gives a cursor that commits what the group has read.
+/// Creates the topics and the group. Returns a cursor that would commit the group's progress.
 async fn prepare(cluster: &Cluster) -> String {
     let member = cluster.any().unwrap();
     for (name, mode) in [(TOPIC, "gossip"), ("led", "leader")] {
@@ -177,20 +177,20 @@ async fn prepare(cluster: &Cluster) -> String {
     polled["cursor"].as_str().unwrap().to_owned()
 }
 
-/// A request of a browser; the status.
+/// Sends a request with browser headers, and returns the status.
 async fn send(client: &Client, method: &Method, url: &str, headers: Headers) -> u16 {
     let mut request = client.request(method.clone(), url);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
     let mut answer = request.send().await.unwrap();
-    // A stream may read only when its first part was taken.
+    // A stream may not read the topic until the client has consumed its first chunk.
     let read = async { while let Ok(Some(_)) = answer.chunk().await {} };
     let _ = tokio::time::timeout(ANSWER_WAIT, read).await;
     answer.status().as_u16()
 }
 
-/// All that each node tells of subscribers, topics, groups and nodes: each value with its place.
+/// Returns every node's view of subscribers, topics, groups and nodes, flattened to one line per JSON value.
 async fn state(cluster: &Cluster) -> BTreeSet<String> {
     let mut state = BTreeSet::new();
     for (node, member) in cluster.nodes.iter().enumerate() {
@@ -226,7 +226,7 @@ fn list(place: &str, value: &Value, state: &mut BTreeSet<String>) {
     }
 }
 
-/// The query that a route needs, and the same with each of its other parameters.
+/// Returns query strings for a route: one with the required parameters, and one more for each optional parameter.
 fn queries(path: &Value, method: &Method, cursor: &str) -> Vec<String> {
     let of_method = &path[method.as_str().to_lowercase()]["parameters"];
     let lists = [&path["parameters"], of_method].into_iter();
@@ -234,7 +234,7 @@ fn queries(path: &Value, method: &Method, cursor: &str) -> Vec<String> {
     let in_query: Vec<&Value> = all.filter(|it| it["in"] == "query").collect();
     let text = |parameter: &&Value| written(parameter["name"].as_str().unwrap(), cursor);
     let is_needed = |parameter: &&&Value| {
-        // Without it a read would wait.
+        // Without a zero timeout, a poll would block.
         parameter["required"] == true || parameter["name"] == "timeout_ms"
     };
     let needed: Vec<String> = in_query.iter().filter(is_needed).map(text).collect();
@@ -244,7 +244,7 @@ fn queries(path: &Value, method: &Method, cursor: &str) -> Vec<String> {
     std::iter::once(needed.clone()).chain(others).collect()
 }
 
-/// A parameter as a page would use it to change something, with those that it needs beside it.
+/// Returns `name=value` with a value that could change state, plus any parameters that it depends on.
 fn written(name: &str, cursor: &str) -> String {
     let value = match name {
         "topic" | "name" => TOPIC,
@@ -254,11 +254,11 @@ fn written(name: &str, cursor: &str) -> String {
         "order" => "hlc",
         "key" => "k",
         "mode" => "gossip",
-        // Commits.
+        // These would commit offsets.
         "group" => return format!("group={GROUP}&consumer=c&cursor={cursor}"),
         "cursor" => return format!("cursor={cursor}&group={GROUP}&consumer=c"),
         "auto_commit" => return format!("auto_commit=true&group={GROUP}&consumer=c"),
-        // Joins, and takes partitions from the other member.
+        // These would join the group and trigger a rebalance.
         "commit" => return format!("commit=false&group={GROUP}&consumer=new"),
         "consumer" => return format!("consumer=new&group={GROUP}"),
         "acks" => "all",

@@ -1,4 +1,4 @@
-//! A network that falls apart: five nodes in network namespaces, two of them cut off from the rest.
+//! Network partitions: five nodes in network namespaces, two of them isolated from the rest.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -10,7 +10,6 @@ use crate::fixtures::{Cluster, Net, command};
 use crate::until;
 
 pub(super) const NODES: u8 = 5;
-/// The side that cannot decide.
 pub(super) const MINORITY: [u8; 2] = [3, 4];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +34,7 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
     .await;
     eprintln!("the majority agrees {:?} after the cut", cut.elapsed());
     make_topic(cluster.node(0), "majority", 5).await;
-    // Each of these waits until the client gives up.
+    // Each request blocks until the client times out, so send them concurrently.
     let refused = MINORITY.map(|id| {
         let member = cluster.nodes.get(usize::from(id)).unwrap();
         member.post("/admin/topics?name=minority", None)
@@ -60,7 +59,7 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
     }
 }
 
-/// The controller and another node do not reach each other. Others reach both, so nobody has to do without either.
+/// Cuts the link between the controller and one node. Both must keep working by relaying through other nodes.
 async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
     let controller = u8::try_from(cluster.agreed().await.unwrap()).unwrap();
     let other = (controller + 1) % NODES;
@@ -93,13 +92,13 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
     cluster.agreed().await.unwrap();
 }
 
-/// None on a machine that does not allow it.
+/// Creates the network, or skips the test if namespaces are unavailable.
 pub(super) fn net() -> Option<Net> {
     let skip = |why| test_support::skip(&format!("network namespaces: {why:#}"));
     Net::new(NODES).map_err(skip).ok()
 }
 
-/// Five nodes with certificates: they are not on loopback.
+/// Configures five nodes. They need certificates, because they do not listen on loopback.
 pub(super) fn cluster(net: &Net) -> Cluster {
     let mut cluster = Cluster::new(NODES.into()).unwrap();
     let secrets = cluster.path("secrets");

@@ -1,4 +1,4 @@
-//! Two gossiping brokers, of which one votes. The other one accepts new topics while the voter is down.
+//! Provisional topics: in a two-node cluster, the learner creates gossip topics while the only voter is down.
 
 use super::{DEADLINE, hark_done, hark_on};
 use crate::fixtures::Cluster;

@@ -1,4 +1,4 @@
-//! A majority of the voters is lost permanently, and the cluster goes on from a survivor.
+//! `hark node recover` after a majority of the voters is lost permanently.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,6 @@ use super::{DEADLINE, hark_done, has_topic, leaders, make_single_topic, make_top
 use crate::fixtures::{Cluster, Node, command};
 use crate::until;
 
-/// The exit code of whatever is refused.
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,7 +101,7 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
         .unwrap();
     assert_eq!(receipt["offset"], 1, "{receipt}");
 
-    // A lost disk that turns up again after it was replaced has no way back.
+    // The old data directory of a replaced node cannot rejoin.
     let replace = ["node", "replace", "4", "--yes", "--lose-partitions"];
     hark_done(&cluster.node(1).url(), &replace);
     let (code, told) = recover(&old, &["--yes", "--rejoin", recovered]);
@@ -117,7 +116,7 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
     cluster.agreed().await.unwrap();
 }
 
-/// Publishes a record to a partition of `t` that this node leads; gives it.
+/// Publishes a record to a partition of `t` that node `id` leads, and returns the request body.
 async fn record_of(member: &Node, id: usize, message: &str) -> Value {
     let led = leaders(member, "t").await;
     let partition = led.iter().position(|leader| *leader == id).unwrap();
@@ -132,7 +131,7 @@ fn lose(member: &mut Node) {
     fs::remove_dir_all(&member.data).unwrap();
 }
 
-/// Runs the command on a data directory: its exit code, and what it said.
+/// Runs `hark node recover` on a data directory. Returns the exit code and the combined output.
 fn recover(data: &Path, options: &[&str]) -> (i32, String) {
     let mut recover = command();
     recover.args(["node", "recover", "--data"]).arg(data);

@@ -1,4 +1,4 @@
-//! All nodes are restarted one after the other while an admin call is tried all the time.
+//! Admin calls stay available during a rolling restart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,9 +10,8 @@ use serde_json::json;
 use super::make_topic;
 use crate::fixtures::Cluster;
 
-/// No admin call is to fail for longer than 3 s; a machine that does something else has longer.
+/// Admin calls should be unavailable for at most 3 s; the rest is slack for loaded machines.
 const LONGEST: Duration = Duration::from_secs(10);
-/// An answer that takes longer has failed.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,8 +37,8 @@ async fn a_rolling_restart_holds_up_nobody() {
     assert!(longest < LONGEST, "no admin call succeeded for {longest:?}");
 }
 
-/// Changes a setting again and again, on whichever node answers: how often it worked, and the longest
-/// time between two times that it did.
+/// Changes a topic setting in a loop, failing over between nodes. Returns the number of successes and the longest gap
+/// between two.
 async fn call_all_the_time(urls: Vec<String>, done: Arc<AtomicBool>) -> (u32, Duration) {
     let client = hark_client::plain_http()
         .timeout(ANSWER_TIMEOUT)

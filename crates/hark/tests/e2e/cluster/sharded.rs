@@ -1,4 +1,4 @@
-//! A topic spread over three nodes, served whole by each of them.
+//! Every node serves all partitions of a topic that is spread over three nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +51,7 @@ async fn every_node_answers_for_every_partition() {
     one_group_through_all(&mut cluster).await;
 }
 
-/// Members of one group that talk to different nodes share the work, and nobody's is done twice.
+/// Checks that group members on different nodes together consume and commit every message.
 async fn one_group_through_all(cluster: &mut Cluster) {
     let (seen, names) = (Seen::default(), ["first", "second", "third"]);
     let members = cluster.nodes.iter().zip(names);
@@ -86,7 +86,7 @@ async fn one_group_through_all(cluster: &mut Cluster) {
     }
 }
 
-/// What a group has not committed yet.
+/// Returns the group's total lag.
 fn lag(group: &Value) -> Option<u64> {
     let commits = group["commits"].as_array()?.iter();
     commits.map(|commit| commit["lag"].as_u64()).sum()

@@ -1,5 +1,5 @@
-//! A topic changes its mode twice while `hark pub` writes 20,000 lines to it, and while a group and events are read through different nodes.
-//! In the end everybody has every line exactly once.
+//! A topic changes its mode twice while `hark pub` writes 20,000 lines. A group and an SSE consumer on different nodes
+//! must each receive every line exactly once.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
     }
 }
 
-/// How often each line came, with its key.
+/// Counts the occurrences of each `(key, line)` pair.
 fn counted(lines: impl IntoIterator<Item = (String, String)>) -> BTreeMap<(String, String), usize> {
     let mut counts = BTreeMap::new();
     for line in lines {

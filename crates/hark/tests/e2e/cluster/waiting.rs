@@ -1,4 +1,4 @@
-//! A node that is started again while its cluster has no majority.
+//! A node that restarts while its cluster has no majority.
 
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use super::{DEADLINE, hark_done, leaders, make_single_topic};
 use crate::fixtures::{Cluster, Node};
 use crate::until;
 
-/// The node that comes back first.
+/// The node that restarts first.
 const FIRST: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,7 +21,7 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
     first.post("/publish", Some(record.clone())).await.unwrap();
     let servers = first.url();
     hark_done(&servers, &["topic", "create", "news", "--mode", "gossip"]);
-    // What was agreed on last is known to be so only with what came next.
+    // A follower learns that a Raft entry is committed only with the next entry, so append more.
     for _ in 0..2 {
         first.post("/admin/nodes/0/activate", None).await.unwrap();
     }
@@ -30,7 +30,7 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
     }
 
     let first = cluster.node(FIRST);
-    // So it hears itself under an address of the list that it does not know for its own.
+    // The node no longer recognizes its own address in the peer list, so it contacts itself.
     first.options(["--advertise", "localhost"]);
     first.start().unwrap();
     until("it answers", DEADLINE, async || {
@@ -62,11 +62,11 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
         let message = refusal["message"].as_str().unwrap();
         assert!(message.contains(waits_for), "{target}: {message}");
     }
-    // Of gossiped topics it takes everything.
+    // Gossip topics still accept writes.
     hark_done(&servers, &["pub", "news", "alone"]);
     let polled = first.get("/poll?topic=news&from=earliest").await.unwrap();
     assert_eq!(polled["records"][0]["message"], "alone", "{polled}");
-    // Who coordinates is not agreed on yet, or it is this node.
+    // Commits fail too, whether the coordinator is this node or not yet known.
     let (code, _) = refused(first, Method::POST, "/commit", Some(group)).await;
     assert_eq!(code, 503);
 
@@ -83,7 +83,7 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
     assert_eq!(receipt["offset"], 1, "{receipt}");
 }
 
-/// A request that must be refused: the status, and what was said.
+/// Sends a request that must fail, and returns the status and the error object.
 async fn refused(member: &Node, method: Method, target: &str, body: Option<Value>) -> (u16, Value) {
     let request = hark_client::plain_http()
         .build()

@@ -7,7 +7,7 @@ use crate::deploy::shell::{HARK, Shell};
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 
-/// Stands in for the image of Rust. Its `cargo` hands out the program under test, which saves a release build.
+/// Builds a fake Rust image whose `cargo` installs the binary under test, which avoids a release build.
 const BUILDER: &str = r#"
 strip -o hark "$PROGRAM"
 printf '#!/bin/sh\ntest -f Cargo.lock && install -D /hark target/release/hark\n' >cargo
@@ -85,7 +85,7 @@ fn a_message_reaches_d_also_without_a(shell: &Shell) {
     };
     let _on_d =
         shell.begin("curl -sN \"localhost:$HARK_PORT_D/topics/chat/stream?from=earliest\" >on-d");
-    // It knows only A, and must have learned the published ports of the others.
+    // This consumer is given only node A, so it must discover the other nodes' published ports.
     let _from_a = shell.begin("hark sub chat --from earliest >from-a 2>/dev/null");
     publish("$HARK_PORT_A", "hello world");
     shell.ok("./compose kill a");

@@ -1,8 +1,9 @@
-//! The Docker engine.
+//! Setup for tests that need Docker.
 
 use crate::deploy::shell::Shell;
 
-/// A shell with the image `hark-test-base`. `$NAME` is for what the test creates in the engine.
+/// Returns a shell after building the image `hark-test-base`, or skips the test. `$NAME` is a unique prefix for the
+/// test's Docker objects.
 pub(crate) fn shell(test: &str) -> Option<Shell> {
     if Shell::new().run("docker info").code != 0 {
         test_support::skip_without_docker();

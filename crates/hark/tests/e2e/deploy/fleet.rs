@@ -7,13 +7,14 @@ use crate::fixtures::{Process, free_port};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// The nodes are stopped while the servers still run.
+/// Three hosts. `shell` is dropped first, so the nodes are stopped before the SSH servers.
 struct Fleet {
     shell: Shell,
     servers: Vec<Process>,
 }
 
-/// Its directories have names that a shell would split and expand, and each login prints a line without an end.
+/// Starts the hosts. To test quoting and parsing, their directory names contain shell metacharacters, and each login
+/// prints a banner without a final newline.
 fn fleet() -> Option<Fleet> {
     let mut shell = Shell::with_sshd()?;
     let here = shell.ok("pwd");
@@ -42,7 +43,7 @@ fn fleet() -> Option<Fleet> {
     Some(Fleet { shell, servers })
 }
 
-/// One field of each host.
+/// Runs a fleet command, and returns one field of each host's result.
 fn column(shell: &Shell, command: &str, field: &str) -> Vec<Value> {
     let answer = shell.run(&format!("hark --output json fleet {command}"));
     let answer: Value = serde_json::from_str(&answer.out).unwrap();
@@ -78,7 +79,7 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
     }
     shell.end_verify(verify);
 
-    // Nothing is stopped for a program that does not run, or while another node is away.
+    // No node is stopped if the new binary is broken, or while another node is down.
     let before = pids();
     let refused = shell.exits(1, "head -c 100000 new >broken; hark fleet upgrade broken");
     assert!(refused.err.contains("nothing was changed"), "{refused:?}");
@@ -88,7 +89,7 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
     assert_eq!(pids()[..2], before[..2]);
     assert_eq!(states(), ["ready", "ready", "stopped"]);
 
-    // A node that does not come back ends the round.
+    // A node that fails to restart aborts the rolling restart.
     shell.ok("hark fleet start");
     shell.ok("hark fleet run --only b 'mv hark real; printf \"#!/bin/sh\\ncase \\$1 in serve) echo no way; exit 1;; esac\\nexec ./real \\$@\" >hark; chmod +x hark'");
     let before = pids();
@@ -145,7 +146,7 @@ fn a_rolling_restart_applies_new_settings_and_a_failed_step_leaves_the_node_runn
     }
     assert_eq!(pids(), before);
 
-    // TLS is switched on, gets another authority, and is switched off.
+    // Enable TLS, switch to another certificate authority, then disable TLS.
     for (text, ca) in [
         (tls("old"), "old/ca.crt"),
         (tls("new"), "new/ca.crt"),
@@ -156,7 +157,7 @@ fn a_rolling_restart_applies_new_settings_and_a_failed_step_leaves_the_node_runn
         assert_eq!(shell.ok(&format!("HARK_CA={ca} hark last kept")), "one");
     }
 
-    // This program passes every check, and then exits because it cannot create its lock file.
+    // This binary passes every check, and then exits because it cannot create its lock file.
     shell.ok(r#"strip -o bad "$PROGRAM"; sed -i 's/NODE\.LOCK/NODE\/LOCK/g' bad"#);
     let refused = shell.exits(1, "hark fleet upgrade bad");
     assert!(refused.out.contains("was put back"), "{refused:?}");
@@ -169,7 +170,7 @@ fn commands_run_on_all_machines_at_once_and_words_stay_words() {
         return;
     };
     let shell = &fleet.shell;
-    // Each waits for all others.
+    // Each host waits for all other hosts, which succeeds only if they run in parallel.
     shell.ok("hark fleet run 'touch ../$HARK_HOST.here; timeout 60 sh -c \"until ls ../a.here ../b.here ../c.here; do sleep 0.1; done\"'");
     let said = shell.ok(r#"hark fleet run --only b -- printf '[%s]\n' 'a b' '$(c)' "d'e""#);
     assert_eq!(said, "b  [a b]\nb  [$(c)]\nb  [d'e]");
@@ -187,7 +188,7 @@ fn commands_run_on_all_machines_at_once_and_words_stay_words() {
     shell.exits(1, "hark fleet run 'exit 255'");
     shell.exits(1, "hark fleet --dir 'mistyped-{name}' stop");
 
-    // A number in a file from before is not the node's any more.
+    // A stale pid file must not kill an unrelated process.
     let mut other = shell.begin("env -C ./*' a' tail -qF /dev/null serve 2>/dev/null");
     shell.ok(&format!(
         "hark fleet run --only a 'echo {} >hark.pid'; hark fleet stop; rm */hark.pid",

@@ -1,4 +1,4 @@
-//! The manifests fit the schema of Kubernetes, and their settings start a node.
+//! The manifests match the Kubernetes schema, and their settings start a node.
 
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ fn the_manifests_fit_the_schema() {
     assert_ne!(shell.run(&mistyped).code, 0);
 }
 
-/// Volumes become directories here, and addresses those of a single node on loopback.
+/// Replaces the volumes with local directories, and the addresses with those of a single node on loopback.
 #[test]
 fn a_node_starts_with_their_settings_and_the_secrets_of_the_manual() {
     let Some(mut shell) = shell() else {
@@ -69,7 +69,7 @@ fn a_node_starts_with_their_settings_and_the_secrets_of_the_manual() {
     assert_eq!(status["login"], Value::from("required"));
 }
 
-/// Puts the files of the secret `hark-NAME` into `etc/hark/NAME`.
+/// A fake `kubectl` that copies the files of the secret `hark-NAME` to `etc/hark/NAME`.
 const KUBECTL: &str = r#"kubectl() {
     [ "$2" = secret ] || return 0
     dir=etc/hark/${4#hark-}

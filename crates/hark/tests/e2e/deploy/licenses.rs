@@ -1,4 +1,4 @@
-//! The licences of the libraries, in each package.
+//! Every package includes the licences of third-party libraries.
 
 use crate::deploy::shell::Shell;
 
@@ -34,7 +34,7 @@ fn every_package_has_the_licences_of_all_libraries() {
         assert!(text.contains(words), "{words}");
     }
 
-    // A small program stands in for Hark, which takes long to compress.
+    // Package a tiny program instead of Hark, which is slow to compress.
     shell.ok(r#"export HARK_LICENSES=$PWD/licenses
         echo 'int puts(const char *); int main(void) { puts("hark 1.0"); return 0; }' | cc -x c -o program -
         "$ROOT"/deploy/package program dist

@@ -1,5 +1,5 @@
-//! The manual's steps and `hark fleet` on a machine made of namespaces. Users, sudo, sshd, apt and dpkg are real, and
-//! their changes go to overlays; a script stands in for systemctl.
+//! Runs the manual's steps and `hark fleet` on a machine simulated with Linux namespaces. Users, sudo, sshd, apt and
+//! dpkg are real and write to overlay file systems; `systemctl` is a fake.
 
 use crate::deploy::packages::example;
 use crate::deploy::shell::{Answer, HARK, Shell};
@@ -27,7 +27,7 @@ touch booted
 exec $(command -v sshd) -D -f /dev/null -h /run/key -o AuthorizedKeysFile=/run/key.pub
 "#;
 
-/// TLS on another port, with files that only the service's user may read.
+/// A script that enables TLS on another port, with files that only the service's user can read.
 const CLOSE: &str = r#"
 hark init --dir tls --hosts hark.example
 install -o hark -m 600 tls/ca.crt tls/server-hark.example/server.{crt,key} /etc/hark/
@@ -44,7 +44,7 @@ open("locked", "w")
 while os.path.exists("locked"): time.sleep(0.1)' >/dev/null 2>&1 &
 timeout 60 sh -c 'until test -e locked; do sleep 0.1; done'"#;
 
-/// All its processes end with the first.
+/// A simulated machine. Killing `init` kills every process in its PID namespace.
 struct Machine {
     init: Process,
     shell: Shell,
@@ -64,7 +64,7 @@ impl Machine {
         Some(machine)
     }
 
-    /// Returns the command that runs a script there as root.
+    /// Returns the command that runs a script as root inside the machine.
     fn enter(&self, script: &str) -> String {
         self.shell.write("script", script);
         let at = format!("/proc/{}/ns", self.init.0.id());

@@ -104,7 +104,7 @@ fn faults_of_real_nodes_raise_their_alerts_and_each_panel_has_figures() {
             .replace("$instance", ".*");
         until_figures(&shell, &filled.replace("$__rate_interval", "1m"));
     }
-    // Also of the rules that no fault here raises.
+    // Check that every metric in the rules exists, including those of alerts that this test does not trigger.
     let words = RULES.split(|it: char| !it.is_ascii_lowercase() && it != '_');
     for metric in BTreeSet::from_iter(words.filter(|it| it.starts_with("hark_"))) {
         until_figures(&shell, metric);
@@ -138,7 +138,7 @@ fn faults_of_real_nodes_raise_their_alerts_and_each_panel_has_figures() {
     alerts_become(&shell, &["ClusterUnreachable", "NodeUnreachable"]);
 }
 
-/// Three nodes whose certificate expires in a week.
+/// Starts three nodes whose certificate expires in a week.
 fn cluster(shell: &Shell) -> Cluster {
     shell.ok("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7 -subj /CN=localhost -keyout key -out cert");
     let mut cluster = Cluster::new(3).unwrap();
@@ -152,7 +152,7 @@ fn cluster(shell: &Shell) -> Cluster {
     cluster
 }
 
-/// With the shipped files, in which minutes have become seconds.
+/// Starts Prometheus with the shipped configuration, its intervals shortened to seconds.
 fn prometheus(shell: &mut Shell, cluster: &Cluster) -> Process {
     let config =
         include_str!("../../../../../deploy/prometheus/prometheus.yml").replace("15s", "500ms");
@@ -190,7 +190,7 @@ fn until_figures(shell: &Shell, expression: &str) {
     });
 }
 
-/// Those about disks depend on the machine.
+/// Waits until exactly the expected alerts fire. Disk alerts depend on the host, and are ignored.
 fn alerts_become(shell: &Shell, expected: &[&str]) {
     let expected = BTreeSet::from_iter(expected.iter().map(|name| format!("Hark{name}")));
     until(&format!("{expected:?}"), || {

@@ -1,9 +1,9 @@
-//! `deploy/package`, and the manual's steps with its files, on containers that run systemd and sshd and have no Hark.
+//! Installs the output of `deploy/package` as the manual describes, on fresh containers with systemd and sshd.
 
 use crate::deploy::docker;
 use crate::deploy::shell::{HARK, Shell};
 
-/// systemd mounts control groups of its own, in the container's namespace.
+/// Starts three containers. Each unmounts its cgroups, so that systemd can mount its own in the container's namespace.
 const BOOT: &str = r#"
 ssh-keygen -q -t ed25519 -N '' -f key
 docker network create --internal $NAME
@@ -54,7 +54,7 @@ fn on(shell: &Shell, machine: &str, script: &str) -> String {
     ))
 }
 
-/// The commands in the first example after these words of the manual.
+/// Returns the first code block that follows the text `after` in the manual.
 pub(crate) fn example(after: &str) -> &'static str {
     let manual = include_str!("../../../../../docs/deploy.md");
     manual
@@ -87,7 +87,7 @@ fn the_package_runs_the_job(shell: &Shell) {
         "a",
         "nm /usr/bin/hark 2>&1 | grep 'no symbols'; nm /usr/lib/debug/.build-id/*/*.debug | grep -cw main",
     );
-    // An upgrade restarts the node, and so does a crash.
+    // The node restarts after an upgrade and after a crash.
     let pid = || on(shell, "a", "systemctl show -p MainPID --value hark");
     for change in ["dpkg -i dist/hark_*.deb", "systemctl kill -s KILL hark"] {
         let before = pid();

@@ -1,4 +1,4 @@
-//! The page of `hark analyze`, as Chromium understands it.
+//! Renders the HTML report of `hark analyze` in Chromium.
 
 use crate::deploy::shell::Shell;
 

@@ -1,4 +1,4 @@
-//! The manual's example in Python and the program open what the other has sealed.
+//! Sealed messages are interoperable between `hark` and the manual's Python example.
 
 use crate::deploy::shell::Shell;
 

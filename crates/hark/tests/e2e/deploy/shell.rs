@@ -12,15 +12,14 @@ use crate::fixtures::Process;
 pub(crate) const HARK: &str = env!("CARGO_BIN_EXE_hark");
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// A shell in a directory of its own. It finds the program under test, and the repository in `$ROOT`.
+/// A bash runner with its own temporary directory. `hark` is on its `PATH`, and `$ROOT` is the repository.
 pub(crate) struct Shell {
     dir: TempDir,
     variables: Vec<(String, String)>,
-    /// Runs when the test ends, however it ends.
+    /// Scripts that run on drop, even if the test fails.
     tidy_up: Vec<String>,
 }
 
-/// What a command answered.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub code: i32,
@@ -46,7 +45,7 @@ impl Shell {
         shell
     }
 
-    /// The same if this command succeeds. Otherwise the test is skipped for lack of `what`.
+    /// Returns a new shell if `probe` succeeds. Otherwise skips the test for lack of `what`.
     pub(crate) fn with(what: &str, probe: &str) -> Option<Self> {
         let shell = Self::new();
         let answer = shell.run(probe);
@@ -67,7 +66,7 @@ impl Shell {
         Some(shell)
     }
 
-    /// Starts an sshd on loopback. Its logins have this directory as their home.
+    /// Starts an sshd on loopback, with the shell's directory as the home directory.
     pub(crate) fn begin_sshd(&self, port: u16, options: &str) -> Process {
         self.begin(&format!(
             "$(command -v sshd) -D -f /dev/null -p {port} -h $PWD/host-key -E sshd.log -o ListenAddress=127.0.0.1 \
@@ -92,7 +91,7 @@ impl Shell {
         std::fs::write(self.path(name), text).unwrap();
     }
 
-    /// A file that may not be there yet.
+    /// Reads a file, or returns an empty string if it does not exist yet.
     pub(crate) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.path(name)).unwrap_or_default()
     }
@@ -108,7 +107,7 @@ impl Shell {
         }
     }
 
-    /// The output of a script that must end with this code.
+    /// Runs a script and asserts its exit code.
     #[track_caller]
     pub(crate) fn exits(&self, code: i32, script: &str) -> Answer {
         let answer = self.run(script);
@@ -130,7 +129,7 @@ impl Shell {
         serde_json::from_str(&self.ok(script)).unwrap()
     }
 
-    /// Starts one command, which ends with the test at the latest.
+    /// Starts a background command, which is killed on drop.
     pub(crate) fn begin(&self, command: &str) -> Process {
         Process(self.command(&format!("exec {command}")).spawn().unwrap())
     }
@@ -141,7 +140,7 @@ impl Shell {
         until(script, || Some(self.run(script)).filter(|it| it.code != 0));
     }
 
-    /// Starts `hark verify`, and returns when it writes.
+    /// Starts `hark verify`, and waits for its first acknowledged write.
     pub(crate) fn begin_verify(&self) -> Process {
         let verify = self.begin(
             "hark verify --duration 1h --rate 20 --writers 2 --partitions 4 --members 1 --log verify.log >verified 2>&1",
@@ -150,7 +149,7 @@ impl Shell {
         verify
     }
 
-    /// Ends it; all that was acknowledged must be there. Gives the report of its log.
+    /// Stops `hark verify`, asserts that no acknowledged message was lost, and returns the analysis of its log.
     pub(crate) fn end_verify(&self, mut verify: Process) -> Value {
         verify.signal(crate::fixtures::Signal::INT).unwrap();
         let code = verify.0.wait().unwrap().code();
@@ -185,7 +184,7 @@ impl Drop for Shell {
     }
 }
 
-/// Looks until there is no obstacle any more. Each look starts programs, so they are not frequent.
+/// Polls until `obstacle` returns `None`. The interval is long, because each poll spawns processes.
 #[track_caller]
 pub(crate) fn until<T: std::fmt::Debug>(what: &str, mut obstacle: impl FnMut() -> Option<T>) {
     let begun = Instant::now();

@@ -3,7 +3,7 @@
 use crate::deploy::shell::Shell;
 use crate::fixtures::{Process, free_port};
 
-/// A shell whose `ssh` reads the file `config`, and the servers that it has started.
+/// SSH servers, and a shell whose `ssh` reads the local file `config`.
 struct Network {
     servers: Vec<Process>,
     shell: Shell,
@@ -20,7 +20,8 @@ impl Network {
         Some(Self { servers, shell })
     }
 
-    /// Starts a server for the hosts of a pattern. `client` are their lines in the configuration.
+    /// Starts an sshd for the hosts that match `pattern`. `client` holds extra lines for their SSH client
+    /// configuration.
     fn serve(&mut self, pattern: &str, client: &str, server_options: &str) {
         let port = free_port().unwrap();
         self.servers

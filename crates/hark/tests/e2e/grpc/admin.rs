@@ -1,4 +1,4 @@
-//! Topics, groups and the status, and requests that are refused.
+//! The gRPC admin calls for topics, groups and status, and the error codes of invalid requests.
 
 use grpc_api::*;
 use tonic::Code;
@@ -79,7 +79,7 @@ async fn topics_are_created_changed_and_deleted() {
     let by_http = node.get("/admin/topics/t").await.unwrap();
     assert_eq!(by_http["config"], serde_json::json!({"cleanup": "compact"}));
 
-    // A reader follows its topic into the other mode.
+    // A subscription continues across a mode switch.
     let mut reader = hark.subscribe(follow("u", "earliest")).await;
     hark.publish(message("u", "led")).await.unwrap();
     let switch = SwitchModeRequest {

@@ -1,4 +1,4 @@
-//! A client of the gRPC interface, on tonic: it shares no framing with the door.
+//! A gRPC client built on tonic, so that it shares no framing code with the door.
 
 use futures_util::Stream;
 use grpc_api::{PublishRequest, PublishResponse, Receipt, SubscribeRequest, SubscribeResponse};
@@ -9,7 +9,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// One connection.
+/// A client with one connection.
 #[derive(Clone)]
 pub(crate) struct Hark {
     grpc: Grpc<Channel>,
@@ -100,7 +100,7 @@ pub(crate) fn message(topic: &str, text: impl Into<Vec<u8>>) -> PublishRequest {
     }
 }
 
-/// Hark's code of a failed call.
+/// Returns the Hark error code of a failed call.
 pub(crate) fn code_of(status: &Status) -> Option<&str> {
     status.metadata().get("hark-code")?.to_str().ok()
 }

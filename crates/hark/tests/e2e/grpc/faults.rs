@@ -1,4 +1,4 @@
-//! Nodes that end under both streams.
+//! Publish and subscribe streams while their node is killed or shut down.
 
 use std::collections::BTreeSet;
 

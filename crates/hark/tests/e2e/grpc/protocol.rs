@@ -20,7 +20,7 @@ const PUBLISH: &str = "POST /hark.v1.Hark/Publish";
 const PUBLISH_STREAM: &str = "POST /hark.v1.Hark/PublishStream";
 const SUBSCRIBE: &str = "POST /hark.v1.Hark/Subscribe";
 
-/// A connection on which a test frames messages itself.
+/// A raw HTTP/2 connection, for sending hand-framed gRPC messages.
 struct RawClient(SendRequest<Bytes>);
 
 impl RawClient {
@@ -31,7 +31,7 @@ impl RawClient {
         Self(client)
     }
 
-    /// Begins a call. `head` is the method and the path, and perhaps a header's name and value, with spaces between them.
+    /// Starts a call. `head` is `METHOD PATH`, optionally followed by `HEADER VALUE`.
     async fn call(
         &self,
         head: &str,
@@ -178,8 +178,8 @@ async fn streaming_calls_beyond_the_limit_wait_while_others_end() {
     assert!(all.unwrap().iter().all(|(read, _)| read.len() == 1));
 }
 
-/// Together they exceed the memory for requests, and the window of their connection. The name is invalid, so that each is
-/// received and decoded, but none is written.
+/// Together the messages exceed the request memory budget and the connection's flow-control window. Their topic name is
+/// invalid, so each is received and decoded, but none is written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_large_messages_on_one_channel_all_find_memory() {
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
@@ -191,7 +191,7 @@ async fn many_large_messages_on_one_channel_all_find_memory() {
     }
 }
 
-/// It waits for one heartbeat interval.
+/// Takes one full heartbeat interval.
 #[tokio::test]
 async fn idle_streams_send_heartbeats_that_older_programs_can_handle() {
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();

@@ -1,4 +1,4 @@
-//! Every way to log in, and every way to be refused, through every door.
+//! Every door accepts and rejects the same credentials.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -23,18 +23,18 @@ use crate::grpc::{Hark, code_of, message};
 use crate::until;
 
 const ACCEPTED: &str = "accepted";
-/// The outcome of a connection that TLS refuses.
+/// The outcome of a failed TLS handshake.
 const NO_CONNECTION: &str = "no connection";
 
-/// What a client offers.
+/// The credentials that a client presents.
 #[derive(Debug, Clone, Copy)]
 enum Offer<'a> {
     Nothing,
     Password(&'a str, &'a str),
     Token(&'a str),
-    /// A whole `authorization` header.
+    /// A raw `authorization` header.
     Header(&'a str),
-    /// The directory with its certificate and key.
+    /// The directory that holds a client certificate and its key.
     Certificate(&'a str),
     /// The right password, without TLS.
     PlainText,
@@ -107,7 +107,7 @@ async fn every_door_reads_latin_1_and_counts_malformed_and_missing_logins() {
     it.admin("user add jörg --admin --password-file -")
         .input("grün£")
         .ok();
-    // Anonymous clients are admitted, and refused by the operation.
+    // With this rule, anonymous clients can connect, and only their publish is rejected.
     it.admin("acl allow anonymous read other").ok();
     let latin_1 = format!("Basic {}", STANDARD.encode(b"j\xf6rg:gr\xfcn\xa3"));
     let rows = [
@@ -122,7 +122,7 @@ async fn every_door_reads_latin_1_and_counts_malformed_and_missing_logins() {
     }
 }
 
-/// Checks the answer of each door, and that the metric counts each refused login once.
+/// Checks each door's response, and that the metric counts each failed login once.
 async fn check_doors(it: &Secured, offer: Offer<'_>, expected: &str) {
     let before = it.logins_failed().await;
     let outcomes = [

@@ -1,10 +1,10 @@
-//! Commands need no more rights than the manual says, and report the effect of rules truthfully.
+//! Commands need only the rights that the manual lists, and describe the effect of rules accurately.
 
 use test_support::required_rights;
 
 use super::secured::{PASSWORD, Secured};
 
-/// The start of a row of the manual's table, and a command. They run in this order.
+/// Lines of `ACTION | COMMAND`, where the action is the start of a row in the manual's table. They run in order.
 const COMMANDS: &str = "
 create a topic | topic create t --partitions 1
 publish | pub t m

@@ -1,4 +1,4 @@
-//! A node with certificates from `hark init`, and commands that talk to it.
+//! A node with certificates from `hark init`, and helpers to run commands against it.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -17,14 +17,14 @@ pub(crate) struct Secured {
     dir: TempDir,
 }
 
-/// A command that has not run yet.
+/// A builder for a `hark` command.
 pub(crate) struct Run {
     pub(crate) command: Command,
     input: String,
 }
 
 impl Secured {
-    /// A node without users. There are certificates for the clients alice and bob.
+    /// Starts a node without users, and issues client certificates for alice and bob.
     pub(crate) async fn start(options: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let node = crate::fixtures::node(&dir.path().join("node")).unwrap();
@@ -59,14 +59,14 @@ impl Secured {
         format!("https://{}", self.node.http)
     }
 
-    /// A command over TLS, without a login.
+    /// Returns a command that connects over TLS without logging in.
     pub(crate) fn hark(&self, words: &str) -> Run {
         let mut run = run(&self.url(), words).env("HARK_CA", "pki/ca.crt");
         run.command.current_dir(self.dir.path());
         run
     }
 
-    /// The same with the token of the data directory.
+    /// Returns a command that logs in with the node's `admin.token`.
     pub(crate) fn admin(&self, words: &str) -> Run {
         self.hark(words).env("HARK_TOKEN_FILE", "node/admin.token")
     }
@@ -84,7 +84,7 @@ impl Secured {
         self.admin(&format!("acl allow {name} {rights}")).ok();
     }
 
-    /// Returns the metric of refused logins.
+    /// Returns the value of `hark_logins_failed_total`.
     pub(crate) async fn logins_failed(&self) -> u64 {
         let ca = self.path("pki/ca.crt");
         let tls = tls::client_config(tls::Trust::File(ca.as_ref()), None).unwrap();
@@ -97,7 +97,7 @@ impl Secured {
         line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
     }
 
-    /// All that the node has printed, logged, and stored in its databases.
+    /// Returns the node's output, logs and database files as one string.
     pub(crate) fn all_files(&self) -> String {
         self.node.printed() + &text_below(&self.node.data)
     }
@@ -115,7 +115,7 @@ fn text_below(path: &Path) -> String {
     }
 }
 
-/// A command for this server.
+/// Returns a command that connects to `server`.
 pub(crate) fn run(server: &str, words: &str) -> Run {
     let mut command = crate::fixtures::command();
     command.env("HARK_SERVER", server).args(words.split(' '));
@@ -138,11 +138,11 @@ impl Run {
         Self { input, ..self }
     }
 
-    /// The exit code, and both outputs.
+    /// Runs the command, and returns its exit code, stdout and stderr.
     pub(crate) fn output(mut self) -> (i32, String, String) {
         let command = self.command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        // A command that ends early closes the pipe; its output says why.
+        // A command that exits early closes the pipe; its output explains why.
         drop(child.stdin.take().unwrap().write_all(self.input.as_bytes()));
         let ended = child.wait_with_output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();

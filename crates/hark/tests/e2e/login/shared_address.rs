@@ -55,7 +55,7 @@ async fn only_a_trusted_proxy_names_the_client() {
         let request = http.build().unwrap().get(it.url() + "/status");
         request.header("x-forwarded-for", format!("192.0.2.{host}, 10.0.0.9"))
     };
-    // The peer, the address in the log, and the status of a request with only the peer's certificate.
+    // Each case: the source address's last octet, the logged address, and the status of a login by certificate alone.
     for (host, logged, status) in [(2, "192.0.2.2", 401), (3, "127.0.0.3", 200)] {
         assert_eq!(ask(host).send().await.unwrap().status(), status);
         let wrong = ask(host).basic_auth("alice", Some("wrong")).send().await;

@@ -1,4 +1,4 @@
-//! A node that was away when a token was revoked.
+//! A node that was down when a token was revoked.
 
 use super::DEADLINE;
 use super::secured::{PASSWORD, run};
@@ -27,7 +27,7 @@ async fn a_restarted_node_refuses_a_token_that_was_revoked_meanwhile() {
         cluster.node(0).stop().await.unwrap();
         root("token revoke ci");
         cluster.node(0).start().unwrap();
-        // Without a pause: the window between listening and catching up is a few milliseconds.
+        // Poll without sleeping: the window between listening and catching up is only a few milliseconds.
         let refused = async {
             loop {
                 match status(token.trim()).await {

@@ -1,4 +1,4 @@
-//! Certificates on the port for clients, and what a command sends where.
+//! TLS on the client port: certificate reloads, closed connections, and secrets over plain HTTP.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ async fn a_poll_over_tls_is_answered_in_full_or_freed_when_its_client_is_gone() 
         clients.last_mut().unwrap().write_all(poll).await.unwrap();
     }
     polls_waiting(&it, 4).await;
-    // Two close their sending side in order. Then one of those and another one go away.
+    // Clients 1 and 2 half-close cleanly. Then clients 2 and 3 disconnect.
     for client in &mut clients[1..3] {
         client.shutdown().await.unwrap();
     }
@@ -87,7 +87,7 @@ async fn a_poll_over_tls_is_answered_in_full_or_freed_when_its_client_is_gone() 
 
 #[test]
 fn a_secret_is_not_sent_in_clear_to_another_machine() {
-    // A name stands for another machine. This one could lead nowhere else.
+    // The client treats this name as remote, but it can only resolve to loopback.
     let (plain, refusal) = (
         "http://far.localhost:1".to_owned(),
         "not sent over plain HTTP",

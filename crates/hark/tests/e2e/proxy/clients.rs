@@ -39,7 +39,7 @@ impl Transport {
     pub(super) const ALL: [Self; 4] = [Self::Poll, Self::Events, Self::WebSocket, Self::Grpc];
 }
 
-/// The proxy's port, as one client uses it.
+/// A client of the proxy, with its own source address and password.
 #[derive(Debug, Clone)]
 pub(super) struct Front {
     pub(super) address: SocketAddr,
@@ -99,7 +99,7 @@ impl Front {
         Ok(())
     }
 
-    /// Follows the topic, and reconnects with the last cursor, until the returned list of its messages is dropped.
+    /// Consumes the topic in the background, reconnecting with the last cursor, until the returned receiver is dropped.
     pub(super) fn keep_following(&self, transport: Transport) -> watch::Receiver<Vec<String>> {
         let (front, (messages, received)) = (self.clone(), watch::channel(Vec::new()));
         tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! Nodes that their cluster does not take as they come, and nodes that never come back.
+//! Advice for nodes that their cluster rejects, and for nodes that are lost permanently.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::support::Node;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Two nodes with certificates, and the shell of the person who runs them.
+/// A running node, certificates for two nodes, and the operator's shell.
 struct Pair {
     shell: Shell,
     peers: String,
@@ -39,7 +39,7 @@ impl Pair {
         format!("{} {} {options}", serve(data), self.peers)
     }
 
-    /// Follows a command that asks for a confirmation first, and may say to try again.
+    /// Runs a command that requires confirmation, then retries the suggested confirmed command until it succeeds.
     fn confirmed(&self, line: &str) {
         let said = self.shell.refused(line);
         let confirmed = between(&said, "To confirm, run: ", "\n");
@@ -85,7 +85,7 @@ fn a_node_that_never_comes_back() {
     let second = pair.serve("second", "--cluster-dir ca/node-1");
     let node = pair.shell.node(&second);
     pair.shell.ok("hark topic create new --mode gossip");
-    // Killed, not stopped: nobody knows what it took last.
+    // Kill the node, so that the cluster cannot know its last accepted messages.
     drop(node);
     eventually("the cluster notices", PATIENCE, || {
         pair.shell.ok("hark node list").contains(" down ")

@@ -1,4 +1,4 @@
-//! Commands that a node or the command line refuses.
+//! Advice for commands that the node or the parser rejects.
 
 use crate::advice::{Shell, between};
 use crate::local::{Local, free_base};
@@ -10,7 +10,7 @@ fn commands_that_are_refused_say_which_one_works() {
     let shell = Shell::of(&node.url);
     shell.ok("hark topic create news --mode leader");
 
-    // A line that is refused; the words around the advice; the line that follows it.
+    // Each case: a failing command, the text around its advice, and the corrected command.
     let cases = [
         (
             "hark pub news hello --acks copies=2",

@@ -1,4 +1,4 @@
-//! Suggested commands reach the cluster that the user reached: with the same server, TLS, login and certificates.
+//! Suggested commands keep the user's server, TLS, login and certificate options.
 
 use crate::advice::{Shell, between, http, serve};
 use crate::support::node;
@@ -33,7 +33,7 @@ fn advice_repeats_server_tls_and_login() {
             let said = shell.refused(&format!("{hark} {refused}"));
             shell.ok(&between(&said, "`", "`"));
         }
-        // The name begins like an option. The photo is one message, and then one line.
+        // The topic name looks like an option. The oversized photo is sent as a file, then as a line of stdin.
         for publish in ["pub --file photo -- -photos", "pub -- -photos < photo"] {
             let publish = format!("{hark} {publish}");
             shell.ok(&between(&shell.refused(&publish), "run `", "`"));

@@ -1,4 +1,4 @@
-//! A refusal because of a limit names the setting that helps, or says that the limit is fixed.
+//! Every limit error names the setting that raises the limit, or says that the limit is fixed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use crate::support::node;
 const FIXED: &str = "the limit is fixed";
 const MEMORY: &str = "more memory";
 
-/// The code, the message, and the remedy that it must name.
+/// An error code, its message, and the remedy that the message must name.
 type Refusal = (String, String, &'static str);
 
 #[test]
@@ -44,7 +44,7 @@ fn codes_of_limits() -> Vec<String> {
     codes.collect()
 }
 
-/// Returns refusals of a real node.
+/// Returns limit errors from a real node.
 fn provoked() -> Vec<Refusal> {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--max-message-bytes", "1KiB"]);
@@ -78,7 +78,7 @@ fn provoked() -> Vec<Refusal> {
     refusals.into()
 }
 
-/// Returns refusals that would take too long to provoke.
+/// Returns broker errors that would take too long to provoke.
 fn of_the_broker() -> Vec<Refusal> {
     macro_rules! rows {
         ($($error:expr => $remedy:expr,)*) => {

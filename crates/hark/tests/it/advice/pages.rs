@@ -1,4 +1,4 @@
-//! The pages of the errors (`docs/errors`): each request is refused, and the one that its page advises works.
+//! The requests that the pages in `docs/errors` recommend succeed.
 
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ const NOT_UTF_8: Request<'_> = (
     b"{\"topic\":\"news\",\"message\":\"\xff\"}",
 );
 
-/// The code; the request that is refused with it; the one that its page advises.
+/// Each case: an error code, a request that causes it, and the request that its page recommends.
 const CASES: [(&str, Request<'_>, Request<'_>); 9] = [
     (
         "invalid_from",

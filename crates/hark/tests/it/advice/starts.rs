@@ -1,4 +1,4 @@
-//! Nodes that do not start as they were told to.
+//! Advice for nodes that fail to start.
 
 use std::net::TcpListener;
 

@@ -1,5 +1,4 @@
-//! Whether the cluster still agrees without this node. To recover beside a live majority would make two
-//! clusters of one.
+//! Checks that the cluster has really lost its majority. Recovering beside a live majority would cause a split brain.
 
 use std::time::Duration;
 
@@ -11,26 +10,24 @@ use http_api::{HealthAnswer, StatusAnswer};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;
 
-/// How long a node has to tell how it is.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// What another node says of itself.
+/// The result of probing another node.
 enum State {
-    /// Nothing, or it is of another cluster.
+    /// Unreachable, or a member of another cluster.
     Absent,
     Runs,
     Controls,
-    /// It shows no status to this client, but is ready, which needs a majority.
+    /// The status requires a login, but the node is ready, which implies a majority.
     Ready,
-    /// It runs, and speaks to this client over no connection that both accept.
+    /// Running, but this client's TLS settings do not allow a request.
     Closed,
 }
 
-/// Asks every other node of the catalog where clients reach it. One that cannot be reached from here
-/// says nothing.
+/// Probes every other node in the catalog at its client address. Unreachable nodes are ignored.
 ///
 /// # Errors
-/// When one answers as the controller, which needs a majority.
+/// If a node's response implies a live majority, or if a running node cannot be queried because of TLS.
 pub(super) async fn check(survivor: &Survivor, access: &Access) -> Outcome {
     let member = survivor.member();
     let cluster = member.cluster.to_string();

@@ -1,4 +1,4 @@
-//! What a person, or a program, is told before and after a recovery.
+//! Text and JSON output of `hark node recover`.
 
 use std::path::Path;
 
@@ -9,35 +9,34 @@ use serde::Serialize;
 use terminal::output::Table;
 use terminal::text::{ID_DIGITS_MIN, counted};
 
-/// What is to be done with a survivor.
+/// The operation to perform on a surviving node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
-    /// The cluster goes on from it.
+    /// Restart the cluster with this node as the only voter.
     Recover,
-    /// It goes on in the cluster that was recovered from another one.
+    /// Join the cluster that was recovered from another node.
     Rejoin(ClusterId),
 }
 
-/// What one survivor knows of its cluster.
+/// A surviving node's view of its cluster.
 #[derive(Debug, Serialize)]
 pub(super) struct RecoverAnswer {
-    /// The node.
     id: u16,
     data: String,
     cluster: String,
-    /// None of a node that has not heard of the catalog.
+    /// `None` if the node's Raft log is empty.
     last_entry: Option<EntryAnswer>,
-    /// Up to which position the log is known to be agreed on.
+    /// The highest Raft log index known to be committed.
     agreed: Option<u64>,
     revision: u64,
     topics: usize,
     nodes: Vec<NodeAnswer>,
-    /// The cluster from now on; none while nothing is changed.
+    /// The new cluster id, or `None` in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) becomes: Option<String>,
 }
 
-/// The end of a log: of two, the greater has more. The fields count in their order.
+/// The id of the last Raft log entry. Compare the fields in order: the greater id has the more recent log.
 #[derive(Debug, Serialize)]
 struct EntryAnswer {
     term: u64,
@@ -49,7 +48,7 @@ struct EntryAnswer {
 struct NodeAnswer {
     id: u16,
     votes: bool,
-    /// How many it leads: their records are on its disk alone.
+    /// The number of partitions that the node leads.
     partitions: usize,
     peer: String,
     http: String,
@@ -83,7 +82,7 @@ impl RecoverAnswer {
         }
     }
 
-    /// What this node knows, and what may be lost.
+    /// Formats the node's state and the possible data loss.
     pub(super) fn text(&self, action: Action) -> String {
         let about = self.group_request().text();
         let nodes = self.nodes_table().text();
@@ -134,7 +133,7 @@ impl RecoverAnswer {
         table
     }
 
-    /// What to do now, before or after the change.
+    /// Returns the operator's next steps, after a dry run or after the change.
     pub(super) fn next_steps(&self, action: Action) -> String {
         match (&self.becomes, action) {
             (None, Action::Recover) => RECOVER_STEPS.to_owned(),
