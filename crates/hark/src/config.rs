@@ -14,7 +14,7 @@ use terminal::output::Format;
 use crate::cli::secrets::Values;
 
 /// The help heading of the global options.
-const EVERYWHERE: &str = "Options of every command";
+const GLOBAL_HEADING: &str = "Options of every command";
 
 /// The global options.
 #[derive(Debug, Clone, Default, Args)]
@@ -25,7 +25,7 @@ pub(crate) struct CommonOptions {
         global = true,
         env = "HARK_CONFIG",
         value_name = "FILE",
-        help_heading = EVERYWHERE
+        help_heading = GLOBAL_HEADING
     )]
     pub config: Option<PathBuf>,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub(crate) struct ClientOptions {
         value_name = "URL",
         value_delimiter = ',',
         hide_env_values = true,
-        help_heading = EVERYWHERE
+        help_heading = GLOBAL_HEADING
     )]
     #[serde(deserialize_with = "one_or_many")]
     pub server: Vec<UrlText>,
@@ -60,7 +60,7 @@ pub(crate) struct ClientOptions {
         global = true,
         env = "HARK_OUTPUT",
         value_name = "FORMAT",
-        help_heading = EVERYWHERE
+        help_heading = GLOBAL_HEADING
     )]
     pub output: Option<Format>,
 }
@@ -130,10 +130,7 @@ fn joined(servers: &[UrlText]) -> Option<UrlText> {
 /// Deserializes either `"a,b"` or `["a", "b"]`.
 fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<UrlText>, D::Error> {
     #[derive(Deserialize)]
-    #[serde(
-        untagged,
-        expecting = "a server is a text, several are a list of texts"
-    )]
+    #[serde(untagged, expecting = "a server URL, or a list of server URLs")]
     enum Servers {
         One(UrlText),
         Many(Vec<UrlText>),

@@ -21,7 +21,7 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
         match option.get_value_delimiter() {
             _ if text.is_empty() => option.env(None::<&'static str>),
             // A list such as `${A},${B}` has an empty element if only one variable is set.
-            Some(delimiter) => match without_gaps(&text, delimiter) {
+            Some(delimiter) => match without_empty_elements(&text, delimiter) {
                 None => option,
                 Some(rest) if rest.is_empty() => option.env(None::<&'static str>),
                 // clap needs a static string. Leaking is harmless, because it happens only at startup.
@@ -43,7 +43,7 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
 }
 
 /// Removes the empty elements of a list. Returns `None` if there are none.
-fn without_gaps(text: &OsStr, delimiter: char) -> Option<String> {
+fn without_empty_elements(text: &OsStr, delimiter: char) -> Option<String> {
     let elements = text.to_str()?.split(delimiter);
     let kept: Vec<&str> = elements
         .clone()
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_variable_is_like_none_for_every_option() {
+    fn an_empty_variable_counts_as_unset_for_every_option() {
         let all = variables(&Cli::command());
         assert!(all.len() > 50, "{all:?}");
         let left = without(Cli::command(), &|_| Some(OsString::new()));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_lose_their_gaps() {
+    fn empty_list_elements_are_removed() {
         let cases = [
             ("a,b", None),
             ("a,", Some("a")),
@@ -91,7 +91,7 @@ mod tests {
             (", ,", Some("")),
         ];
         for (text, expected) in cases {
-            let left = without_gaps(OsStr::new(text), ',');
+            let left = without_empty_elements(OsStr::new(text), ',');
             assert_eq!(left.as_deref(), expected, "{text}");
         }
     }

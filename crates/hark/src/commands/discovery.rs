@@ -41,7 +41,7 @@ pub(crate) struct DiscoveryArgs {
 
 /// Serves until the process is signalled to stop.
 pub(crate) fn run(args: DiscoveryArgs, settings: &Settings) -> Outcome {
-    let ready = |address, brokers| say(&args, address, brokers, settings.format);
+    let ready = |address, brokers| print_banner(&args, address, brokers, settings.format);
     node::discovery::serve(&args.listen, &args.file, &args.allow_host, &ready)
 }
 
@@ -55,7 +55,12 @@ fn start(listen: &ListenAddress, address: SocketAddr) -> String {
     format!("hark serve --discovery http://{host}")
 }
 
-fn say(args: &DiscoveryArgs, address: SocketAddr, brokers: usize, format: Format) -> Outcome {
+fn print_banner(
+    args: &DiscoveryArgs,
+    address: SocketAddr,
+    brokers: usize,
+    format: Format,
+) -> Outcome {
     let mut out = Out::new(format)?;
     match format {
         Format::Json => out.json(&json!({
@@ -79,7 +84,7 @@ mod tests {
     use crate::cli::printed::assert_works;
 
     #[test]
-    fn the_command_that_is_printed_leads_here() {
+    fn the_printed_command_has_the_address_of_the_service() {
         let cases = [
             ("0.0.0.0:7900", "HOST:7900"),
             ("[::]:7900", "HOST:7900"),

@@ -87,11 +87,11 @@ async fn list(context: &mut Context) -> Outcome {
     context.out.flush()?;
     for silent in &answer.unavailable {
         let who = match silent.node {
-            Some(node) => format!("those that node {node} coordinates"),
-            None => "those without a coordinator".to_owned(),
+            Some(node) => format!("coordinated by node {node}"),
+            None => "without a coordinator".to_owned(),
         };
         note(&format!(
-            "hark: groups are missing, {who}: {}",
+            "hark: cannot list the groups {who}: {}",
             silent.reason
         ));
     }

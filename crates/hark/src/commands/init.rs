@@ -141,7 +141,7 @@ impl InitArgs {
                 Err(error) => return Err(refused(error)),
             };
             if sides.iter().any(|(_, other)| *other == path) {
-                return Err(Failure::usage("users: one of them is listed twice"));
+                return Err(Failure::usage("--users lists a user twice"));
             }
             sides.push((side, path));
         }
@@ -161,10 +161,10 @@ impl InitArgs {
         ids.sort_unstable();
         ids.dedup();
         if ids.len() < asked {
-            return Err(Failure::usage("ids: one of them is listed twice"));
+            return Err(Failure::usage("--ids lists an id twice"));
         }
         if ids.len() > usize::from(NODES_MAX) {
-            let why = format!("ids: {NODES_MAX} at most at once");
+            let why = format!("--ids takes at most {NODES_MAX} ids");
             return Err(Failure::usage(why));
         }
         Ok(ids.into_iter().map(Holder::Node).collect())
@@ -210,7 +210,7 @@ fn text(dir: &std::path::Path, made: &Made, sides: &[(ClientSide, PathBuf)]) -> 
     sides
         .iter()
         .for_each(|(side, path)| text.push_str(&usage(side, path)));
-    text + "\nKeep ca.key offline: anyone who has it can add nodes to this cluster, and make certificates for users."
+    text + "\nKeep ca.key offline: anyone who has it can add nodes to this cluster, and issue certificates for users."
 }
 
 /// Returns usage instructions for a server or user certificate.
@@ -236,7 +236,7 @@ mod tests {
     use crate::cli::printed::{assert_works, commands};
 
     #[test]
-    fn what_is_printed_starts_the_node_that_it_is_for() {
+    fn each_printed_command_starts_the_right_node() {
         let ids = (0..=300).map(NodeId);
         let made = Made {
             authority_is_new: true,

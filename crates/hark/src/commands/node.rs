@@ -25,7 +25,7 @@ pub(super) use self::show::{cluster_rows, node_label, nodes_table};
 #[command(arg_required_else_help = true)]
 pub(crate) enum NodeCommand {
     #[command(flatten)]
-    Ask(AskCommand),
+    Remote(RemoteCommand),
     /// Restart a cluster from one survivor after a majority of its voters is lost permanently.
     Recover(RecoverArgs),
     /// Delete all data of a stopped node on this machine.
@@ -34,7 +34,7 @@ pub(crate) enum NodeCommand {
 
 /// Subcommands that call a running node.
 #[derive(Debug, Subcommand)]
-pub(crate) enum AskCommand {
+pub(crate) enum RemoteCommand {
     /// List all nodes.
     List,
     /// Print the command that starts another node.
@@ -50,14 +50,14 @@ pub(crate) enum AskCommand {
         node: NodeRef,
     },
     /// Declare a stopped node's data directory lost, so that the node can start with an empty one.
-    Replace(ForeverArgs),
+    Replace(IrreversibleArgs),
     /// Remove a node permanently; its id is never used again. Drain it first.
-    Remove(ForeverArgs),
+    Remove(IrreversibleArgs),
 }
 
 /// Arguments of `hark node replace` and `hark node remove`.
 #[derive(Debug, Args)]
-pub(crate) struct ForeverArgs {
+pub(crate) struct IrreversibleArgs {
     /// The node's name, or its id in decimal (3) or binary (011, 0b11).
     node: NodeRef,
     /// Accept the loss of records and committed offsets that only this node has.
@@ -70,27 +70,33 @@ pub(crate) struct ForeverArgs {
 
 /// A membership change that cannot be undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Forever {
+enum IrreversibleChange {
     Replace,
     Remove,
 }
 
 pub(crate) fn run(command: NodeCommand, settings: &Settings, data: Option<PathBuf>) -> Outcome {
     match command {
-        NodeCommand::Ask(command) => with_client(settings, |context| ask(command, context)),
+        NodeCommand::Remote(command) => {
+            with_client(settings, |context| run_remote(command, context))
+        }
         NodeCommand::Clean(args) => clean::run(args, settings.format, data),
         NodeCommand::Recover(args) => recover::run(args, settings, data),
     }
 }
 
-async fn ask(command: AskCommand, mut context: Context) -> Outcome {
+async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
     let request = match command {
-        AskCommand::List => Request::get(&["admin", "nodes"]),
-        AskCommand::Add(args) => return add::run(&args, context).await,
-        AskCommand::Drain { node } => change(&node, "drain"),
-        AskCommand::Activate { node } => change(&node, "activate"),
-        AskCommand::Replace(args) => forever(&args, Forever::Replace, &context.program)?,
-        AskCommand::Remove(args) => forever(&args, Forever::Remove, &context.program)?,
+        RemoteCommand::List => Request::get(&["admin", "nodes"]),
+        RemoteCommand::Add(args) => return add::run(&args, context).await,
+        RemoteCommand::Drain { node } => change(&node, "drain"),
+        RemoteCommand::Activate { node } => change(&node, "activate"),
+        RemoteCommand::Replace(args) => {
+            irreversible_request(&args, IrreversibleChange::Replace, &context.program)?
+        }
+        RemoteCommand::Remove(args) => {
+            irreversible_request(&args, IrreversibleChange::Remove, &context.program)?
+        }
     };
     let cluster: ClusterAnswer = context.client.call(&request).await?;
     context.out.show(&cluster, || nodes_table(&cluster))?;
@@ -123,46 +129,50 @@ fn argument(node: &NodeRef) -> String {
     }
 }
 
-fn forever(args: &ForeverArgs, what: Forever, program: &str) -> Outcome<Request> {
+fn irreversible_request(
+    args: &IrreversibleArgs,
+    what: IrreversibleChange,
+    program: &str,
+) -> Outcome<Request> {
     confirm(args, what, program)?;
     let id = exact(&args.node);
     let request = match what {
-        Forever::Replace => Request::post(&["admin", "nodes", &id, "replace"]),
-        Forever::Remove => Request::delete(&["admin", "nodes", &id]),
+        IrreversibleChange::Replace => Request::post(&["admin", "nodes", &id, "replace"]),
+        IrreversibleChange::Remove => Request::delete(&["admin", "nodes", &id]),
     };
     Ok(request.query_opt("lose_partitions", args.lose_partitions.then_some(true)))
 }
 
 /// Requires confirmation: either `--yes`, or the node's id or name typed at a terminal.
-fn confirm(args: &ForeverArgs, what: Forever, program: &str) -> Outcome {
+fn confirm(args: &IrreversibleArgs, what: IrreversibleChange, program: &str) -> Outcome {
     if args.yes {
         return Ok(());
     }
-    let told = what.told(args);
+    let warning = what.warning(args);
     if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
         let command = what.typed(args);
         return Err(Failure::usage(format!(
-            "{told} To confirm, run: {program} {command}"
+            "{warning} To confirm, run: {program} {command}"
         )));
     }
     let kind = match args.node {
         NodeRef::Id(_) => "id",
         NodeRef::Name(_) => "name",
     };
-    let question = format!("{told} Type its {kind} to confirm:");
+    let question = format!("{warning} Type its {kind} to confirm:");
     let typed = prompt(&question)?;
     if typed.trim().parse().as_ref() == Ok(&args.node) {
         return Ok(());
     }
     Err(Failure::new(
         Exit::Refused,
-        format!("that is another {kind}; nothing was changed"),
+        format!("the {kind} does not match; nothing was changed"),
     ))
 }
 
-impl Forever {
+impl IrreversibleChange {
     /// Returns the equivalent command with `--yes`.
-    fn typed(self, args: &ForeverArgs) -> String {
+    fn typed(self, args: &IrreversibleArgs) -> String {
         let command = match self {
             Self::Replace => "replace",
             Self::Remove => "remove",
@@ -177,7 +187,7 @@ impl Forever {
         }
     }
 
-    fn told(self, args: &ForeverArgs) -> String {
+    fn warning(self, args: &IrreversibleArgs) -> String {
         let node = match &args.node {
             NodeRef::Id(id) => format!("node {id} ({})", id.binary(ID_DIGITS_MIN)),
             NodeRef::Name(name) => format!("node {name}"),
@@ -205,21 +215,21 @@ mod tests {
     use crate::cli::printed::assert_works;
 
     #[test]
-    fn what_cannot_be_taken_back_is_told_before() {
-        let args = |lose_partitions| ForeverArgs {
+    fn irreversible_changes_warn_first() {
+        let args = |lose_partitions| IrreversibleArgs {
             node: NodeRef::Id(model::NodeId(5)),
             lose_partitions,
             yes: false,
         };
-        let told = [
-            Forever::Replace.told(&args(false)),
-            Forever::Remove.told(&args(true)),
+        let warning = [
+            IrreversibleChange::Replace.warning(&args(false)),
+            IrreversibleChange::Remove.warning(&args(true)),
         ];
         expect![[r#"
             The data directory of node 5 (101) can never be used again after this.
             node 5 (101) leaves the cluster permanently, and its id never comes back. Records and commits that only this node has will be lost."#]]
-        .assert_eq(&told.join("\n"));
-        for what in [Forever::Replace, Forever::Remove] {
+        .assert_eq(&warning.join("\n"));
+        for what in [IrreversibleChange::Replace, IrreversibleChange::Remove] {
             for lose_partitions in [false, true] {
                 assert_works(&format!("hark {}", what.typed(&args(lose_partitions))));
             }

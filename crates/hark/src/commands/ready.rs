@@ -14,8 +14,8 @@ use terminal::output::{Format, Out};
 use terminal::units::Span;
 use tokio::time::{Instant, sleep};
 
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(100);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(crate) struct ReadyArgs {
@@ -83,16 +83,18 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
     let begun = Instant::now();
     loop {
         let answer = match target {
-            Target::Server(client) => ask(client, args.in_sync).await,
-            Target::Own(urls) => ask_own(urls, args.in_sync).await?,
-            Target::Process(pid) => ask_process(*pid, args.in_sync).await?,
+            Target::Server(client) => probe(client, args.in_sync).await,
+            Target::Own(urls) => probe_local(urls, args.in_sync).await?,
+            Target::Process(pid) => probe_process(*pid, args.in_sync).await?,
         };
         let error = match answer {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
         match args.timeout {
-            Some(most) if error.may_pass() && begun.elapsed() < most.0 => sleep(PAUSE).await,
+            Some(most) if error.may_pass() && begun.elapsed() < most.0 => {
+                sleep(RETRY_INTERVAL).await
+            }
             Some(most) if error.may_pass() => {
                 let why = format!("not ready after {most}: {error}");
                 return Err(Failure::new(Exit::Timeout, why));
@@ -103,7 +105,7 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
 }
 
 /// Probes the node with this process id. The outer error means that the process cannot be inspected.
-async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
+async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
     let ports = ProcessPorts::of(pid).map_err(|error| {
         let why = format!("cannot find the ports of process {pid}: {error}");
         Failure::new(Exit::NotFound, why)
@@ -112,7 +114,7 @@ async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, Ca
         let why = format!("process {pid} does not listen for clients yet");
         return Ok(Err(CallError::Unreachable(why)));
     };
-    ask_own(
+    probe_local(
         &[false, true].map(|it| node::local_url(address, it)),
         in_sync,
     )
@@ -120,7 +122,7 @@ async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, Ca
 }
 
 /// Probes the local node in plaintext, then over TLS if the node requires it.
-async fn ask_own(
+async fn probe_local(
     [plain, secure]: &[String; 2],
     in_sync: bool,
 ) -> Outcome<Result<HealthAnswer, CallError>> {
@@ -132,14 +134,16 @@ async fn ask_own(
         };
         Client::with_access(&url.into(), access)
     };
-    Ok(match ask(&client(plain)?, in_sync).await {
-        Err(error) if error.code() == Some("tls_required") => ask(&client(secure)?, in_sync).await,
+    Ok(match probe(&client(plain)?, in_sync).await {
+        Err(error) if error.code() == Some("tls_required") => {
+            probe(&client(secure)?, in_sync).await
+        }
         answer => answer,
     })
 }
 
-async fn ask(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {
-    let request = || Request::get(&["readyz"]).answers_within(ANSWER_MAX);
+async fn probe(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {
+    let request = || Request::get(&["readyz"]).answers_within(REQUEST_TIMEOUT);
     let asked = request().query_opt("in_sync", in_sync.then_some(true));
     match client.ask(&asked).await {
         // Earlier releases do not support `in_sync`.

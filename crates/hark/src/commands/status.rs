@@ -136,10 +136,10 @@ fn health(status: &StatusAnswer) -> String {
             _ => format!("{text}; {away}"),
         };
     }
-    match ill(status).join("; ") {
-        ill if ill.is_empty() => text,
-        ill if text == "ok" => format!("ok, but {ill}"),
-        ill => format!("{text}; {ill}"),
+    match storage_failures(status).join("; ") {
+        storage_failures if storage_failures.is_empty() => text,
+        storage_failures if text == "ok" => format!("ok, but {storage_failures}"),
+        storage_failures => format!("{text}; {storage_failures}"),
     }
 }
 
@@ -157,16 +157,16 @@ fn disk(status: &StatusAnswer) -> String {
 }
 
 /// Describes the other nodes whose storage rejects writes.
-fn ill(status: &StatusAnswer) -> Vec<String> {
+fn storage_failures(status: &StatusAnswer) -> Vec<String> {
     let nodes = status.cluster.nodes.iter();
     let others = nodes.filter(|node| node.id != status.cluster.id);
     let label = |id| node_label(&status.cluster, id);
-    let ill = others.filter_map(|node| match node.health.as_deref() {
+    let storage_failures = others.filter_map(|node| match node.health.as_deref() {
         Some("disk_full") => Some(format!("the disk of node {} is full", label(node.id))),
         Some("stopped") => Some(format!("the store of node {} has stopped", label(node.id))),
         _ => None,
     });
-    ill.collect()
+    storage_failures.collect()
 }
 
 /// Explains unavailable partitions by naming the nodes that are down.
@@ -206,11 +206,13 @@ fn subscriptions(status: &StatusAnswer) -> String {
 fn copies(status: &StatusAnswer) -> String {
     let away = status.partitions_unavailable;
     match status.partitions_lacking {
-        0 if away > 0 => format!("{} without one that is up", counted(away, "partition")),
+        0 if away > 0 => format!("{} without a live replica", counted(away, "partition")),
         0 if !status.cluster.has_majority => "not known without a majority".to_owned(),
         0 => "all in sync".to_owned(),
-        1 => "1 partition lacks some; see `hark topic describe TOPIC`".to_owned(),
-        lacking => format!("{lacking} partitions lack some; see `hark topic describe TOPIC`"),
+        1 => "1 partition is under-replicated; see `hark topic describe TOPIC`".to_owned(),
+        lacking => {
+            format!("{lacking} partitions are under-replicated; see `hark topic describe TOPIC`")
+        }
     }
 }
 

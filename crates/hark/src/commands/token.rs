@@ -57,7 +57,7 @@ pub(crate) async fn run(command: TokenCommand, mut context: Context) -> Outcome 
         TokenCommand::Add(args) => add(args, &mut context).await,
         TokenCommand::List(of) => list(of.owner.as_deref(), &mut context).await,
         TokenCommand::Revoke(TokenArgs { name, of }) => {
-            let user = of.or_own(&context).await?;
+            let user = of.or_current_user(&context).await?;
             let request =
                 Request::delete(&["admin", "users", &user, "tokens"]).query("name", &name);
             let answer: DeletedAnswer = call(&context, &request).await?;
@@ -70,7 +70,7 @@ pub(crate) async fn run(command: TokenCommand, mut context: Context) -> Outcome 
 }
 
 async fn add(AddArgs { token, expires }: AddArgs, context: &mut Context) -> Outcome {
-    let user = token.of.or_own(context).await?;
+    let user = token.of.or_current_user(context).await?;
     let request = Request::post(&["admin", "users", &user, "tokens"]).secret();
     let request = request.json(&CreateTokenRequest {
         name: token.name,
@@ -113,9 +113,9 @@ async fn list(owner: Option<&str>, context: &mut Context) -> Outcome {
 }
 
 impl OwnerArgs {
-    async fn or_own(self, context: &Context) -> Outcome<String> {
+    async fn or_current_user(self, context: &Context) -> Outcome<String> {
         let nobody =
-            || Failure::usage("no user is logged in; say whose token it is with --for USER");
+            || Failure::usage("no user is logged in; name the token's owner with --for USER");
         match self.owner {
             Some(name) => Ok(name),
             None => whoami(context).await?.user.ok_or_else(nobody),
@@ -134,7 +134,7 @@ fn lifetime(text: &str) -> Result<Lifetime, String> {
     let Span(time) = text.parse().map_err(|why| format!("{why}; or 'never'"))?;
     match u64::try_from(time.as_millis()).unwrap_or(u64::MAX) {
         0 => Err(
-            "a token that expires at once is of no use; write 'never' for one without end"
+            "the lifetime must be greater than zero; write 'never' for a token that does not expire"
                 .to_owned(),
         ),
         millis => Ok(Lifetime(Some(millis))),

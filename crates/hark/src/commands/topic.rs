@@ -235,7 +235,10 @@ async fn list(context: &mut Context) -> Outcome {
     let incomplete = answer.topics.iter().filter(|it| !it.unavailable.is_empty());
     for topic in incomplete.take(NOTES_MAX) {
         let missing = unavailable::named(&topic.unavailable);
-        note(&format!("hark: {} has more in {missing}", topic.name));
+        note(&format!(
+            "hark: the totals of {} exclude {missing}",
+            topic.name
+        ));
     }
     Ok(())
 }
@@ -274,9 +277,7 @@ async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
     context.out.flush()?;
     if !topic.unavailable.is_empty() {
         let silent = unavailable::named(&topic.unavailable);
-        note(&format!(
-            "hark: what is marked with ? is not known of {silent}"
-        ));
+        note(&format!("hark: values marked ? are unknown for {silent}"));
     }
     Ok(())
 }
@@ -390,7 +391,7 @@ fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
     }
     Err(Failure::new(
         Exit::Refused,
-        "that is another name; nothing was deleted",
+        "the name does not match; nothing was deleted",
     ))
 }
 
@@ -409,7 +410,7 @@ mod tests {
     use crate::cli::printed::assert_works;
 
     #[test]
-    fn any_topic_can_be_deleted_as_it_is_told() {
+    fn the_suggested_delete_command_works_for_any_name() {
         for name in ["precious", "-x", "--yes"] {
             assert_works(&format!("hark {}", delete_command(name)));
         }

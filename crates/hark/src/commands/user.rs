@@ -147,7 +147,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     if !answer.admin {
         let rule = advice::arguments(&[&answer.name, "read", "TOPIC"], "");
         note(&format!(
-            "hark: it may do what rules allow, as after `hark acl allow {rule}`"
+            "hark: the user may do only what rules allow, as after `hark acl allow {rule}`"
         ));
     }
     Ok(())
@@ -197,7 +197,7 @@ async fn set_admin(name: &str, is_admin: bool, context: &mut Context) -> Outcome
     let now = if is_admin {
         "is an administrator"
     } else {
-        "is no administrator"
+        "is not an administrator"
     };
     change(name, &changes, now, context).await
 }

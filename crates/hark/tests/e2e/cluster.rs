@@ -2,20 +2,20 @@
 
 mod compaction;
 mod controller;
-mod copies;
-mod damage;
+mod corruption;
+mod crashes;
+mod csrf;
 mod forming;
 mod gossip;
 mod identity;
-mod lines;
-mod pages;
+mod no_majority;
 mod partition;
 mod provisional;
 mod recover;
+mod replication;
 mod rolling;
 mod sharded;
 mod switching;
-mod waiting;
 
 use std::process::Output;
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn hark_on(servers: &str, arguments: &[&str]) -> Output {
 }
 
 /// Runs a `hark` command that must succeed, and returns its stdout.
-fn hark_done(servers: &str, arguments: &[&str]) -> String {
+fn hark_ok(servers: &str, arguments: &[&str]) -> String {
     let output = hark_on(servers, arguments);
     let complaints = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {complaints}");
@@ -43,7 +43,7 @@ fn hark_done(servers: &str, arguments: &[&str]) -> String {
 }
 
 /// Creates a topic, retrying until the cluster accepts it.
-async fn make_topic(member: &Node, name: &str, partitions: u32) {
+async fn create_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}");
     crate::until("a topic is made", DEADLINE, async || {
         member.post(&target, None).await.is_ok() || has_topic(member, name).await
@@ -52,7 +52,7 @@ async fn make_topic(member: &Node, name: &str, partitions: u32) {
 }
 
 /// Creates a topic with replication factor 1.
-async fn make_single_topic(member: &Node, name: &str, partitions: u32) {
+async fn create_unreplicated_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}&rf=1");
     member.post(&target, None).await.unwrap();
 }

@@ -40,7 +40,7 @@ async fn ten_thousand_slow_clients() {
 /// With a low file limit, the node rejects new connections before the store runs out of descriptors. A connected client
 /// can still write and read more topics than the limit has files.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_leave_the_store_its_files() {
+async fn connections_do_not_exhaust_the_file_descriptors_of_the_store() {
     const FILES: u32 = 96;
     let (_dir, mut node) = crate::fixtures::single(&[], Some(&format!("ulimit -n {FILES}")))
         .await

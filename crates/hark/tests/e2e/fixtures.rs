@@ -13,5 +13,5 @@ pub(crate) use harness::{Node, Process, Signal};
 pub(crate) use memory::MemoryGroup;
 pub(crate) use net::Net;
 pub(crate) use port::free_port;
-pub(crate) use subscriber::{Seen, by_group, by_sse};
+pub(crate) use subscriber::{ReceivedRecords, by_group, by_sse};
 pub(crate) use text::{Line, dependency_sources};

@@ -10,39 +10,39 @@ use test_support::{FileSystem, fill_disk, on_small_disk};
 use crate::fixtures::{Cluster, Node};
 use crate::until;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const KEPT: usize = 100;
 
 #[test]
 fn on_ext4() {
-    tell(FileSystem::Ext4, "log", "full_disk::on_ext4");
+    check_full_disk(FileSystem::Ext4, "log", "full_disk::on_ext4");
 }
 
 #[test]
 fn on_xfs() {
-    tell(FileSystem::Xfs, "log", "full_disk::on_xfs");
+    check_full_disk(FileSystem::Xfs, "log", "full_disk::on_xfs");
 }
 
 #[test]
 fn on_btrfs() {
-    tell(FileSystem::Btrfs, "log", "full_disk::on_btrfs");
+    check_full_disk(FileSystem::Btrfs, "log", "full_disk::on_btrfs");
 }
 
 #[test]
 fn on_tmpfs() {
-    tell(FileSystem::Tmpfs, "log", "full_disk::on_tmpfs");
+    check_full_disk(FileSystem::Tmpfs, "log", "full_disk::on_tmpfs");
 }
 
 #[test]
 fn with_sqlite_on_btrfs() {
-    tell(
+    check_full_disk(
         FileSystem::Btrfs,
         "sqlite",
         "full_disk::with_sqlite_on_btrfs",
     );
 }
 
-fn tell(file_system: FileSystem, store: &str, test: &str) {
+fn check_full_disk(file_system: FileSystem, store: &str, test: &str) {
     on_small_disk(file_system, test, |root| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().unwrap();
@@ -60,13 +60,13 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     node.options(["--store", store]);
     node.up().await.unwrap();
     for _ in 0..KEPT {
-        say(&node, "kept", "x").await.unwrap();
+        publish(&node, "kept", "x").await.unwrap();
     }
     let large = "x".repeat(900_000);
-    while say(&node, "large", &large).await.is_ok() {}
+    while publish(&node, "large", &large).await.is_ok() {}
     fill_disk(&root.join("other"));
-    until("small records are refused", PATIENCE, async || {
-        let refused = say(&node, "large", "x").await;
+    until("small records are refused", TIMEOUT, async || {
+        let refused = publish(&node, "large", "x").await;
         refused.is_err_and(|error| error.to_string().contains("disk_full"))
     })
     .await;
@@ -84,8 +84,8 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     assert_eq!(count(&node, "kept").await, KEPT);
     let deleted = node.ask(Method::DELETE, "/admin/topics/large", None).await;
     deleted.unwrap();
-    until("records are taken again", PATIENCE, async || {
-        say(&node, "kept", "x").await.is_ok()
+    until("records are taken again", TIMEOUT, async || {
+        publish(&node, "kept", "x").await.is_ok()
     })
     .await;
     assert_eq!(count(&node, "kept").await, KEPT + 1);
@@ -106,7 +106,7 @@ async fn in_a_cluster(root: &Path) {
         let node = cluster.any().unwrap();
         node.post("/admin/topics", Some(topic)).await.unwrap();
     }
-    until("the third node knows all topics", PATIENCE, async || {
+    until("the third node knows all topics", TIMEOUT, async || {
         let topics = third.get("/admin/topics").await.unwrap();
         topics["topics"].as_array().map(Vec::len) >= Some(50)
     })
@@ -114,7 +114,7 @@ async fn in_a_cluster(root: &Path) {
     third.stop().await.unwrap();
 }
 
-async fn say(node: &Node, topic: &str, message: &str) -> anyhow::Result<Value> {
+async fn publish(node: &Node, topic: &str, message: &str) -> anyhow::Result<Value> {
     let record = json!({"topic": topic, "message": message});
     Ok(node.post("/publish", Some(record)).await?)
 }

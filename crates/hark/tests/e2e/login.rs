@@ -34,7 +34,7 @@ async fn publish(node: &crate::fixtures::Node, login: Option<(&str, &str)>) -> u
 }
 
 #[tokio::test]
-async fn the_first_user_closes_the_door_and_the_machine_can_always_get_in() {
+async fn the_first_user_enables_logins_and_the_admin_token_always_works() {
     let mut it = Secured::start(&[]).await;
     assert_eq!(publish(&it.node, None).await, 200);
     assert_eq!(publish(&it.node, Some(("of a", "proxy"))).await, 200);
@@ -80,7 +80,7 @@ async fn the_first_user_closes_the_door_and_the_machine_can_always_get_in() {
 }
 
 #[tokio::test]
-async fn a_node_can_be_closed_from_its_first_start() {
+async fn a_node_can_require_logins_from_its_first_start() {
     let it = Secured::start(&["--require-login"]).await;
     it.admin("acl allow anonymous write t").ok();
     assert_eq!(publish(&it.node, None).await, 401);
@@ -272,7 +272,7 @@ async fn a_change_of_a_user_outlasts_a_crash() {
 }
 
 #[tokio::test]
-async fn the_nearest_login_counts_and_no_mistake_shows_a_secret() {
+async fn logins_follow_their_precedence_and_errors_show_no_secret() {
     let it = Secured::start(&[]).await;
     for name in ["alice", "bob"] {
         it.add_user(name, "read t");

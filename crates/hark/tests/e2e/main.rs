@@ -9,13 +9,13 @@
 
 mod cluster;
 mod connections;
+mod crash_recovery;
 mod deploy;
 mod examples;
 mod fixtures;
 mod full_disk;
 mod grpc;
 mod login;
-mod main_job;
 mod memory;
 mod proxy;
 

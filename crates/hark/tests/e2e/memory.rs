@@ -30,7 +30,7 @@ const WEBSOCKET: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websoc
 /// Slow readers, writers and WebSockets, large listings and compression bombs: without budgets, each kind alone would
 /// exhaust the memory. The node must survive, and must not delay a light client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_that_takes_memory_at_once() {
+async fn a_node_survives_all_memory_heavy_clients_at_once() {
     let (_group, _dir, mut node) = small_node().await;
     prepare(&node).await;
     let mut slow = Vec::new();

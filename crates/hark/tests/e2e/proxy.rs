@@ -7,7 +7,7 @@ mod clients;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use self::clients::{Front, Transport};
+use self::clients::{ProxyClient, Transport};
 use crate::fixtures::{Process, free_port};
 use crate::login::{DEADLINE, PASSWORD, Run, Secured};
 use crate::until;
@@ -37,7 +37,7 @@ async fn check(proxy: Proxy) {
     let mut it = Secured::start(&["--trusted-proxy", "127.0.0.1"]).await;
     it.add_user("app", "all * --group *");
     it.admin("topic create t").ok();
-    let front = Front::new(loopback(), it.path("pki/ca.crt"));
+    let front = ProxyClient::new(loopback(), it.path("pki/ca.crt"));
     let _proxy = proxy.start(&it, front.address);
     until("the proxy forwards", DEADLINE, async || {
         front.get("/readyz").await == Some(200)
@@ -51,7 +51,7 @@ async fn check(proxy: Proxy) {
     assert!(!log.contains("from=earliest"), "a query may hold a token");
 }
 
-async fn clients_have_their_own_address(it: &Secured, front: &Front) {
+async fn clients_have_their_own_address(it: &Secured, front: &ProxyClient) {
     for (host, transport) in (11..).zip(Transport::ALL) {
         let intruder = front.intruder([127, 0, 0, host].into());
         let logged = format!("login failed client=127.0.0.{host} ");
@@ -65,7 +65,7 @@ async fn clients_have_their_own_address(it: &Secured, front: &Front) {
     assert!(!it.all_files().contains(clients::FORGED_ADDRESS));
 }
 
-async fn large_requests_pass(front: &Front) {
+async fn large_requests_pass(front: &ProxyClient) {
     let query = "x".repeat(model::limits::CURSOR_IN_HEAD_BYTES_MAX);
     let path = format!("/topics/t/stream?cursor={query}");
     let refusal = front.request(reqwest::Method::GET, &path).send().await;
@@ -76,7 +76,7 @@ async fn large_requests_pass(front: &Front) {
     assert_eq!(publish.body(lines).send().await.unwrap().status(), 200);
 }
 
-async fn readers_and_publishers_outlast_a_restart(it: &mut Secured, front: &Front) {
+async fn readers_and_publishers_outlast_a_restart(it: &mut Secured, front: &ProxyClient) {
     let hark = |it: &Secured, words: &str| -> Run {
         let run = it.hark(words).login("app", PASSWORD);
         run.env("HARK_SERVER", &front.url())

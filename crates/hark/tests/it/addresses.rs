@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 use test_support::eventually;
 
-use crate::support::{Node, PATIENCE, Running, hark, node, run};
+use crate::support::{Node, Running, TIMEOUT, hark, node, run};
 
 #[derive(Debug, Clone, Copy)]
 enum Source {
@@ -52,7 +52,7 @@ fn every_address_may_have_a_host_name() {
             Source::Options => discovery.args(["--listen", "localhost:0"]),
             _ => discovery.env("HARK_DISCOVERY_LISTEN", "localhost:0"),
         });
-        eventually("it listens", PATIENCE, || !discovery.lines().is_empty());
+        eventually("it listens", TIMEOUT, || !discovery.lines().is_empty());
         let listening: Value = serde_json::from_str(&discovery.lines()[0]).unwrap();
         let url = format!("http://{}", named(&listening["address"]));
 

@@ -38,7 +38,7 @@ fn measured(args: &[&str]) -> Vec<(String, f64)> {
 
 /// Honouring `HARK_SERVER` would fill a topic on a node that is in real use.
 #[test]
-fn a_server_named_for_all_commands_is_left_alone() {
+fn a_server_from_the_environment_is_ignored() {
     let directory = tempfile::tempdir().unwrap();
     let mut command = hark(&["bench", "http", "--bytes", "1MB", "--limits-for", "20ms"]);
     command.env("HARK_SERVER", nobody());
@@ -49,7 +49,7 @@ fn a_server_named_for_all_commands_is_left_alone() {
 }
 
 #[test]
-fn nothing_is_not_measured() {
+fn empty_workloads_are_rejected() {
     let cases: [&[&str]; 6] = [
         &["produce", "--partitions", "0"],
         &["produce", "--bytes", "0"],

@@ -43,7 +43,7 @@ fn the_help_is_as_documented() {
 }
 
 #[test]
-fn alone_it_prints_the_help() {
+fn no_subcommand_prints_the_help() {
     let answer = run(&mut hark(&[]));
     assert_eq!((answer.code, answer.stderr.as_str()), (Some(0), ""));
     answer.prints("Usage: hark");
@@ -77,13 +77,13 @@ fn a_wrong_command_line_ends_with_2() {
 }
 
 #[test]
-fn an_address_that_cannot_be_read_is_answered_with_one_that_can() {
+fn an_invalid_address_gets_a_valid_example() {
     let answer = run(&mut hark(&["serve", "--http", "7070"]));
     answer.warns("127.0.0.1:7070");
 }
 
 #[test]
-fn a_switch_is_turned_on_in_the_environment_as_people_do() {
+fn boolean_variables_accept_the_usual_spellings() {
     let server = nobody();
     for (value, code) in [("1", 3), ("true", 3), ("no", 3), ("perhaps", 2)] {
         let mut command = hark(&["sub", "t", "--server", &server]);

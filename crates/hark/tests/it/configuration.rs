@@ -69,7 +69,7 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
 
 /// Docker Compose and systemd pass undefined values as empty variables.
 #[test]
-fn an_empty_variable_is_like_none() {
+fn an_empty_variable_counts_as_unset() {
     let mut command = hark(&["--server", &nobody(), "pub", "t", "m"]);
     for name in [
         "CONFIG",
@@ -228,7 +228,7 @@ fn saved(text: &str) -> [Vec<u8>; 3] {
 }
 
 #[test]
-fn files_that_people_write_are_read_as_they_save_them() {
+fn files_in_windows_encodings_are_accepted() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
     let (config, keys, peers) = (path("hark.toml"), path("keys"), path("peers.json"));

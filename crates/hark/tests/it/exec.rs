@@ -71,7 +71,7 @@ fn an_empty_command_is_refused() {
 }
 
 #[test]
-fn what_keeps_failing_is_set_aside_or_ends_the_command() {
+fn a_failing_message_goes_to_the_failed_topic_or_stops_the_consumer() {
     let (directory, node) = node();
     publish(
         &node,

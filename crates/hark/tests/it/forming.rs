@@ -12,7 +12,7 @@ use test_support::eventually;
 
 use crate::support::{Node, Process, hark, next_line, run};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns addresses that are free for both TCP and UDP.
 pub(crate) fn free(count: usize) -> Vec<SocketAddr> {
@@ -144,7 +144,7 @@ fn a_cluster_that_starts_again_at_other_addresses_finds_itself() {
 
 /// Both nodes move. The learner knows only the voter's old address, so the voter must contact it.
 #[test]
-fn a_voter_finds_who_waits_for_it() {
+fn a_moved_voter_finds_its_moved_learner() {
     let directory = tempfile::tempdir().unwrap();
     let addresses = free(4);
     let start = |n: usize, at: SocketAddr, peer: SocketAddr| {
@@ -225,7 +225,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_node_says_for_whom_it_waits_and_founds_when_told_to() {
+fn a_node_names_its_missing_peers_and_bootstraps_on_request() {
     let directory = tempfile::tempdir().unwrap();
     let addresses: Vec<String> = free(3).iter().map(ToString::to_string).collect();
     let [silent, own, other] = &addresses[..] else {
@@ -283,7 +283,7 @@ fn a_discovery_service_brings_nodes_together_and_forgets_nothing() {
     assert_eq!(ids, [0, 1, 2]);
     check_one_system(&nodes);
     let known = || -> Value { serde_json::from_slice(&fs::read(&map).unwrap()).unwrap() };
-    eventually("all have registered with their ids", PATIENCE, || {
+    eventually("all have registered with their ids", TIMEOUT, || {
         let map = known();
         let brokers = map["brokers"].as_array().unwrap();
         brokers.len() == 3 && brokers.iter().all(|broker| broker["id"].is_u64())

@@ -20,7 +20,7 @@ use test_support::eventually;
 use crate::forming::{discovery, free};
 use crate::support::{Node, Process, hark, next_line, run};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct NoCalls;
 
@@ -32,7 +32,7 @@ impl Exchange for NoCalls {
 
 /// Impersonates a later incarnation of node 0 in gossip to nodes 0 and 1. Anyone with the cluster key can do this,
 /// including a removed node.
-fn lie(cluster: &str, to: [&Node; 2]) -> Gossip {
+fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_nonblocking(true).unwrap();
     let options = GossipOptions {
@@ -62,7 +62,7 @@ fn lie(cluster: &str, to: [&Node; 2]) -> Gossip {
 }
 
 #[test]
-fn gossip_of_a_later_start_stops_no_node() {
+fn gossip_of_a_later_incarnation_stops_no_node() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("d0");
     let first = Node::start(&data, &["--id", "0", "--peer-address", "127.0.0.1:0"]);
@@ -78,16 +78,16 @@ fn gossip_of_a_later_start_stops_no_node() {
     let second = Node::start(&directory.path().join("d1"), &options);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _inside = runtime.enter();
-    let _liar = lie(first.banner["cluster"].as_str().unwrap(), [&first, &second]);
+    let _liar = forge_gossip(first.banner["cluster"].as_str().unwrap(), [&first, &second]);
     let log = fs::read_dir(data.join("logs")).unwrap().next().unwrap();
     let log = log.unwrap().path();
-    eventually("the node has heard it", PATIENCE, || {
+    eventually("the node has heard it", TIMEOUT, || {
         let said = fs::read_to_string(&log).unwrap();
         said.contains("gossip says that another process was registered as this node")
     });
     first.ok(&["topic", "create", "t", "--partitions", "2"]);
     first.ok(&["pub", "t", "still here"]);
-    eventually("the other node sees it", PATIENCE, || {
+    eventually("the other node sees it", TIMEOUT, || {
         let status = second.json(&["status"]);
         let nodes = status["nodes"].as_array().unwrap();
         nodes.iter().all(|node| node["liveness"] == "alive")
@@ -95,7 +95,7 @@ fn gossip_of_a_later_start_stops_no_node() {
 }
 
 /// Starts a node, and returns it with the first line of its stderr.
-fn first_words(data: &Path, options: &[&str]) -> (Process, String) {
+fn first_stderr_line(data: &Path, options: &[&str]) -> (Process, String) {
     let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
     command.args(options).arg("--data").arg(data);
     let mut child = Process(
@@ -134,7 +134,7 @@ fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
         (&options[..6], "all nodes the same 'cluster.key')\n"),
         (&options[..], "founds no cluster while a peer refuses"),
     ] {
-        let (_child, said) = first_words(&directory.path().join("d1"), options);
+        let (_child, said) = first_stderr_line(&directory.path().join("d1"), options);
         assert!(said.contains("the cluster keys differ"), "{said}");
         assert!(said.contains(advice), "{said}");
     }
@@ -149,7 +149,7 @@ fn a_discovery_service_that_lost_its_map_leads_to_the_cluster_all_the_same() {
     let options = ["--discovery", &url, "--peer-address", "127.0.0.1:0"];
     let first = Node::start(&directory.path().join("d0"), &options);
     assert_eq!(first.banner["entry"], "founded");
-    eventually("it is known as a member", PATIENCE, || {
+    eventually("it is known as a member", TIMEOUT, || {
         fs::read_to_string(&map).unwrap().contains("\"id\": 0")
     });
     drop(service);
@@ -161,7 +161,7 @@ fn a_discovery_service_that_lost_its_map_leads_to_the_cluster_all_the_same() {
 }
 
 #[test]
-fn a_data_directory_is_closed_to_others_or_they_are_named() {
+fn a_data_directory_is_private_or_causes_a_warning() {
     let directory = tempfile::tempdir().unwrap();
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let data = directory.path().join("data");
@@ -172,7 +172,7 @@ fn a_data_directory_is_closed_to_others_or_they_are_named() {
     assert_eq!(mode(&data.join("control.db")), 0o600);
     // The operator may have opened the directory on purpose, so the node only warns.
     fs::set_permissions(&data, Permissions::from_mode(0o755)).unwrap();
-    let (_child, said) = first_words(&data, &[]);
+    let (_child, said) = first_stderr_line(&data, &[]);
     assert!(said.contains("(mode 0755): run chmod 700"), "{said}");
     assert_eq!(mode(&data), 0o755);
 

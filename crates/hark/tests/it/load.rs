@@ -7,8 +7,8 @@ use std::process::Command;
 use serde_json::Value;
 use test_support::eventually;
 
-use crate::several::cluster;
-use crate::support::{Node, PATIENCE, finish, nobody, node, piped, run, signal};
+use crate::cluster_commands::cluster;
+use crate::support::{Node, TIMEOUT, finish, nobody, node, piped, run, signal};
 
 fn command(node: &Node, dir: &Path, words: &str) -> Command {
     let mut command = node.hark(&Vec::from_iter(words.split_whitespace()));
@@ -29,7 +29,7 @@ fn column(report: &Value, table: &str, field: &str) -> Vec<Value> {
 
 fn until_logged(log: &Path, event: &str) {
     let has = || fs::read_to_string(log).is_ok_and(|text| text.contains(event));
-    eventually(event, PATIENCE, has);
+    eventually(event, TIMEOUT, has);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn the_rate_and_the_duration_limit_a_run() {
 }
 
 #[test]
-fn logs_of_several_processes_are_held_against_each_other() {
+fn logs_of_several_processes_are_compared() {
     let (dir, node) = node();
     let dir = dir.path();
     let receiver = piped(&mut command(&node, dir, "load t -s 0 -n 300 --log live"));
@@ -158,7 +158,7 @@ fn the_log_of_verify_has_the_figures_of_its_report() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_overwrites_nothing() {
+fn invalid_arguments_are_rejected_and_overwrite_nothing() {
     let (dir, node) = node();
     let dir = dir.path();
     report(&node, dir, "load -n 1 --log log", 0);

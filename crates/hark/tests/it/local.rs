@@ -45,7 +45,7 @@ pub(crate) fn free_base(nodes: u16) -> u16 {
 }
 
 #[test]
-fn a_cluster_that_has_formed_bears_the_loss_of_its_first_node() {
+fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     let directory = tempfile::tempdir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);

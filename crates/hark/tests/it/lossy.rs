@@ -8,7 +8,7 @@ use std::thread;
 
 /// Forwards connections to a node, and closes the connection instead of forwarding every `period`th response.
 #[derive(Debug)]
-pub(crate) struct LossyWay {
+pub(crate) struct LossyProxy {
     pub(crate) url: String,
     state: Arc<State>,
 }
@@ -20,7 +20,7 @@ struct State {
     answers: AtomicU64,
 }
 
-impl LossyWay {
+impl LossyProxy {
     pub(crate) fn to(node: &str, period: u64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::several::{cluster, until_formed};
-use crate::support::{Node, PATIENCE, run};
+use crate::cluster_commands::{cluster, until_formed};
+use crate::support::{Node, TIMEOUT, run};
 
 /// Starts three voters with a six-partition topic `t`, kills two, and returns the survivor once it has noticed.
 fn survivor() -> (TempDir, Node) {
     let (directory, mut nodes) = cluster();
     until_formed(&nodes);
-    eventually("it has run for a while", PATIENCE, || {
+    eventually("it has run for a while", TIMEOUT, || {
         nodes[0].json(&["status"])["uptime_ms"].as_u64() > Some(4_000)
     });
     // With one replica each, the survivor's partitions stay writable.
@@ -23,7 +23,7 @@ fn survivor() -> (TempDir, Node) {
     for dead in &nodes {
         dead.signal("KILL");
     }
-    eventually("it sees that no majority answers", PATIENCE, || {
+    eventually("it sees that no majority answers", TIMEOUT, || {
         run(&mut survivor.hark(&["status"])).code == Some(8)
     });
     (directory, survivor)
@@ -61,7 +61,7 @@ fn a_node_without_a_majority_says_so_and_what_to_do() {
 }
 
 #[test]
-fn what_such_a_node_holds_can_still_be_published_to_exactly_once() {
+fn partitions_led_by_the_survivor_still_accept_publishes() {
     let (_directory, node) = survivor();
     let topic = node.json(&["topic", "describe", "t"]);
     let partitions = topic["partitions"].as_array().unwrap();

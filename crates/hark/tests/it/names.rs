@@ -4,7 +4,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::support::{Node, PATIENCE, lines, node, run, run_with_input};
+use crate::support::{Node, TIMEOUT, lines, node, run, run_with_input};
 
 /// Starts the nodes A, B and C, with the ids 0 to 2.
 fn cluster() -> (TempDir, Vec<Node>) {
@@ -25,7 +25,7 @@ fn cluster() -> (TempDir, Vec<Node>) {
         nodes.push(Node::start(&directory.path().join(name), &options));
     }
     for node in &nodes {
-        eventually("all names are known", PATIENCE, || {
+        eventually("all names are known", TIMEOUT, || {
             let cluster = node.json(&["node", "list"]);
             [0, 1, 2].map(|id| cluster["nodes"][id]["name"].clone()) == ["A", "B", "C"]
         });
@@ -54,7 +54,7 @@ fn names_are_listed_and_accepted() {
     );
     b.ok(&["subscribe", "chat"]);
     b.ok(&["subscribe", "chat", "--node", "c"]);
-    eventually("the subscriptions are listed", PATIENCE, || {
+    eventually("the subscriptions are listed", TIMEOUT, || {
         a.ok(&["subscribers"]) == "chat: [B, C]\nnews: [B]\n"
     });
     assert_eq!(
@@ -64,7 +64,7 @@ fn names_are_listed_and_accepted() {
     a.ok(&["unsubscribe", "chat", "--node", "B"]);
     assert_eq!(a.json(&["subscribers"])["topics"][0]["names"], json!(["C"]));
 
-    eventually("the topic list shows the replicas", PATIENCE, || {
+    eventually("the topic list shows the replicas", TIMEOUT, || {
         row(&a.ok(&["topic", "list"]), "chat").ends_with(&["A,B,C".into(), "-".into()])
     });
     let leader = row(&a.ok(&["topic", "describe", "chat"]), "0").remove(1);
@@ -105,7 +105,7 @@ fn names_are_listed_and_accepted() {
     c.signal("KILL");
     eventually(
         "the description names the node that is down",
-        PATIENCE,
+        TIMEOUT,
         || {
             a.ok(&["topic", "describe", "chat"])
                 .contains("node 2 (C) is down")

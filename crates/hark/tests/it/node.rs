@@ -9,7 +9,7 @@ use test_support::eventually;
 
 use crate::support::{Node, Process, hark, nobody, node, run, signal};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn the_banner_says_where_it_is_and_what_to_type() {
@@ -66,14 +66,14 @@ fn a_node_starts_before_its_own_name_is_known() {
     assert!(node.banner["peer"].as_str().unwrap().starts_with(&name));
     node.ok(&["pub", "t", "m"]);
     let log = data.path().join("logs/node.log");
-    eventually("it is told", PATIENCE, || {
+    eventually("it is told", TIMEOUT, || {
         let log = fs::read_to_string(&log).unwrap();
         log.contains("cannot be looked up here")
     });
 }
 
 #[test]
-fn a_signal_ends_it_in_order_and_nothing_is_lost() {
+fn a_signal_stops_the_node_gracefully_and_nothing_is_lost() {
     let (data, first) = node();
     first.ok(&["pub", "t", "kept"]);
     for signal in ["TERM", "INT"] {
@@ -92,7 +92,7 @@ fn a_signal_ends_it_in_order_and_nothing_is_lost() {
 
 /// Startup hangs here, because the `ENGINE` file is a FIFO without a writer.
 #[test]
-fn a_signal_ends_a_start_that_is_not_done() {
+fn a_signal_aborts_a_hanging_startup() {
     let data = tempfile::tempdir().unwrap();
     let made = std::process::Command::new("mkfifo")
         .arg(data.path().join("ENGINE"))
@@ -105,14 +105,14 @@ fn a_signal_ends_a_start_that_is_not_done() {
         .arg(data.path())
         .stderr(std::process::Stdio::null());
     let mut child = Process(command.spawn().unwrap());
-    eventually("it starts", PATIENCE, || {
+    eventually("it starts", TIMEOUT, || {
         data.path().join("control.db").exists()
     });
     let early = std::net::TcpStream::connect(&address);
     assert!(early.is_err(), "a client is not left waiting");
     signal(&child.0, "TERM");
     let mut ended = None;
-    eventually("it ends", PATIENCE, || {
+    eventually("it ends", TIMEOUT, || {
         ended = child.0.try_wait().unwrap();
         ended.is_some()
     });

@@ -9,9 +9,9 @@ use std::process::{Child, ChildStdin};
 use serde_json::Value;
 use test_support::eventually;
 
-use crate::lossy::LossyWay;
+use crate::lossy::LossyProxy;
 use crate::support::{
-    Node, PATIENCE, finish, lines, next_line, node, piped, run, run_with_input, signal,
+    Node, TIMEOUT, finish, lines, next_line, node, piped, run, run_with_input, signal,
     until_acknowledged,
 };
 
@@ -72,7 +72,7 @@ fn publisher_and_followers_survive_a_killed_node() {
     let alone = node.begin(&follow);
     let member = node.begin(&[&follow[..], &["--group", "g", "--consumer", "c"]].concat());
     // Wait for both to connect: a command that has never reached a server gives up quickly.
-    eventually("both followers are there", PATIENCE, || {
+    eventually("both followers are there", TIMEOUT, || {
         node.json(&["status"])["counters"]["polls_waiting"] == 2
     });
     let (publisher, mut input) = start_publisher(&node, "t", &acks);
@@ -96,7 +96,7 @@ fn publisher_and_followers_survive_a_killed_node() {
 
 /// An explicit `--retry-for` also covers a node that is down when the command starts.
 #[test]
-fn a_node_that_is_away_at_the_start_is_waited_for_if_asked() {
+fn retry_for_waits_for_a_node_that_is_down_at_the_start() {
     let (data, node) = node();
     node.ok(&["topic", "create", "t"]);
     let address = node.banner["address"].as_str().unwrap().to_owned();
@@ -107,7 +107,7 @@ fn a_node_that_is_away_at_the_start_is_waited_for_if_asked() {
     };
     node.signal("STOP");
     node.signal("KILL");
-    eventually("it is gone", PATIENCE, || {
+    eventually("it is gone", TIMEOUT, || {
         TcpStream::connect(&address).is_err()
     });
     let follow = ["sub", "t", "--from", "earliest", "-n", "1"];
@@ -128,7 +128,7 @@ fn a_node_that_is_away_at_the_start_is_waited_for_if_asked() {
 
 /// Batches are in flight at every kill, so some of their responses are lost.
 #[test]
-fn lines_under_way_at_a_kill_are_there_once() {
+fn lines_in_flight_at_a_kill_are_stored_once() {
     const PIECES: usize = 40;
     let (data, mut node) = node();
     node.ok(&["topic", "create", "t"]);
@@ -154,35 +154,35 @@ fn lines_under_way_at_a_kill_are_there_once() {
 }
 
 #[test]
-fn lines_whose_answers_are_lost_are_there_once() {
+fn lines_whose_responses_are_lost_are_stored_once() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--partitions", "4"]);
-    let way = LossyWay::to(node.banner["address"].as_str().unwrap(), 3);
+    let proxy = LossyProxy::to(node.banner["address"].as_str().unwrap(), 3);
     let (text, expected) = keyed(20_000);
     let mut publish = node.hark(&["pub", "t", "--key-separator", ":"]);
-    let answer = run_with_input(publish.env("HARK_SERVER", &way.url), &text).exits(0);
+    let answer = run_with_input(publish.env("HARK_SERVER", &proxy.url), &text).exits(0);
     assert!(
         answer.stdout.starts_with("published 20000 lines"),
         "{answer:?}"
     );
     answer.warns("trying again");
     answer.prints("sent again");
-    assert!(way.lost() > 0);
+    assert!(proxy.lost() > 0);
     assert_eq!(by_key(&node, "t", 20_000), expected);
 }
 
 #[test]
-fn a_message_whose_answer_is_lost_is_there_once() {
+fn a_message_whose_response_is_lost_is_stored_once() {
     let (_data, node) = node();
     // The first two responses are the producer id and the node list. The third, the receipt, is lost.
-    let way = LossyWay::to(node.banner["address"].as_str().unwrap(), 3);
-    let answer = run(node.hark(&["pub", "t", "m"]).env("HARK_SERVER", &way.url));
+    let proxy = LossyProxy::to(node.banner["address"].as_str().unwrap(), 3);
+    let answer = run(node.hark(&["pub", "t", "m"]).env("HARK_SERVER", &proxy.url));
     assert_eq!(
         (answer.code, answer.stdout.as_str()),
         (Some(0), "published to t, partition 0, offset 0\n"),
         "{answer:?}"
     );
-    assert_eq!(way.lost(), 1);
+    assert_eq!(proxy.lost(), 1);
     let messages = by_key(&node, "t", 1).remove("").unwrap();
     assert_eq!(messages, ["m"]);
 }
@@ -192,9 +192,9 @@ fn giving_up_says_what_is_safe_and_what_is_not_known() {
     let (data, node) = node();
     let acks = data.path().join("acks");
     // The producer id, the node list and the first receipt arrive. The second receipt is lost.
-    let way = LossyWay::to(node.banner["address"].as_str().unwrap(), 4);
+    let proxy = LossyProxy::to(node.banner["address"].as_str().unwrap(), 4);
     let mut publish = node.hark(&["pub", "t", "--retry-for", "0s", "--acks-file"]);
-    publish.arg(&acks).env("HARK_SERVER", &way.url);
+    publish.arg(&acks).env("HARK_SERVER", &proxy.url);
     let mut publisher = piped(&mut publish);
     let mut input = publisher.stdin.take().unwrap();
     input.write_all(b"one\ntwo\n").unwrap();
@@ -233,7 +233,7 @@ fn a_topic_that_goes_away_ends_the_publishing() {
 }
 
 #[test]
-fn an_interrupt_ends_it_in_order() {
+fn an_interrupt_stops_the_publisher_gracefully() {
     let (data, node) = node();
     let acks = data.path().join("acks");
     let (publisher, mut input) = start_publisher(&node, "t", &acks);

@@ -7,13 +7,13 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use test_support::eventually;
 
-use crate::several::cluster;
+use crate::cluster_commands::cluster;
 use crate::support::{
-    Node, PATIENCE, Running, finish, lines, next_line, node, piped, run, run_with_input, signal,
+    Node, Running, TIMEOUT, finish, lines, next_line, node, piped, run, run_with_input, signal,
 };
 
 /// The consumer modes of `hark sub`. Each prints `TOPIC:MESSAGE`.
-const WAYS: [&[&str]; 5] = [
+const CONSUMER_MODES: [&[&str]; 5] = [
     &["--topic-separator", ":"],
     &["--topic-separator", ":", "--order", "hlc"],
     &["--topic-separator", ":", "--group", "piped"],
@@ -32,10 +32,10 @@ fn publish(node: &Node, topic: &str, input: &str) {
 }
 
 #[test]
-fn topics_are_followed_from_their_first_message_when_they_come_and_come_again() {
+fn new_and_recreated_topics_are_read_from_their_first_message() {
     let (_directory, node) = node();
     publish(&node, "orders.eu", "old\n");
-    let readers = WAYS
+    let readers = CONSUMER_MODES
         .map(|way| Running::start(&mut sub(&node, "orders.* audit orders.eu -f earliest", way)));
     let mut expected = Vec::new();
     let mut arrives = |topic: &str, message: &str| {
@@ -54,7 +54,7 @@ fn topics_are_followed_from_their_first_message_when_they_come_and_come_again() 
     node.ok(&["topic", "delete", "orders.us", "--yes"]);
     arrives("orders.eu", "meanwhile");
     arrives("orders.us", "again");
-    for (mut reader, way) in readers.into_iter().zip(WAYS) {
+    for (mut reader, way) in readers.into_iter().zip(CONSUMER_MODES) {
         signal(&reader.process.0, "TERM");
         assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
         assert_eq!(reader.lines(), expected, "{way:?}");
@@ -70,12 +70,12 @@ fn topics_are_followed_from_their_first_message_when_they_come_and_come_again() 
 }
 
 #[test]
-fn the_count_is_of_all_topics_and_a_group_goes_on_after_it() {
+fn the_count_covers_all_topics_and_a_group_resumes_after_it() {
     let (_directory, node) = node();
     for topic in ["t.a", "t.b", "t.c"] {
         publish(&node, topic, &lines(0..20));
     }
-    for way in WAYS {
+    for way in CONSUMER_MODES {
         let read = |end| {
             run(&mut sub(
                 &node,
@@ -127,7 +127,7 @@ fn jobs_are_shared_by_all_topics() {
 }
 
 #[test]
-fn nothing_to_read_and_what_makes_no_sense_are_told() {
+fn unmatched_patterns_and_invalid_options_are_reported() {
     let (_directory, node) = node();
     let cases = [
         ("x.* -n 1 -t 200ms", 7, "no topic matches yet"),
@@ -185,14 +185,14 @@ fn a_topic_is_resumed_when_its_right_comes_back() {
     admin("user add root --admin --no-password");
     admin("pub t.open hello");
     admin("pub t.closed before");
-    let readers = WAYS.map(|way| {
+    let readers = CONSUMER_MODES.map(|way| {
         let mut command = sub(&node, "t.* -f earliest", way);
         Running::start(command.stderr(Stdio::piped()))
     });
     let until_printed = |line| readers.iter().for_each(|it| it.until_printed(line));
     until_printed("t.closed:before");
     for group in ["piped", "run"] {
-        eventually("it is committed", PATIENCE, || {
+        eventually("it is committed", TIMEOUT, || {
             let mut describe = node.hark(&["--output", "json", "group", "describe", group]);
             let group = run(describe.env("HARK_TOKEN_FILE", &token)).stdout;
             serde_json::from_str::<Value>(&group).is_ok_and(|group| group["lag"] == 0)
@@ -208,7 +208,7 @@ fn a_topic_is_resumed_when_its_right_comes_back() {
     });
     admin("acl remove anonymous read t.closed");
     admin("pub t.closed after");
-    for ((mut reader, _said), way) in readers.into_iter().zip(WAYS) {
+    for ((mut reader, _said), way) in readers.into_iter().zip(CONSUMER_MODES) {
         reader.until_printed("t.closed:after");
         signal(&reader.process.0, "TERM");
         assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
@@ -226,8 +226,8 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
     topics
         .iter()
         .for_each(|topic| drop(nodes[0].ok(&["topic", "create", topic])));
-    let members = [1, 2].map(|at| Running::start(&mut sub(&nodes[at], "t.*", WAYS[2])));
-    eventually("each has three topics", PATIENCE, || {
+    let members = [1, 2].map(|at| Running::start(&mut sub(&nodes[at], "t.*", CONSUMER_MODES[2])));
+    eventually("each has three topics", TIMEOUT, || {
         let group = run(&mut nodes[1].hark(&["--output", "json", "group", "describe", "piped"]));
         let group: Value = serde_json::from_str(&group.stdout).unwrap_or_default();
         let shares = group["members"].as_array().into_iter().flatten();
@@ -241,7 +241,7 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
             publish(&nodes[1], topic, round);
             expected.insert(format!("{topic}:{round}"));
         }
-        eventually(round, PATIENCE * 2, || {
+        eventually(round, TIMEOUT * 2, || {
             expected == members.iter().flat_map(Running::lines).collect()
         });
         if round == "before" {
@@ -254,15 +254,15 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
 fn a_member_that_comes_first_to_a_new_topic_does_not_make_its_group_skip_messages() {
     let (_directory, node) = node();
     let words = "t.* -f latest";
-    let first = Running::start(&mut sub(&node, words, WAYS[2]));
-    eventually("the first member reads", PATIENCE, || {
+    let first = Running::start(&mut sub(&node, words, CONSUMER_MODES[2]));
+    eventually("the first member reads", TIMEOUT, || {
         publish(&node, "t.old", "hello");
         !first.lines().is_empty()
     });
     signal(&first.process.0, "STOP");
     publish(&node, "t.new", "first");
-    let second = Running::start(&mut sub(&node, words, WAYS[2]));
-    eventually("the second member joins", PATIENCE, || {
+    let second = Running::start(&mut sub(&node, words, CONSUMER_MODES[2]));
+    eventually("the second member joins", TIMEOUT, || {
         node.json(&["group", "describe", "piped"])["members"]
             .as_array()
             .unwrap()
@@ -270,7 +270,7 @@ fn a_member_that_comes_first_to_a_new_topic_does_not_make_its_group_skip_message
             == 2
     });
     signal(&first.process.0, "CONT");
-    eventually("a member has the first message", PATIENCE, || {
+    eventually("a member has the first message", TIMEOUT, || {
         [first.lines(), second.lines()]
             .concat()
             .contains(&"t.new:first".to_owned())
@@ -283,7 +283,7 @@ fn the_other_topics_are_read_to_their_ends_when_one_is_deleted_behind_a_slow_pip
     for topic in ["t.a", "t.b"] {
         publish(&node, topic, &lines(0..50));
     }
-    let mut reader = piped(&mut sub(&node, "t.* --until end", WAYS[2]));
+    let mut reader = piped(&mut sub(&node, "t.* --until end", CONSUMER_MODES[2]));
     let mut output = BufReader::new(reader.stdout.take().unwrap());
     let mut read = String::new();
     while !read.contains("t.b:line 3") {

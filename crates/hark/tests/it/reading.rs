@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::support::{Node, Process, hark, next_line, nobody, node, run, signal};
 
 /// The timeout for commands that should exit on their own, with slack for loaded machines.
-const SOON: Duration = Duration::from_secs(8);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Publishes the numbers `0..count`, each padded to `length` characters.
 fn numbers(node: &Node, topic: &str, count: usize, length: usize) {
@@ -29,7 +29,7 @@ fn end(child: Child) -> (Option<i32>, String) {
 }
 
 pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
-    test_support::eventually(what, SOON, holds);
+    test_support::eventually(what, EXIT_TIMEOUT, holds);
 }
 
 /// Reads `t` to its end with extra options, and returns the message count.
@@ -125,7 +125,7 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
             let (tell, lines) = mpsc::channel();
             let reader = spawn(move || output.lines().for_each(|line| tell.send(line).unwrap()));
             for _ in 0..3 {
-                lines.recv_timeout(SOON).unwrap().unwrap();
+                lines.recv_timeout(EXIT_TIMEOUT).unwrap().unwrap();
             }
             // Signal twice, as when both a terminal and a script forward the signal.
             signal(&sub, name);
@@ -163,7 +163,7 @@ fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
 }
 
 #[test]
-fn it_ends_at_the_end() {
+fn until_end_stops_at_the_end_of_the_topic() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--partitions", "3"]);
     let read = |more: &[&str]| count_to_end(&node, more);
@@ -185,7 +185,7 @@ fn it_ends_at_the_end() {
 }
 
 #[test]
-fn the_end_is_also_that_of_what_a_topic_was_before() {
+fn until_end_includes_the_predecessors_of_a_topic() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--partitions", "3"]);
     let read = |more: &[&str]| count_to_end(&node, more);
@@ -223,7 +223,7 @@ fn reading_begins_at_a_time() {
 }
 
 #[test]
-fn a_wrong_beginning_is_told_before_any_server_is_asked() {
+fn an_invalid_start_position_is_rejected_before_connecting() {
     let answer =
         run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", nobody())).exits(2);
     for allowed in ["earliest", "latest", "an offset", "1h", "2026-01-31"] {

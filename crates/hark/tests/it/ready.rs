@@ -4,8 +4,8 @@ use std::fs;
 
 use test_support::eventually;
 
-use crate::several::cluster;
-use crate::support::{Node, PATIENCE, Running, hark, nobody, run};
+use crate::cluster_commands::cluster;
+use crate::support::{Node, Running, TIMEOUT, hark, nobody, run};
 
 #[test]
 fn it_finds_the_node_by_its_settings_and_needs_no_login() {
@@ -94,7 +94,7 @@ fn clients_are_told_the_advertised_address() {
         .arg(&data));
     refused.exits(78).warns("HOST:PORT");
     let node = Node::start(&data, &["--advertise-http", "localhost:1"]);
-    eventually("it is registered", PATIENCE, || {
+    eventually("it is registered", TIMEOUT, || {
         node.json(&["status"])["nodes"][0]["http"] == "localhost:1"
     });
     // The advertised address is unreachable, so the client must keep using the address that the user gave.

@@ -10,18 +10,18 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::support::{Node, PATIENCE, Process, Running, lines, node, run, run_with_input};
+use crate::support::{Node, Process, Running, TIMEOUT, lines, node, run, run_with_input};
 
 /// A node, and a directory with the keys `ours` and `theirs`.
-struct Keyed {
+struct KeyFixture {
     dir: TempDir,
     node: Node,
 }
 
 /// The consumer modes of `hark sub`.
-const WAYS: [&str; 4] = ["", "--order hlc", "--group g", "--group e --exec ./print"];
+const CONSUMER_MODES: [&str; 4] = ["", "--order hlc", "--group g", "--group e --exec ./print"];
 
-impl Keyed {
+impl KeyFixture {
     fn new() -> Self {
         let (dir, node) = node();
         let it = Self { dir, node };
@@ -56,14 +56,17 @@ fn holds(path: &Path, text: &str) -> bool {
 
 #[test]
 fn every_way_of_reading_opens_what_no_node_can_read() {
-    let it = Keyed::new();
+    let it = KeyFixture::new();
     let input = lines(0..100).replace("line", "top secret");
     run_with_input(
         &mut it.hark("pub t --seal ours.pub --seal theirs.pub --key visible"),
         &input,
     )
     .exits(0);
-    for (way, key) in WAYS.into_iter().zip(["ours", "theirs"].into_iter().cycle()) {
+    for (way, key) in CONSUMER_MODES
+        .into_iter()
+        .zip(["ours", "theirs"].into_iter().cycle())
+    {
         assert_eq!(
             it.ok(&format!(
                 "sub t -f earliest -n 100 -t 60 --open {key} {way}"
@@ -88,8 +91,8 @@ fn every_way_of_reading_opens_what_no_node_can_read() {
 }
 
 #[test]
-fn a_message_that_stays_closed_ends_the_reading_before_it_unless_told_otherwise() {
-    let it = Keyed::new();
+fn a_message_that_cannot_be_opened_stops_the_consumer_by_default() {
+    let it = KeyFixture::new();
     for message in [
         "one --seal ours",
         "two --seal theirs",
@@ -98,7 +101,7 @@ fn a_message_that_stays_closed_ends_the_reading_before_it_unless_told_otherwise(
     ] {
         it.ok(&format!("pub t {message}"));
     }
-    for way in WAYS {
+    for way in CONSUMER_MODES {
         let read = format!("sub t -f earliest --until end --open ours {way}");
         let stopped = run(&mut it.hark(&read)).exits(1);
         assert_eq!(stopped.stdout, "one\n", "{way}");
@@ -117,7 +120,7 @@ fn a_message_that_stays_closed_ends_the_reading_before_it_unless_told_otherwise(
 
 #[test]
 fn a_message_whose_command_fails_is_set_aside_sealed() {
-    let it = Keyed::new();
+    let it = KeyFixture::new();
     it.ok("pub t secret --key k --seal ours");
     it.ok("sub t -g g -n 1 --open ours --exec false --retries 0 --failed-topic failed");
     assert_eq!(it.ok("last failed --open ours"), "secret\n");
@@ -126,7 +129,7 @@ fn a_message_whose_command_fails_is_set_aside_sealed() {
 
 #[test]
 fn a_rotation_reaches_commands_that_run_and_keeps_old_messages_readable() {
-    let it = Keyed::new();
+    let it = KeyFixture::new();
     let path = |name| it.dir.path().join(name);
     fs::copy(path("ours"), path("old")).unwrap();
     let both = [path("ours.pub"), path("theirs.pub")].map(|it| fs::read_to_string(it).unwrap());
@@ -152,7 +155,7 @@ fn a_rotation_reaches_commands_that_run_and_keeps_old_messages_readable() {
     };
     publish();
     it.ok("key rotate ours");
-    eventually("the old key opens no more", PATIENCE, || {
+    eventually("the old key opens no more", TIMEOUT, || {
         publish();
         run(&mut it.hark("last t --open old")).code == Some(1)
     });
@@ -166,7 +169,7 @@ fn a_rotation_reaches_commands_that_run_and_keeps_old_messages_readable() {
 
 #[test]
 fn a_wrong_key_is_refused_before_anything_is_published_and_no_secret_is_repeated() {
-    let it = Keyed::new();
+    let it = KeyFixture::new();
     let read = |name| fs::read_to_string(it.dir.path().join(name)).unwrap();
     let (file, public) = (read("ours"), read("ours.pub"));
     let secret = file.lines().last().unwrap();

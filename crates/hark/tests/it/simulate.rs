@@ -3,7 +3,7 @@
 use crate::support::{hark, run};
 
 #[test]
-fn a_message_reaches_everybody_and_the_same_seed_tells_the_same() {
+fn a_message_reaches_every_node_and_a_seed_is_reproducible() {
     let dir = tempfile::tempdir().unwrap();
     let picture = dir.path().join("spread & more.svg");
     let picture = picture.to_str().unwrap();

@@ -14,10 +14,10 @@ use tempfile::TempDir;
 use test_support::eventually;
 
 /// The timeout for a node to print its banner.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout for polled conditions.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a `hark` command that ignores the developer's own settings.
 pub(crate) fn hark(args: &[&str]) -> Command {
@@ -86,7 +86,7 @@ pub(crate) fn lines(range: std::ops::Range<usize>) -> String {
 }
 
 pub(crate) fn until_acknowledged(acks: &Path, lines: usize) {
-    eventually(&format!("{lines} lines are safe"), PATIENCE, || {
+    eventually(&format!("{lines} lines are safe"), TIMEOUT, || {
         let acks = std::fs::read_to_string(acks).unwrap_or_default();
         acks.ends_with(&format!(" {lines}\n"))
     });
@@ -144,7 +144,7 @@ impl Running {
     }
 
     pub(crate) fn until_printed(&self, line: &str) {
-        eventually(line, PATIENCE, || self.lines().iter().any(|it| it == line));
+        eventually(line, TIMEOUT, || self.lines().iter().any(|it| it == line));
     }
 }
 
@@ -180,7 +180,7 @@ impl Node {
             // The receiver is gone if the start has timed out.
             let _ = tell.send((stdout, line));
         });
-        let Ok((stdout, line)) = told.recv_timeout(START_PATIENCE) else {
+        let Ok((stdout, line)) = told.recv_timeout(START_TIMEOUT) else {
             panic!("the node says nothing");
         };
         if line.is_empty() {

@@ -27,7 +27,7 @@ fn verified(command: &mut Command) -> Value {
 }
 
 #[test]
-fn what_a_node_took_is_all_there_and_nothing_stays_behind() {
+fn a_healthy_node_passes_and_the_topic_is_deleted() {
     let (_directory, node) = node();
     let args = ["verify", "--duration", "2s", "--rate", "5000"];
     let report = verified(node.hark(&args).args(["--output", "json"]));
@@ -53,7 +53,7 @@ fn what_a_node_took_is_all_there_and_nothing_stays_behind() {
 }
 
 #[test]
-fn records_that_go_missing_are_told_and_their_topic_is_kept() {
+fn lost_records_are_reported_and_their_topic_is_kept() {
     let data = tempfile::tempdir().unwrap();
     let options = ["--retention-interval", "100ms", "--segment-bytes", "64KiB"];
     let node = Node::start(&data.path().join("data"), &options);
@@ -128,7 +128,7 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
 }
 
 #[test]
-fn wrong_options_are_told_at_once() {
+fn invalid_options_are_rejected_at_once() {
     let directory = tempfile::tempdir().unwrap();
     let cases: [(&[&str], i32, &str); 7] = [
         (&["--writers", "0"], 2, "--writers"),

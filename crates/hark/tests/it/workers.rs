@@ -201,7 +201,7 @@ fn a_worker_finishes_its_last_message_when_the_reading_ends() {
 }
 
 #[test]
-fn a_member_without_partitions_is_told_what_helps() {
+fn a_member_without_partitions_prints_advice() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "jobs"]);
     let mut members = [0, 1].map(|_| pipeline(&node, "cat", &[]));
@@ -221,8 +221,8 @@ fn a_member_without_partitions_is_told_what_helps() {
             lines.for_each(|line| drop(tell.send(line)));
         });
     }
-    let patience = Duration::from_secs(10);
-    let said = [0, 1].map(|_| told_one.recv_timeout(patience).unwrap());
+    let timeout = Duration::from_secs(10);
+    let said = [0, 1].map(|_| told_one.recv_timeout(timeout).unwrap());
     assert!(
         said[0].contains("'jobs' has 1 partition for 2 members"),
         "{said:?}"

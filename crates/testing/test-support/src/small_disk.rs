@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 /// The environment variable that passes the mount point to the child process.
-const INSIDE: &str = "HARK_TEST_SMALL_DISK";
+const MOUNT_POINT_VARIABLE: &str = "HARK_TEST_SMALL_DISK";
 /// The child's exit code if mounting fails.
 const NOT_MOUNTED: i32 = 77;
 const IMAGE_BYTES: u64 = 320 << 20;
@@ -74,9 +74,9 @@ impl FileSystem {
 ///
 /// # Panics
 /// If `body` panics.
-pub fn on_small_disk(file_system: FileSystem, test: &str, story: impl FnOnce(&Path)) {
-    if let Some(root) = env::var_os(INSIDE) {
-        return story(Path::new(&root));
+pub fn on_small_disk(file_system: FileSystem, test: &str, body: impl FnOnce(&Path)) {
+    if let Some(root) = env::var_os(MOUNT_POINT_VARIABLE) {
+        return body(Path::new(&root));
     }
     let name = file_system.name();
     let outcome = run_inside(file_system, test);
@@ -150,6 +150,6 @@ fn run_inside(file_system: FileSystem, test: &str) -> io::Result<Output> {
         ])
         .arg(env::current_exe()?)
         .arg(test)
-        .env(INSIDE, &root)
+        .env(MOUNT_POINT_VARIABLE, &root)
         .output()
 }

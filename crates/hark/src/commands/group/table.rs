@@ -17,7 +17,7 @@ pub(super) fn list(groups: &[GroupAnswer]) -> Table {
             group.generation.to_string(),
             group.members.len().to_string(),
             topics(group).join(","),
-            known(lag(group)),
+            or_unknown(lag(group)),
         ]);
     }
     table
@@ -30,12 +30,12 @@ pub(super) fn summary(group: &GroupAnswer) -> Table {
     };
     let last_commit = match group.last_commit {
         Some(time) => ago(time),
-        None => "not lately, as far as the nodes remember".to_owned(),
+        None => "none recorded recently".to_owned(),
     };
     let mut table = Table::new(&["GROUP", &group.name]);
     table.row(["state", &state]);
     table.row(["generation", &group.generation.to_string()]);
-    table.row(["lag", &known(lag(group))]);
+    table.row(["lag", &or_unknown(lag(group))]);
     table.row(["last commit", &last_commit]);
     table
 }
@@ -84,8 +84,8 @@ pub(super) fn positions(group: &GroupAnswer) -> Table {
             it.topic.clone(),
             it.partition.to_string(),
             committed,
-            known(it.end),
-            known(it.lag),
+            or_unknown(it.end),
+            or_unknown(it.lag),
             reader(group, it),
         ]);
     }
@@ -108,7 +108,7 @@ fn lag(group: &GroupAnswer) -> Option<u64> {
 }
 
 /// Formats a number, or `?` if it is unknown.
-fn known(number: Option<u64>) -> String {
+fn or_unknown(number: Option<u64>) -> String {
     number.map_or_else(|| "?".to_owned(), |number| number.to_string())
 }
 
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_says_who_reads_it_and_what_is_left() {
+    fn each_partition_shows_its_consumer_and_lag() {
         expect![[r#"
             TOPIC  PARTITION  COMMITTED  END   LAG   READ BY
             t      0          7          10    3     one
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_share_a_name_or_idle_are_remarked_on() {
+    fn duplicate_and_idle_members_get_a_warning() {
         let mut group = group();
         assert_eq!(remarks(&group), Vec::<String>::new());
         group.members[0].is_shared = true;
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lag_that_is_not_known_whole_is_not_known() {
+    fn the_total_lag_is_unknown_if_any_partition_lag_is() {
         expect![[r#"
             GROUP  STATE   GENERATION  MEMBERS  TOPICS  LAG
             g      stable  3           1        t       ?"#]]

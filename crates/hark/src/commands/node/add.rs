@@ -228,9 +228,9 @@ impl Plan {
         if let Some(init) = &self.init {
             text += match self.needs_authority {
                 true => {
-                    "\nMake its certificate where the cluster's ca.key is, and name that directory with --dir:"
+                    "\nCreate its certificate on the machine that has the cluster's ca.key, and pass that directory as --dir:"
                 }
-                false => "\nMake its certificate:",
+                false => "\nCreate its certificate:",
             };
             text += &format!("\n  {init}\n");
         }
@@ -246,7 +246,7 @@ impl Plan {
             self.tls
                 .map(|tls| format!("To serve clients over TLS like this cluster, add {tls}.\n")),
         );
-        text + "\nCopies of topics move to it by themselves."
+        text + "\nReplicas move to the new node automatically."
     }
 }
 
@@ -323,7 +323,7 @@ mod tests {
             Start it with:
               hark serve --id 3 --data hark-data-3 --http 127.0.0.1:0 --peer-address 127.0.0.1:0 --peers '127.0.0.1:1,[::1]:3'
 
-            Copies of topics move to it by themselves."#]]
+            Replicas move to the new node automatically."#]]
         .assert_eq(&plan.text());
         commands(&plan.text()).into_iter().for_each(assert_works);
     }
@@ -339,13 +339,13 @@ mod tests {
         expect![[r#"
             Node 100 is free. Nothing has changed yet: the node joins when it starts.
 
-            Make its certificate where the cluster's ca.key is, and name that directory with --dir:
+            Create its certificate on the machine that has the cluster's ca.key, and pass that directory as --dir:
               hark init --dir hark-cluster --ids 0d100 --if-missing
 
             Copy hark-cluster/node-100 to the new machine, and start the node beside it:
               hark serve --id 0d100 --data hark-data-100 --http 0.0.0.0:7070 --peer-address 0.0.0.0:7946 --advertise HOST --cluster-dir node-100 --peers a.example:7946 --rack 'it'\''s b'
 
-            Copies of topics move to it by themselves."#]]
+            Replicas move to the new node automatically."#]]
         .assert_eq(&plan.text());
         commands(&plan.text()).into_iter().for_each(assert_works);
     }

@@ -29,7 +29,7 @@ const FILES: [&str; 14] = [
     "NODE.LOCK",
 ];
 /// Suffixes that each name in [`FILES`] may have.
-const ENDINGS: [&str; 8] = [
+const SUFFIXES: [&str; 8] = [
     "-wal",
     "-shm",
     "-reserve",
@@ -103,7 +103,7 @@ fn delete(data: &Path) -> io::Result<()> {
     }
     let mut names = FILES
         .iter()
-        .flat_map(|name| ENDINGS.map(|ending| format!("{name}{ending}")));
+        .flat_map(|name| SUFFIXES.map(|ending| format!("{name}{ending}")));
     names.try_for_each(|name| unless_missing(fs::remove_file(data.join(name))))?;
     fs::File::open(data)?.sync_all()
 }

@@ -48,11 +48,11 @@ pub(crate) fn run(args: RecoverArgs, settings: &Settings, data: Option<PathBuf>)
 async fn act(
     data: &Path,
     action: Action,
-    is_meant: bool,
+    is_confirmed: bool,
     settings: &Settings,
     out: &mut Out,
 ) -> Outcome {
-    check_whole(data)?;
+    check_databases_exist(data)?;
     // Prevents a node from starting on this directory.
     let _lock = lock_directory(data)?;
     let store = SqliteStore::open(&SqliteStore::path_in(data));
@@ -72,7 +72,7 @@ async fn act(
     if action == Action::Recover {
         living::check(&survivor, &settings.access.resolve()?).await?;
     }
-    if is_meant {
+    if is_confirmed {
         let cluster = match action {
             Action::Recover => survivor.recover(random()).await,
             Action::Rejoin(cluster) => survivor.rejoin(cluster).await.map(|()| cluster),
@@ -88,7 +88,7 @@ async fn act(
 
 /// Checks that both databases exist. Opening a missing one would create it, and without `hark.db` the node could not
 /// start after the recovery.
-fn check_whole(data: &Path) -> Outcome {
+fn check_databases_exist(data: &Path) -> Outcome {
     let databases = [SqliteStore::path_in(data), data.join("hark.db")];
     for path in &databases {
         let found = path.try_exists();
@@ -97,7 +97,7 @@ fn check_whole(data: &Path) -> Outcome {
     let missing = databases.iter().find(|path| !path.is_file());
     missing.map_or(Ok(()), |path| {
         let why = format!(
-            "{} is not there: name the data directory of a node with --data",
+            "{} does not exist: pass a node's data directory as --data",
             path.display()
         );
         Err(Failure::new(Exit::Refused, why))

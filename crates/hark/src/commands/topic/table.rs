@@ -105,9 +105,9 @@ pub(super) fn logs(topic: &TopicAnswer) -> Table {
             ),
             nodes(&topic.node_names, &log.replicas),
             nodes(&topic.node_names, &log.isr),
-            known(log.end),
-            known(log.records),
-            known(log.bytes.map(Size)),
+            or_unknown(log.end),
+            or_unknown(log.records),
+            or_unknown(log.bytes.map(Size)),
         ]);
     }
     table
@@ -138,10 +138,10 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
                 .map_or_else(|| "-".to_owned(), |id| topic.node_names.label(id)),
             nodes(&topic.node_names, &partition.replicas),
             nodes(&topic.node_names, &partition.isr),
-            known(partition.start),
-            known(partition.end),
-            known(records),
-            known(partition.bytes.map(Size)),
+            or_unknown(partition.start),
+            or_unknown(partition.end),
+            or_unknown(records),
+            or_unknown(partition.bytes.map(Size)),
             partition.epoch.to_string(),
             partition
                 .leader_http
@@ -179,24 +179,24 @@ fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
 }
 
 /// Formats a value, or `?` if it is unknown.
-fn known(value: Option<impl ToString>) -> String {
+fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }
 
 pub(super) fn summary(topic: &TopicAnswer) -> Table {
-    let (own, holds) = (&topic.config, &topic.effective);
+    let (own, effective) = (&topic.config, &topic.effective);
     let time = |millis| Span(std::time::Duration::from_millis(millis)).to_string();
     let size = |bytes| Size(bytes).to_string();
     let in_sync_min = setting(
         own.min_isr.map(u64::from),
-        holds.min_isr.map(u64::from),
+        effective.min_isr.map(u64::from),
         |copies| copies.to_string(),
     );
-    let cleanup = match holds.cleanup {
+    let cleanup = match effective.cleanup {
         Some(CleanupName::Compact) => "compact",
         Some(CleanupName::Delete) | None => "delete",
     };
-    let integrity = match holds.integrity {
+    let integrity = match effective.integrity {
         Some(IntegrityName::Signed) => "signed",
         Some(IntegrityName::Link) | None => "link",
     };
@@ -215,19 +215,19 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
         ("integrity", integrity.to_owned()),
         (
             "retention",
-            setting(own.retention_ms, holds.retention_ms, time),
+            setting(own.retention_ms, effective.retention_ms, time),
         ),
         (
             "retention-bytes",
-            setting(own.retention_bytes, holds.retention_bytes, size),
+            setting(own.retention_bytes, effective.retention_bytes, size),
         ),
         (
             "segment-bytes",
-            setting(own.segment_bytes, holds.segment_bytes, size),
+            setting(own.segment_bytes, effective.segment_bytes, size),
         ),
         (
             "max-message-bytes",
-            setting(own.max_message_bytes, holds.max_message_bytes, size),
+            setting(own.max_message_bytes, effective.max_message_bytes, size),
         ),
     ];
     let mut table = Table::new(&["TOPIC", &topic.name]);
@@ -247,8 +247,8 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
 }
 
 /// Formats a setting's effective value, marked as the default unless the topic overrides it.
-fn setting(own: Option<u64>, holds: Option<u64>, show: impl Fn(u64) -> String) -> String {
-    let value = holds.map_or_else(|| "no limit".to_owned(), show);
+fn setting(own: Option<u64>, effective: Option<u64>, show: impl Fn(u64) -> String) -> String {
+    let value = effective.map_or_else(|| "no limit".to_owned(), show);
     match own {
         Some(_) => value,
         None => format!("{value} (default)"),

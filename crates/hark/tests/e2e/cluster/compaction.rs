@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{DEADLINE, hark_done};
+use super::{DEADLINE, hark_ok};
+use crate::crash_recovery::{finished, publish};
 use crate::fixtures::{Cluster, Line, Node, dependency_sources};
-use crate::main_job::{finished, publish};
 use crate::until;
 
 const TOPIC: &str = "table";
 const LINES: usize = 50_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_away_gets_the_newest_of_each_key() {
+async fn a_restarted_replica_gets_the_newest_value_of_each_key() {
     let lines = dependency_sources(LINES).unwrap();
     let mut cluster = Cluster::new(3).unwrap();
     let peers = cluster.peers();
@@ -32,7 +32,7 @@ async fn a_node_that_was_away_gets_the_newest_of_each_key() {
     let servers = cluster.servers();
     let create = ["topic", "create", TOPIC, "--partitions", "1", "--rf", "3"];
     let compact = ["--cleanup", "compact", "--segment-bytes", "64KiB"];
-    hark_done(&servers, &[&create[..], &compact].concat());
+    hark_ok(&servers, &[&create[..], &compact].concat());
     cluster.node(2).kill();
     let (publisher, allow) = publish(&servers, TOPIC, lines.clone());
     allow.send(lines.len()).unwrap();
@@ -63,7 +63,7 @@ async fn a_node_that_was_away_gets_the_newest_of_each_key() {
         assert!(count < LINES, "node {node} has all of it");
     }
     let line = &lines[LINES / 2];
-    let last = hark_done(&servers, &["last", TOPIC, "--key", &line.key]);
+    let last = hark_ok(&servers, &["last", TOPIC, "--key", &line.key]);
     assert_eq!(last.trim_end_matches('\n'), newest(&lines)[&line.key]);
 }
 

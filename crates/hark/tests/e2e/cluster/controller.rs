@@ -3,27 +3,27 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::{DEADLINE, has_topic, make_topic};
+use super::{DEADLINE, create_topic, has_topic};
 use crate::fixtures::{Cluster, Signal};
 use crate::until;
 
 /// Elections should finish within 3 s; the rest is slack for loaded machines.
-const NEW_CONTROLLER: Duration = Duration::from_secs(10);
-const HELD: Duration = Duration::from_secs(5);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE_DURATION: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_is_one_controller_whatever_happens_to_it() {
     let mut cluster = Cluster::form(5).await.unwrap();
     let first = cluster.agreed().await.unwrap();
-    make_topic(cluster.node((first + 1) % 5), "before", 5).await;
+    create_topic(cluster.node((first + 1) % 5), "before", 5).await;
 
-    killed(&mut cluster, first).await;
+    kill_and_restart(&mut cluster, first).await;
     // The highest id is paused, so that leadership has to move at the end.
-    held(&mut cluster, 4).await;
+    pause_and_resume(&mut cluster, 4).await;
     let controller = cluster.agreed().await.unwrap();
-    held(&mut cluster, (controller + 1) % 5).await;
+    pause_and_resume(&mut cluster, (controller + 1) % 5).await;
     let controller = cluster.agreed().await.unwrap();
-    held(&mut cluster, controller).await;
+    pause_and_resume(&mut cluster, controller).await;
     for member in &cluster.nodes {
         assert!(has_topic(member, "before").await);
     }
@@ -35,7 +35,7 @@ async fn there_is_one_controller_whatever_happens_to_it() {
 }
 
 /// Kills a node, checks that the remaining nodes elect a controller and create a topic, then restarts it.
-async fn killed(cluster: &mut Cluster, victim: usize) {
+async fn kill_and_restart(cluster: &mut Cluster, victim: usize) {
     cluster.node(victim).kill();
     let died = Instant::now();
     another_leads(cluster, victim).await;
@@ -43,7 +43,7 @@ async fn killed(cluster: &mut Cluster, victim: usize) {
         "a controller {:?} after the death of the last",
         died.elapsed()
     );
-    make_topic(cluster.any().unwrap(), "between", 5).await;
+    create_topic(cluster.any().unwrap(), "between", 5).await;
     eprintln!("a topic {:?} after it", died.elapsed());
     cluster.agreed().await.unwrap();
 
@@ -53,15 +53,15 @@ async fn killed(cluster: &mut Cluster, victim: usize) {
 }
 
 /// Pauses a node, creates a topic without it, and checks that it catches up when resumed.
-async fn held(cluster: &mut Cluster, victim: usize) {
+async fn pause_and_resume(cluster: &mut Cluster, victim: usize) {
     let topic = format!("while-{victim}-is-held");
     cluster.node(victim).signal(Signal::STOP).unwrap();
     let (since, others) = (Instant::now(), others(victim));
     another_leads(cluster, victim).await;
     let other = *others.first().unwrap();
-    make_topic(cluster.node(other), &topic, 5).await;
+    create_topic(cluster.node(other), &topic, 5).await;
     // The pause must last its full duration; there is no condition to poll.
-    tokio::time::sleep(HELD.saturating_sub(since.elapsed())).await;
+    tokio::time::sleep(PAUSE_DURATION.saturating_sub(since.elapsed())).await;
     cluster.node(victim).signal(Signal::CONT).unwrap();
     cluster.agreed().await.unwrap();
     assert!(has_topic(cluster.node(victim), &topic).await);
@@ -71,7 +71,7 @@ async fn held(cluster: &mut Cluster, victim: usize) {
 async fn another_leads(cluster: &mut Cluster, victim: usize) {
     for id in others(victim) {
         let member = cluster.node(id);
-        until("another one leads", NEW_CONTROLLER, async || {
+        until("another one leads", ELECTION_TIMEOUT, async || {
             let status = member.status().await.unwrap();
             let controller = status.cluster.controller.map(usize::from);
             controller.is_some_and(|controller| controller != victim)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::{DEADLINE, make_topic};
+use super::{DEADLINE, create_topic};
 use crate::fixtures::{Cluster, Node, Process, command, free_port};
 use crate::until;
 
@@ -62,7 +62,7 @@ async fn by_a_discovery_service() {
     .await;
 
     drop(discovery);
-    make_topic(cluster.node(0), "without", 3).await;
+    create_topic(cluster.node(0), "without", 3).await;
     cluster.node(1).stop().await.unwrap();
     cluster.node(1).up().await.unwrap();
     cluster.agreed().await.unwrap();
@@ -92,7 +92,7 @@ async fn with_certificates() {
         member.options(["--cluster-dir", own.to_str().unwrap()]);
     }
     cluster.up().await.unwrap();
-    make_topic(cluster.node(0), "sealed", 3).await;
+    create_topic(cluster.node(0), "sealed", 3).await;
 
     let mut without = crate::fixtures::node(&cluster.path("without")).unwrap();
     without.options(["--id", "3", "--peers", &peers]);

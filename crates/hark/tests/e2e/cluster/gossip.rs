@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::partition::{MINORITY, NODES, cluster, each_cut, net};
-use super::{DEADLINE, hark_done};
+use super::{DEADLINE, hark_ok};
 use crate::fixtures::{Net, Node};
 
 const TOPIC: &str = "news";
@@ -27,11 +27,11 @@ const PAUSE: Duration = Duration::from_millis(10);
 type Messages = BTreeMap<usize, Vec<u64>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_halves_take_messages_and_all_readers_have_them_once() {
+async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() {
     let Some(net) = net() else { return };
     let mut cluster = cluster(&net);
     cluster.up().await.unwrap();
-    hark_done(
+    hark_ok(
         &cluster.servers(),
         &["topic", "create", TOPIC, "--mode", "gossip"],
     );

@@ -5,14 +5,14 @@ use std::path::Path;
 
 use reqwest::Method;
 
-use super::{DEADLINE, hark_done, hark_on, make_single_topic, make_topic};
+use super::{DEADLINE, create_topic, create_unreplicated_topic, hark_ok, hark_on};
 use crate::fixtures::Cluster;
 use crate::until;
 
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_is_not_the_node_is_refused_and_told_why() {
+async fn a_process_with_a_wrong_identity_is_rejected_with_a_reason() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let peers = cluster.peers();
 
@@ -32,14 +32,14 @@ async fn a_process_that_is_not_the_node_is_refused_and_told_why() {
     a_node_of_another_cluster(&cluster, &peers).await;
     // The rejected processes have not harmed the cluster.
     cluster.agreed().await.unwrap();
-    make_topic(cluster.node(0), "whole", 3).await;
+    create_topic(cluster.node(0), "whole", 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let peers = cluster.peers();
-    make_single_topic(cluster.node(0), "kept", 6).await;
+    create_unreplicated_topic(cluster.node(0), "kept", 6).await;
 
     cluster.node(2).kill();
     let old = cluster.path("old-n2");
@@ -52,7 +52,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     let kept = hark_on(&cluster.servers(), &lossy);
     assert_eq!(kept.status.code(), Some(REFUSED), "it holds partitions");
     let accepted = [&lossy[..], &["--lose-partitions"]].concat();
-    hark_done(&cluster.servers(), &accepted);
+    hark_ok(&cluster.servers(), &accepted);
     start_again(&mut cluster, 2).await;
     let forgotten = refused_at(&old, &["--peers", &peers]).await;
     assert!(forgotten.contains("hark node replace 2"), "{forgotten}");
@@ -60,7 +60,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     cluster.node(1).kill();
     let data = cluster.node(1).data.clone();
     fenced(&cluster, 1).await;
-    hark_done(
+    hark_ok(
         &cluster.servers(),
         &["node", "remove", "1", "--yes", "--lose-partitions"],
     );
@@ -72,11 +72,11 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
 
 /// A sole voter registers itself, so no other node can detect the duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_beside_a_node_that_stands_alone_is_refused() {
+async fn a_copy_of_a_running_single_node_is_rejected() {
     let mut cluster = Cluster::new(1).unwrap();
     let original = cluster.node(0);
     original.up().await.unwrap();
-    make_topic(original, "t", 1).await;
+    create_topic(original, "t", 1).await;
     let (copy, original) = (cluster.path("copy"), cluster.node(0).data.clone());
     copy_directory(&original, &copy);
     let second = refused_at(&copy, &[]).await;

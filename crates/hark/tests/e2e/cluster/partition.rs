@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use serde_json::json;
 
-use super::{DEADLINE, has_topic, make_topic};
+use super::{DEADLINE, create_topic, has_topic};
 use crate::fixtures::{Cluster, Net, command};
 use crate::until;
 
@@ -13,11 +13,11 @@ pub(super) const NODES: u8 = 5;
 pub(super) const MINORITY: [u8; 2] = [3, 4];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
+async fn the_majority_makes_progress_and_the_minority_catches_up() {
     let Some(net) = net() else { return };
     let mut cluster = cluster(&net);
     cluster.up().await.unwrap();
-    make_topic(cluster.node(0), "before", 10).await;
+    create_topic(cluster.node(0), "before", 10).await;
     one_link_is_cut(&net, &mut cluster).await;
 
     each_cut(|from, to| net.cut(from, to).unwrap());
@@ -33,7 +33,7 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
     )
     .await;
     eprintln!("the majority agrees {:?} after the cut", cut.elapsed());
-    make_topic(cluster.node(0), "majority", 5).await;
+    create_topic(cluster.node(0), "majority", 5).await;
     // Each request blocks until the client times out, so send them concurrently.
     let refused = MINORITY.map(|id| {
         let member = cluster.nodes.get(usize::from(id)).unwrap();
@@ -68,7 +68,7 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
         .iter()
         .for_each(|(from, to)| net.cut(*from, *to).unwrap());
     let cut = Instant::now();
-    make_topic(cluster.node(other.into()), "around", 5).await;
+    create_topic(cluster.node(other.into()), "around", 5).await;
     for id in [controller, other] {
         until(
             "it takes messages for all partitions",

@@ -1,6 +1,6 @@
 //! Provisional topics: in a two-node cluster, the learner creates gossip topics while the only voter is down.
 
-use super::{DEADLINE, hark_done, hark_on};
+use super::{DEADLINE, hark_ok, hark_on};
 use crate::fixtures::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -18,17 +18,17 @@ async fn new_topics_of_both_brokers_merge() {
 
     cluster.node(voter).kill();
     for topic in ["alone", "both", "taken"] {
-        hark_done(at_other, &["pub", topic, "one"]);
+        hark_ok(at_other, &["pub", topic, "one"]);
         let read = ["sub", topic, "--from", "earliest", "-n", "1", "-t", "30"];
-        assert_eq!(hark_done(at_other, &read), "one\n");
+        assert_eq!(hark_ok(at_other, &read), "one\n");
     }
     let in_group = ["sub", "alone", "--group", "g", "-n", "1", "-t", "30"];
-    assert_eq!(hark_done(at_other, &in_group), "one\n");
+    assert_eq!(hark_ok(at_other, &in_group), "one\n");
 
     cluster.node(other).kill();
     cluster.node(voter).up().await.unwrap();
-    hark_done(at_voter, &["pub", "both", "two"]);
-    hark_done(at_voter, &["topic", "create", "taken", "--mode", "leader"]);
+    hark_ok(at_voter, &["pub", "both", "two"]);
+    hark_ok(at_voter, &["topic", "create", "taken", "--mode", "leader"]);
 
     cluster.node(other).up().await.unwrap();
     for (topic, expected) in [("alone", "one"), ("both", "one two"), ("taken", "one")] {

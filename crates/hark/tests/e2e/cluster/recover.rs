@@ -5,16 +5,16 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{DEADLINE, hark_done, has_topic, leaders, make_single_topic, make_topic};
+use super::{DEADLINE, create_topic, create_unreplicated_topic, hark_ok, has_topic, leaders};
 use crate::fixtures::{Cluster, Node, command};
 use crate::until;
 
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
+async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
     let mut cluster = Cluster::form(3).await.unwrap();
-    make_single_topic(cluster.node(1), "t", 12).await;
+    create_unreplicated_topic(cluster.node(1), "t", 12).await;
     let record = record_of(cluster.node(1), 1, "before").await;
     let data = cluster.node(1).data.clone();
     let running = recover(&data, &["--yes"]);
@@ -40,7 +40,7 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
     survivor.up().await.unwrap();
     let receipt = survivor.post("/publish", Some(record)).await.unwrap();
     assert_eq!(receipt["offset"], 1, "{receipt}");
-    make_topic(survivor, "after", 4).await;
+    create_topic(survivor, "after", 4).await;
     assert_eq!(leaders(survivor, "after").await, [1; 4]);
 
     let server = survivor.url();
@@ -52,7 +52,7 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
             "--yes",
             "--lose-partitions",
         ];
-        hark_done(&server, &replace);
+        hark_ok(&server, &replace);
         cluster.node(id).up().await.unwrap();
     }
     cluster.formed().await.unwrap();
@@ -62,9 +62,9 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to() {
+async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
     let mut cluster = Cluster::form(5).await.unwrap();
-    make_single_topic(cluster.node(1), "t", 20).await;
+    create_unreplicated_topic(cluster.node(1), "t", 20).await;
     let record = record_of(cluster.node(3), 3, "kept").await;
     for member in &mut cluster.nodes {
         member.kill();
@@ -103,7 +103,7 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
 
     // The old data directory of a replaced node cannot rejoin.
     let replace = ["node", "replace", "4", "--yes", "--lose-partitions"];
-    hark_done(&cluster.node(1).url(), &replace);
+    hark_ok(&cluster.node(1).url(), &replace);
     let (code, told) = recover(&old, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{told}");
     let mut late = crate::fixtures::node(&old).unwrap();

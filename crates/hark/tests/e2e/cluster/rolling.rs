@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use reqwest::Method;
 use serde_json::json;
 
-use super::make_topic;
+use super::create_topic;
 use crate::fixtures::Cluster;
 
 /// Admin calls should be unavailable for at most 3 s; the rest is slack for loaded machines.
@@ -15,9 +15,9 @@ const LONGEST: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_restart_holds_up_nobody() {
+async fn admin_calls_stay_available_during_a_rolling_restart() {
     let mut cluster = Cluster::form(5).await.unwrap();
-    make_topic(cluster.node(0), "changed", 5).await;
+    create_topic(cluster.node(0), "changed", 5).await;
     let done = Arc::new(AtomicBool::new(false));
     let urls = cluster
         .nodes

@@ -8,8 +8,8 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{DEADLINE, hark_done, hark_on, leaders};
-use crate::fixtures::{Cluster, Node, Seen, by_group, by_sse};
+use super::{DEADLINE, hark_ok, hark_on, leaders};
+use crate::fixtures::{Cluster, Node, ReceivedRecords, by_group, by_sse};
 use crate::until;
 
 const TOPIC: &str = "orders";
@@ -23,7 +23,7 @@ async fn every_node_answers_for_every_partition() {
     let why = String::from_utf8_lossy(&four.stderr).into_owned();
     assert_eq!(four.status.code(), Some(5), "{why}");
     assert!(why.contains("replication factor 4"), "{why}");
-    hark_done(&servers, &["topic", "create", TOPIC, "--partitions", "12"]);
+    hark_ok(&servers, &["topic", "create", TOPIC, "--partitions", "12"]);
     let leaders = leaders(cluster.node(1), TOPIC).await;
     assert_eq!(leaders.len(), 12);
     for id in 0..3 {
@@ -53,7 +53,7 @@ async fn every_node_answers_for_every_partition() {
 
 /// Checks that group members on different nodes together consume and commit every message.
 async fn one_group_through_all(cluster: &mut Cluster) {
-    let (seen, names) = (Seen::default(), ["first", "second", "third"]);
+    let (seen, names) = (ReceivedRecords::default(), ["first", "second", "third"]);
     let members = cluster.nodes.iter().zip(names);
     let members: Vec<_> = members
         .map(|(member, name)| {
@@ -130,7 +130,7 @@ async fn from_socket(member: &Node) -> BTreeSet<String> {
 }
 
 async fn from_events(member: &Node) -> BTreeSet<String> {
-    let seen = Seen::default();
+    let seen = ReceivedRecords::default();
     let events = tokio::spawn(by_sse(member.url(), TOPIC, seen.clone()));
     until("all events", DEADLINE, async || seen.len() >= all().len()).await;
     events.abort();

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{DEADLINE, hark_done};
-use crate::fixtures::{Cluster, Seen, by_group, by_sse, dependency_sources};
-use crate::main_job::{finished, publish};
+use super::{DEADLINE, hark_ok};
+use crate::crash_recovery::{finished, publish};
+use crate::fixtures::{Cluster, ReceivedRecords, by_group, by_sse, dependency_sources};
 use crate::until;
 
 const TOPIC: &str = "sources";
@@ -17,9 +17,9 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
     lines.truncate(LINES);
     let cluster = Cluster::form(3).await.unwrap();
     let servers = cluster.servers();
-    hark_done(&servers, &["topic", "create", TOPIC, "--partitions", "6"]);
+    hark_ok(&servers, &["topic", "create", TOPIC, "--partitions", "6"]);
 
-    let (group, events) = (Seen::default(), Seen::default());
+    let (group, events) = (ReceivedRecords::default(), ReceivedRecords::default());
     let urls: Vec<String> = cluster
         .nodes
         .iter()
@@ -36,7 +36,7 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
             events.len() > before
         })
         .await;
-        let told = hark_done(&servers, &["topic", "mode", TOPIC, mode]);
+        let told = hark_ok(&servers, &["topic", "mode", TOPIC, mode]);
         assert!(told.contains(mode), "{told}");
     }
     allow.send(LINES).unwrap();

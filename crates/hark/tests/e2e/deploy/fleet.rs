@@ -165,7 +165,7 @@ fn a_rolling_restart_applies_new_settings_and_a_failed_step_leaves_the_node_runn
 }
 
 #[test]
-fn commands_run_on_all_machines_at_once_and_words_stay_words() {
+fn commands_run_in_parallel_and_arguments_stay_quoted() {
     let Some(mut fleet) = fleet() else {
         return;
     };

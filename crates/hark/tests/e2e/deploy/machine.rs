@@ -28,7 +28,7 @@ exec $(command -v sshd) -D -f /dev/null -h /run/key -o AuthorizedKeysFile=/run/k
 "#;
 
 /// A script that enables TLS on another port, with files that only the service's user can read.
-const CLOSE: &str = r#"
+const ENABLE_TLS: &str = r#"
 hark init --dir tls --hosts hark.example
 install -o hark -m 600 tls/ca.crt tls/server-hark.example/server.{crt,key} /etc/hark/
 sed -i s/7070/7443/ /etc/hark/hark.toml
@@ -125,7 +125,7 @@ fn an_upgrade_waits_for_dpkg(machine: &Machine) {
 
 fn tls_is_rolled_out(machine: &Machine) {
     let before = machine.pid();
-    machine.ok(CLOSE);
+    machine.ok(ENABLE_TLS);
     let unreadable = "chown root /etc/hark/server.key; hark fleet restart --rolling";
     let refused = machine.exits(1, unreadable);
     assert!(refused.out.contains("server.key"), "{refused:?}");

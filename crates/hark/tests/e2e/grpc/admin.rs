@@ -206,7 +206,7 @@ async fn bad_subscriptions_get_the_codes_of_http() {
 }
 
 #[tokio::test]
-async fn bad_publishes_do_too_and_write_nothing() {
+async fn bad_publishes_get_the_codes_of_http_and_write_nothing() {
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let publishes = [

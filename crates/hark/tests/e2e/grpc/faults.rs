@@ -77,7 +77,7 @@ async fn a_node_is_killed_and_nothing_acknowledged_is_lost_or_read_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_answers_all_that_it_has_published() {
+async fn a_stopping_node_acknowledges_every_stored_message() {
     let (_dir, mut node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let mut reader = hark.subscribe(follow("quiet", "")).await;

@@ -28,7 +28,7 @@ const NO_CONNECTION: &str = "no connection";
 
 /// The credentials that a client presents.
 #[derive(Debug, Clone, Copy)]
-enum Offer<'a> {
+enum Credentials<'a> {
     Nothing,
     Password(&'a str, &'a str),
     Token(&'a str),
@@ -42,7 +42,7 @@ enum Offer<'a> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_door_gives_the_same_answer() {
-    use Offer::*;
+    use Credentials::*;
     let it = Secured::start(&["--tls-only"]).await;
     it.add_user("alice", "write t");
     it.add_user("bob", "read t");
@@ -87,9 +87,9 @@ async fn every_door_gives_the_same_answer() {
         (Certificate("foreign"), NO_CONNECTION),
         (PlainText, "tls_required"),
     ];
-    for (offer, expected) in rows {
-        check_doors(&it, offer, expected).await;
-        assert_eq!(by_command(&it, offer), expected, "{offer:?}");
+    for (credentials, expected) in rows {
+        check_doors(&it, credentials, expected).await;
+        assert_eq!(by_command(&it, credentials), expected, "{credentials:?}");
     }
     let stored: Value =
         serde_json::from_str(&it.admin("topic describe t --output json").ok()).unwrap();
@@ -111,29 +111,29 @@ async fn every_door_reads_latin_1_and_counts_malformed_and_missing_logins() {
     it.admin("acl allow anonymous read other").ok();
     let latin_1 = format!("Basic {}", STANDARD.encode(b"j\xf6rg:gr\xfcn\xa3"));
     let rows = [
-        (Offer::Password("jörg", "grün£"), ACCEPTED),
-        (Offer::Header(&latin_1), ACCEPTED),
-        (Offer::Header("Basic !"), "not_authenticated"),
-        (Offer::Header("Digest a"), "not_authenticated"),
-        (Offer::Nothing, "not_authenticated"),
+        (Credentials::Password("jörg", "grün£"), ACCEPTED),
+        (Credentials::Header(&latin_1), ACCEPTED),
+        (Credentials::Header("Basic !"), "not_authenticated"),
+        (Credentials::Header("Digest a"), "not_authenticated"),
+        (Credentials::Nothing, "not_authenticated"),
     ];
-    for (offer, expected) in rows {
-        check_doors(&it, offer, expected).await;
+    for (credentials, expected) in rows {
+        check_doors(&it, credentials, expected).await;
     }
 }
 
 /// Checks each door's response, and that the metric counts each failed login once.
-async fn check_doors(it: &Secured, offer: Offer<'_>, expected: &str) {
+async fn check_doors(it: &Secured, credentials: Credentials<'_>, expected: &str) {
     let before = it.logins_failed().await;
     let outcomes = [
-        by_websocket(it, offer).await,
-        by_http(it, offer).await,
-        by_grpc(it, offer).await,
+        by_websocket(it, credentials).await,
+        by_http(it, credentials).await,
+        by_grpc(it, credentials).await,
     ];
-    assert_eq!(outcomes, [expected; 3], "{offer:?}");
+    assert_eq!(outcomes, [expected; 3], "{credentials:?}");
     let is_refused = ["not_authenticated", NO_CONNECTION].contains(&expected);
     let counted = it.logins_failed().await - before;
-    assert_eq!(counted, if is_refused { 3 } else { 0 }, "{offer:?}");
+    assert_eq!(counted, if is_refused { 3 } else { 0 }, "{credentials:?}");
 }
 
 fn issue(it: &Secured, dir: &str, authority: &Authority, user: &str, years: (i32, i32)) {
@@ -151,7 +151,7 @@ fn files(it: &Secured, dir: &str) -> [String; 2] {
     ["crt", "key"].map(|end| it.path(&format!("{dir}/client.{end}")))
 }
 
-impl Offer<'_> {
+impl Credentials<'_> {
     fn header(self) -> Option<String> {
         let basic =
             |user, password| format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
@@ -196,13 +196,13 @@ fn outcome(answer: &[u8]) -> String {
         .to_owned()
 }
 
-async fn by_http(it: &Secured, offer: Offer<'_>) -> String {
-    let http = hark_client::plain_http().tls_backend_preconfigured(offer.tls(it));
+async fn by_http(it: &Secured, credentials: Credentials<'_>) -> String {
+    let http = hark_client::plain_http().tls_backend_preconfigured(credentials.tls(it));
     let mut request = http
         .build()
         .unwrap()
-        .post(offer.url(it) + "/topics/t/records");
-    if let Some(header) = offer.header() {
+        .post(credentials.url(it) + "/topics/t/records");
+    if let Some(header) = credentials.header() {
         request = request.header("authorization", header);
     }
     match request.body("m").send().await {
@@ -211,21 +211,24 @@ async fn by_http(it: &Secured, offer: Offer<'_>) -> String {
     }
 }
 
-async fn by_websocket(it: &Secured, offer: Offer<'_>) -> String {
+async fn by_websocket(it: &Secured, credentials: Credentials<'_>) -> String {
     let tcp = TcpStream::connect(it.node.http).await.unwrap();
-    if matches!(offer, Offer::PlainText) {
-        return converse(tcp, offer).await;
+    if matches!(credentials, Credentials::PlainText) {
+        return converse(tcp, credentials).await;
     }
-    let connector = TlsConnector::from(Arc::new(offer.tls(it)));
+    let connector = TlsConnector::from(Arc::new(credentials.tls(it)));
     let stream = connector.connect("node.example".try_into().unwrap(), tcp);
-    converse(stream.await.unwrap(), offer).await
+    converse(stream.await.unwrap(), credentials).await
 }
 
-async fn converse(stream: impl AsyncRead + AsyncWrite + Unpin, offer: Offer<'_>) -> String {
+async fn converse(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    credentials: Credentials<'_>,
+) -> String {
     let mut request = "ws://node.example/topics/t/ws?from=none"
         .into_client_request()
         .unwrap();
-    if let Some(header) = offer.header() {
+    if let Some(header) = credentials.header() {
         request
             .headers_mut()
             .insert("authorization", header.parse().unwrap());
@@ -240,29 +243,29 @@ async fn converse(stream: impl AsyncRead + AsyncWrite + Unpin, offer: Offer<'_>)
     }
 }
 
-async fn by_grpc(it: &Secured, offer: Offer<'_>) -> String {
+async fn by_grpc(it: &Secured, credentials: Credentials<'_>) -> String {
     let read = |path: &str| std::fs::read(path).unwrap();
     let mut tls =
         ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(&it.path("pki/ca.crt"))));
-    if let Some([certificate, key]) = offer.files(it) {
+    if let Some([certificate, key]) = credentials.files(it) {
         tls = tls.identity(Identity::from_pem(read(&certificate), read(&key)));
     }
-    let endpoint = Endpoint::from_shared(offer.url(it))
+    let endpoint = Endpoint::from_shared(credentials.url(it))
         .unwrap()
         .tls_config(tls);
-    let hark = Hark::new(&endpoint.unwrap(), offer.header());
+    let hark = Hark::new(&endpoint.unwrap(), credentials.header());
     match hark.publish(message("t", "m")).await {
         Ok(_) => ACCEPTED.to_owned(),
         Err(status) => code_of(&status).unwrap_or(NO_CONNECTION).to_owned(),
     }
 }
 
-fn by_command(it: &Secured, offer: Offer<'_>) -> String {
-    let mut run = it.hark("pub t m").env("HARK_SERVER", &offer.url(it));
-    run = match (offer, offer.files(it)) {
-        (Offer::Password(user, password), _) => run.login(user, password),
-        (Offer::PlainText, _) => run.login("alice", PASSWORD),
-        (Offer::Token(token), _) => run.env("HARK_TOKEN", token),
+fn by_command(it: &Secured, credentials: Credentials<'_>) -> String {
+    let mut run = it.hark("pub t m").env("HARK_SERVER", &credentials.url(it));
+    run = match (credentials, credentials.files(it)) {
+        (Credentials::Password(user, password), _) => run.login(user, password),
+        (Credentials::PlainText, _) => run.login("alice", PASSWORD),
+        (Credentials::Token(token), _) => run.env("HARK_TOKEN", token),
         (_, Some([certificate, key])) => run
             .env("HARK_CLIENT_CERT", &certificate)
             .env("HARK_CLIENT_KEY", &key),

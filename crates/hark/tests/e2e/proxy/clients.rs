@@ -41,7 +41,7 @@ impl Transport {
 
 /// A client of the proxy, with its own source address and password.
 #[derive(Debug, Clone)]
-pub(super) struct Front {
+pub(super) struct ProxyClient {
     pub(super) address: SocketAddr,
     authority_file: String,
     source: IpAddr,
@@ -50,7 +50,7 @@ pub(super) struct Front {
 
 type Sink<'a> = &'a mut (dyn FnMut(String) + Send);
 
-impl Front {
+impl ProxyClient {
     pub(super) fn new(address: SocketAddr, authority_file: String) -> Self {
         Self {
             address,

@@ -9,7 +9,7 @@ use crate::advice::{Shell, between, serve, stop};
 use crate::forming::free;
 use crate::support::Node;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node, certificates for two nodes, and the operator's shell.
 struct Pair {
@@ -43,7 +43,7 @@ impl Pair {
     fn confirmed(&self, line: &str) {
         let said = self.shell.refused(line);
         let confirmed = between(&said, "To confirm, run: ", "\n");
-        eventually("it is done", PATIENCE, || {
+        eventually("it is done", TIMEOUT, || {
             let answer = self.shell.line(&confirmed);
             let is_done = answer.code == Some(0);
             assert!(is_done || answer.stderr.contains("try again"), "{answer:?}");
@@ -87,7 +87,7 @@ fn a_node_that_never_comes_back() {
     pair.shell.ok("hark topic create new --mode gossip");
     // Kill the node, so that the cluster cannot know its last accepted messages.
     drop(node);
-    eventually("the cluster notices", PATIENCE, || {
+    eventually("the cluster notices", TIMEOUT, || {
         pair.shell.ok("hark node list").contains(" down ")
     });
     let said = pair.shell.ok("hark topic mode new leader");

@@ -10,14 +10,14 @@ use http_api::{HealthAnswer, StatusAnswer};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;
 
-const ANSWER: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of probing another node.
 enum State {
     /// Unreachable, or a member of another cluster.
     Absent,
-    Runs,
-    Controls,
+    Running,
+    Controller,
     /// The status requires a login, but the node is ready, which implies a majority.
     Ready,
     /// Running, but this client's TLS settings do not allow a request.
@@ -33,16 +33,16 @@ pub(super) async fn check(survivor: &Survivor, access: &Access) -> Outcome {
     let cluster = member.cluster.to_string();
     let others = survivor.catalog().nodes();
     let others = others.filter(|node| node.id != member.raft_id.node());
-    for (node, state) in join_all(others.map(|node| ask(node, &cluster, access))).await {
+    for (node, state) in join_all(others.map(|node| probe(node, &cluster, access))).await {
         let there = &node.addresses.http;
         let proof = match state {
             State::Absent => continue,
-            State::Controls => Some("is the controller"),
+            State::Controller => Some("is the controller"),
             State::Ready => Some("is ready"),
-            State::Runs => None,
+            State::Running => None,
             State::Closed => {
                 let why = format!(
-                    "node {} at {there} still runs, and says only over TLS whether a majority is alive: stop it, or \
+                    "node {} at {there} is still running, and checking it for a majority requires TLS: stop it, or \
                      give --ca FILE",
                     node.id
                 );
@@ -65,12 +65,12 @@ pub(super) async fn check(survivor: &Survivor, access: &Access) -> Outcome {
     Ok(())
 }
 
-async fn ask<'a>(node: &'a Node, cluster: &str, access: &Access) -> (&'a Node, State) {
+async fn probe<'a>(node: &'a Node, cluster: &str, access: &Access) -> (&'a Node, State) {
     let Ok(client) = Client::with_access(&node.addresses.http.as_str().into(), access.clone())
     else {
         return (node, State::Absent);
     };
-    let state = tokio::time::timeout(ANSWER, state(&client, cluster)).await;
+    let state = tokio::time::timeout(PROBE_TIMEOUT, state(&client, cluster)).await;
     (node, state.unwrap_or(State::Absent))
 }
 
@@ -79,11 +79,11 @@ async fn state(client: &Client, cluster: &str) -> State {
         Ok(StatusAnswer { cluster: it, .. }) if it.cluster.as_deref() != Some(cluster) => {
             State::Absent
         }
-        Ok(StatusAnswer { cluster: it, .. }) if it.controller == Some(it.id) => State::Controls,
-        Ok(_) => State::Runs,
+        Ok(StatusAnswer { cluster: it, .. }) if it.controller == Some(it.id) => State::Controller,
+        Ok(_) => State::Running,
         Err(error) if error.is_about_login() => {
             let ready = client.ask::<HealthAnswer>(&Request::get(&["readyz"])).await;
-            ready.map_or(State::Runs, |_| State::Ready)
+            ready.map_or(State::Running, |_| State::Ready)
         }
         Err(error) if error.code() == Some("tls_required") => State::Closed,
         Err(CallError::Insecure(_)) => State::Closed,

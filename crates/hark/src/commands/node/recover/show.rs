@@ -84,7 +84,7 @@ impl RecoverAnswer {
 
     /// Formats the node's state and the possible data loss.
     pub(super) fn text(&self, action: Action) -> String {
-        let about = self.group_request().text();
+        let about = self.summary_table().text();
         let nodes = self.nodes_table().text();
         let loss = match action {
             Action::Recover => RECOVER_LOSS,
@@ -93,7 +93,7 @@ impl RecoverAnswer {
         format!("{about}\n\n{nodes}\n\n{loss}")
     }
 
-    fn group_request(&self) -> Table {
+    fn summary_table(&self) -> Table {
         let id = NodeId(self.id);
         let name = format!("{id} ({})", id.binary(ID_DIGITS_MIN));
         let last = self.last_entry.as_ref().map_or_else(
@@ -139,16 +139,16 @@ impl RecoverAnswer {
             (None, Action::Recover) => RECOVER_STEPS.to_owned(),
             (None, Action::Rejoin(_)) => "Nothing is changed yet. Repeat it with --yes.".to_owned(),
             (Some(_), Action::Rejoin(_)) => {
-                "Done. Start this node with `hark serve` as always.".to_owned()
+                "Done. Start this node with `hark serve` as usual.".to_owned()
             }
             (Some(cluster), Action::Recover) => format!(
                 "Done. The cluster is {cluster} from now on, and this node its only voter.\n\
-                 1. Start this node with `hark serve` as always.\n\
-                 2. Stop every other survivor, run this on it, and start it as always:\n   \
+                 1. Start this node with `hark serve` as usual.\n\
+                 2. Stop every other survivor, run this on it, and start it as usual:\n   \
                     hark node recover --rejoin {cluster} --yes --data DIR\n\
                  3. For each lost node run `hark node replace ID --lose-partitions --yes`, and start it with --id ID and\n   \
-                    an empty directory; or `hark node remove ID --lose-partitions --yes`. Until then its partitions are away.\n   \
-                    Consumer groups that it coordinated begin anew: how far they have read is lost with it."
+                    an empty directory; or `hark node remove ID --lose-partitions --yes`. Until then its partitions are unavailable.\n   \
+                    Consumer groups that it coordinated start over: their committed offsets are lost with it."
             ),
         }
     }
@@ -156,12 +156,12 @@ impl RecoverAnswer {
 
 const RECOVER_LOSS: &str = "\
 A recovery makes this node the only voter. It is for a cluster that has lost a majority of its voters permanently.
-What may be lost: changes that were agreed on and did not reach this node. Topics made last may be missing,
+What may be lost: committed changes that did not reach this node. Recently created topics may be missing,
 deleted ones may be back, and settings, users and nodes may be as they were before. Records stay where they are:
 each node keeps those of its partitions, and those of lost nodes are gone with them.";
 
 const REJOIN_LOSS: &str = "\
-This node gives up its copy of the catalog for that of the recovered cluster. It keeps its id and its records;
+This node replaces its catalog with that of the recovered cluster. It keeps its id and its records;
 those of a topic that the recovered cluster does not know are kept, and not served.";
 
 const RECOVER_STEPS: &str = "\

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{DEADLINE, hark_done, leaders};
+use super::{DEADLINE, hark_ok, leaders};
 use crate::fixtures::Cluster;
 use crate::until;
 
@@ -12,10 +12,10 @@ const LINES: usize = 2_000;
 const MIDDLE: &[u8] = b"note 1000";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damaged_records_are_put_back_from_another_copy() {
+async fn corrupted_records_are_repaired_from_another_replica() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let servers = cluster.servers();
-    hark_done(&servers, &["topic", "create", TOPIC, "--rf", "3"]);
+    hark_ok(&servers, &["topic", "create", TOPIC, "--rf", "3"]);
     let lines: Vec<String> = (0..LINES).map(|line| format!("note {line}")).collect();
     let input = cluster.path("notes");
     fs::write(&input, lines.join("\n")).unwrap();
@@ -41,10 +41,7 @@ async fn damaged_records_are_put_back_from_another_copy() {
     let read = ["--prefer-replica", &node, "--from", "earliest", "--count"];
     let count = LINES.to_string();
     let arguments = [&["sub", TOPIC], read.as_slice(), &[&count]].concat();
-    assert_eq!(
-        hark_done(&url, &arguments).lines().collect::<Vec<_>>(),
-        lines
-    );
+    assert_eq!(hark_ok(&url, &arguments).lines().collect::<Vec<_>>(), lines);
     let data = &cluster.node(damaged).data;
     until("the file is what it was", DEADLINE, async || {
         segments_with(data, MIDDLE) == found

@@ -19,7 +19,7 @@ const GROUP: &str = "work";
 /// The time to read a response body. Streams never end on their own.
 const ANSWER_WAIT: Duration = Duration::from_millis(20);
 /// Response fields that change without any request, and are excluded from the comparison.
-const RESTLESS: [&str; 10] = [
+const VOLATILE_FIELDS: [&str; 10] = [
     "bytes",
     "client",
     "disk",
@@ -215,7 +215,7 @@ fn list(place: &str, value: &Value, state: &mut BTreeSet<String>) {
         Value::Object(fields) => {
             let lasting = fields
                 .iter()
-                .filter(|(name, _)| !RESTLESS.contains(&name.as_str()));
+                .filter(|(name, _)| !VOLATILE_FIELDS.contains(&name.as_str()));
             lasting.for_each(|(name, value)| list(&format!("{place} {name}"), value, state));
         }
         Value::Array(values) => {
@@ -232,7 +232,7 @@ fn queries(path: &Value, method: &Method, cursor: &str) -> Vec<String> {
     let lists = [&path["parameters"], of_method].into_iter();
     let all = lists.filter_map(Value::as_array).flatten();
     let in_query: Vec<&Value> = all.filter(|it| it["in"] == "query").collect();
-    let text = |parameter: &&Value| written(parameter["name"].as_str().unwrap(), cursor);
+    let text = |parameter: &&Value| query_parameter(parameter["name"].as_str().unwrap(), cursor);
     let is_needed = |parameter: &&&Value| {
         // Without a zero timeout, a poll would block.
         parameter["required"] == true || parameter["name"] == "timeout_ms"
@@ -245,7 +245,7 @@ fn queries(path: &Value, method: &Method, cursor: &str) -> Vec<String> {
 }
 
 /// Returns `name=value` with a value that could change state, plus any parameters that it depends on.
-fn written(name: &str, cursor: &str) -> String {
+fn query_parameter(name: &str, cursor: &str) -> String {
     let value = match name {
         "topic" | "name" => TOPIC,
         "from" => "earliest",

@@ -11,9 +11,9 @@ use std::time::Duration;
 use crate::support::{Process, hark, nobody, run};
 
 const PASSWORD: &str = "PassWord1";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Two clear-screen sequences, a bell and a right-to-left override.
-const ORDERS: &str = "a\u{1b}[2J\u{9b}2J\u{7}\u{202e}z";
+const ESCAPES: &str = "a\u{1b}[2J\u{9b}2J\u{7}\u{202e}z";
 
 /// Starts a server that sends this response to every request, and returns its address.
 fn answering(head: &'static str, body: String) -> String {
@@ -45,9 +45,9 @@ fn assert_hidden(said: &str, of: &str) {
 }
 
 fn assert_shown_as_text(said: &str, of: &str) {
-    let is_order =
+    let is_escape =
         |letter: char| letter == '\u{202e}' || letter.is_control() && !"\n\t".contains(letter);
-    assert!(!said.contains(is_order), "{of}: {said:?}");
+    assert!(!said.contains(is_escape), "{of}: {said:?}");
     assert!(
         said.contains(r"a\x1b[2J\x9b2J\x07\u{202e}z"),
         "{of}: {said:?}"
@@ -142,33 +142,33 @@ fn no_log_shows_the_password_of_the_discovery_service() {
         assert!(!text.contains(PASSWORD), "{text}");
         text.contains("ann:***@")
     };
-    test_support::eventually("the node says that it waits", PATIENCE, || {
+    test_support::eventually("the node says that it waits", TIMEOUT, || {
         is_told(&log) && is_told(&directory.path().join("errors"))
     });
 }
 
 #[test]
-fn orders_to_a_terminal_are_shown_as_text() {
+fn escape_sequences_are_shown_as_text() {
     let refusing = || {
-        let body = serde_json::json!({"error": {"code": "busy", "message": ORDERS}});
+        let body = serde_json::json!({"error": {"code": "busy", "message": ESCAPES}});
         answering("400 Bad Request", body.to_string())
     };
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().to_str().unwrap();
     let cases: [&[&str]; 9] = [
-        &[ORDERS],
-        &["status", ORDERS],
-        &["topic", "create", ORDERS],
-        &["topic", "create", "t", "--retention", ORDERS],
-        &["serve", "--log-level", ORDERS, "--data", data],
-        &["status", "--config", ORDERS],
-        &["status", "--server", &format!("http://{ORDERS}:port")],
-        &["pub", "t", "--file", ORDERS],
+        &[ESCAPES],
+        &["status", ESCAPES],
+        &["topic", "create", ESCAPES],
+        &["topic", "create", "t", "--retention", ESCAPES],
+        &["serve", "--log-level", ESCAPES, "--data", data],
+        &["status", "--config", ESCAPES],
+        &["status", "--server", &format!("http://{ESCAPES}:port")],
+        &["pub", "t", "--file", ESCAPES],
         &["status", "--server", &refusing()],
     ];
     for arguments in cases {
         assert_shown_as_text(&said(&mut hark(arguments)), &format!("{arguments:?}"));
     }
-    let help = said(hark(&["serve", "--help"]).env("HARK_RACK", ORDERS));
+    let help = said(hark(&["serve", "--help"]).env("HARK_RACK", ESCAPES));
     assert_shown_as_text(&help, "help");
 }

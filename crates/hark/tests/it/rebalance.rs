@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::support::{Node, PATIENCE, Process, node, run, run_with_input, signal};
+use crate::support::{Node, Process, TIMEOUT, node, run, run_with_input, signal};
 
 const KEYS: usize = 8;
 const SESSION: Duration = Duration::from_secs(3);
@@ -19,7 +19,7 @@ const SESSION: Duration = Duration::from_secs(3);
 const JOB: &str = "echo $key begin $n >>log; until [ -e go ]; do sleep 0.05; done; sleep 0.02; echo $key end $n >>log";
 
 /// A node with the topic `jobs`, and the directory of its workers.
-struct Scene {
+struct Fixture {
     directory: TempDir,
     node: Node,
     /// The number of messages published per key so far.
@@ -32,7 +32,7 @@ struct Member(
     #[expect(dead_code, reason = "killed when dropped")] Option<Process>,
 );
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         let (directory, node) = node();
         node.ok(&["topic", "create", "jobs", "--partitions", "4"]);
@@ -76,7 +76,7 @@ impl Scene {
     }
 
     fn until_members(&self, count: usize) {
-        eventually(&format!("the group has {count} members"), PATIENCE, || {
+        eventually(&format!("the group has {count} members"), TIMEOUT, || {
             let group = run(&mut self
                 .node
                 .hark(&["--output", "json", "group", "describe", "g"]));
@@ -90,7 +90,7 @@ impl Scene {
     }
 
     fn until_logged(&self, lines: usize) {
-        eventually(&format!("{lines} lines are logged"), PATIENCE * 2, || {
+        eventually(&format!("{lines} lines are logged"), TIMEOUT * 2, || {
             self.log().lines().count() >= lines
         });
     }
@@ -124,7 +124,7 @@ impl Member {
 }
 
 fn everything_changes(words: &str) {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     scene.publish(3);
     let first = scene.join(words);
     scene.until_logged(1);
@@ -164,7 +164,7 @@ fn workers_behind_pipes_keep_the_order_of_keys() {
 
 #[test]
 fn a_member_that_is_stopped_waits_for_its_busy_worker() {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     scene.publish(2);
     let mut first = scene.join("jobs");
     scene.until_logged(1);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::fixtures::{Line, Node, Seen, by_group, by_sse, command, dependency_sources};
+use crate::fixtures::{Line, Node, ReceivedRecords, by_group, by_sse, command, dependency_sources};
 use crate::until;
 
 const TOPIC: &str = "sources";
@@ -21,20 +21,20 @@ const KILLS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_real_text_survives_a_kill() {
-    main_job(&["--store", "log"]).await;
+    check_crash_recovery(&["--store", "log"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_real_text_survives_a_kill_in_sqlite() {
-    main_job(&["--store", "sqlite"]).await;
+    check_crash_recovery(&["--store", "sqlite"]).await;
 }
 
-async fn main_job(options: &[&str]) {
+async fn check_crash_recovery(options: &[&str]) {
     let lines = dependency_sources(50_000).unwrap();
     let (_dir, mut node) = crate::fixtures::single(options, None).await.unwrap();
     create_topic(&node);
 
-    let (group, events) = (Seen::default(), Seen::default());
+    let (group, events) = (ReceivedRecords::default(), ReceivedRecords::default());
     let subscribers = [
         tokio::spawn(by_group(
             node.url(),
@@ -162,7 +162,7 @@ pub(crate) fn expected(lines: &[Line]) -> BTreeMap<String, u64> {
 
 /// Returns the checksums of the received records. They differ from [`expected`] if a line is duplicated, missing or
 /// reordered.
-pub(crate) fn per_key(seen: &Seen) -> BTreeMap<String, u64> {
+pub(crate) fn per_key(seen: &ReceivedRecords) -> BTreeMap<String, u64> {
     let mut sums = BTreeMap::new();
     for (key, message) in seen.positions().into_values() {
         add(&mut sums, &key, &message);

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{DEADLINE, hark_done};
-use crate::fixtures::{Cluster, Node, Seen, by_sse, dependency_sources};
-use crate::main_job::{expected, finished, per_key, publish};
+use super::{DEADLINE, hark_ok};
+use crate::crash_recovery::{expected, finished, per_key, publish};
+use crate::fixtures::{Cluster, Node, ReceivedRecords, by_sse, dependency_sources};
 use crate::until;
 
 const TOPIC: &str = "sources";
@@ -22,8 +22,12 @@ async fn every_acknowledged_line_outlives_its_leader() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let servers = cluster.servers();
     let create = ["topic", "create", TOPIC, "--partitions", "8", "--rf", "3"];
-    hark_done(&servers, &create);
-    let seen = [Seen::default(), Seen::default(), Seen::default()];
+    hark_ok(&servers, &create);
+    let seen = [
+        ReceivedRecords::default(),
+        ReceivedRecords::default(),
+        ReceivedRecords::default(),
+    ];
     let readers: Vec<_> = [0, 2, 2]
         .into_iter()
         .zip(&seen)
@@ -63,7 +67,7 @@ async fn every_acknowledged_line_outlives_its_leader() {
 async fn the_death_of_any_node_holds_up_publishers_only_for_a_moment() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let create = ["topic", "create", TOPIC, "--partitions", "6", "--rf", "3"];
-    hark_done(&cluster.servers(), &create);
+    hark_ok(&cluster.servers(), &create);
     for victim in 0..3 {
         let member = cluster.node((victim + 1) % 3);
         until("all copies are in sync", DEADLINE, async || {

@@ -4,8 +4,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::several::{cluster, until_formed};
-use crate::support::{Node, PATIENCE, hark, run};
+use crate::cluster_commands::{cluster, until_formed};
+use crate::support::{Node, TIMEOUT, hark, run};
 
 /// Starts three nodes and kills node 2. `t` has one message in each of six partitions, two of which are now
 /// unavailable.
@@ -18,7 +18,7 @@ fn without_one() -> (TempDir, Vec<Node>) {
         nodes[0].ok(&["pub", "t", &text, "--partition", &text]);
     }
     nodes.pop().unwrap().signal("KILL");
-    eventually("its partitions are known to be away", PATIENCE, || {
+    eventually("its partitions are known to be away", TIMEOUT, || {
         nodes[0].json(&["status"])["partitions_unavailable"] == 2
     });
     (directory, nodes)
@@ -33,7 +33,7 @@ fn named(answer: &Value) -> Vec<u64> {
 }
 
 #[test]
-fn nothing_ends_or_counts_as_if_it_were_complete() {
+fn incomplete_results_are_never_shown_as_complete() {
     let (_directory, nodes) = without_one();
     let node = &nodes[0];
     let described = node.json(&["topic", "describe", "t"]);
@@ -69,7 +69,7 @@ fn a_node_that_waits_for_its_peers_says_for_whom() {
     let process =
         crate::support::Process(serve.stderr(std::process::Stdio::null()).spawn().unwrap());
     let mut status = hark(&["status", "--server", &http]);
-    eventually("it says for whom it waits", PATIENCE, || {
+    eventually("it says for whom it waits", TIMEOUT, || {
         let answer = run(&mut status);
         answer.code == Some(6) && answer.stderr.contains(&format!("waiting for {other}"))
     });

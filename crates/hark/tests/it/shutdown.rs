@@ -7,7 +7,7 @@ use test_support::eventually;
 use crate::forming::free;
 use crate::support::{Node, node};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn use_it(node: &Node) {
     for (topic, mode) in [("spread", "gossip"), ("led", "leader")] {
@@ -19,7 +19,7 @@ fn use_it(node: &Node) {
     }
 }
 
-fn last_words(node: Node) -> String {
+fn stop_and_read_stderr(node: Node) -> String {
     node.signal("TERM");
     let (code, said) = node.complaint();
     assert_eq!(code, Some(0), "{said}");
@@ -27,10 +27,10 @@ fn last_words(node: Node) -> String {
 }
 
 #[test]
-fn a_lone_node_misses_nobody() {
+fn a_single_node_stops_without_warnings() {
     let (_data, node) = node();
     use_it(&node);
-    let said = last_words(node);
+    let said = stop_and_read_stderr(node);
     assert!(!said.contains("WARN"), "{said}");
 }
 
@@ -43,10 +43,10 @@ fn a_node_warns_of_messages_that_no_other_node_has() {
     let second = Node::start(&data.path().join("second"), &joins);
     first.ok(&["topic", "create", "spread", "--mode", "gossip"]);
     drop(second);
-    eventually("the cluster notices", PATIENCE, || {
+    eventually("the cluster notices", TIMEOUT, || {
         first.ok(&["node", "list"]).contains(" down ")
     });
     first.ok(&["pub", "spread", "hello"]);
-    let said = last_words(first);
+    let said = stop_and_read_stderr(first);
     assert!(said.contains("are on this node only"), "{said}");
 }

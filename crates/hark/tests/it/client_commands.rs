@@ -164,7 +164,7 @@ fn by_key(text: &str) -> std::collections::BTreeMap<&str, Vec<&str>> {
 }
 
 #[test]
-fn a_line_that_cannot_be_taken_is_named_and_those_before_are_safe() {
+fn a_rejected_line_is_named_and_earlier_lines_are_stored() {
     let (_data, node) = node();
     let mut publish = node.hark(&["pub", "t", "--key-separator", ":"]);
     let answer = run_with_input(&mut publish, "a:1\nb:2\nnothing\nc:3\n").exits(5);
@@ -179,7 +179,7 @@ fn a_line_that_cannot_be_taken_is_named_and_those_before_are_safe() {
 }
 
 #[test]
-fn who_gives_up_lists_the_lines_that_are_missing() {
+fn a_failed_publish_lists_the_missing_lines() {
     let (_data, node) = node();
     let large = "x".repeat(2 << 20);
     let input = format!("six by\n{large}\nthree\nfour\n");
@@ -263,7 +263,7 @@ fn bytes_that_are_no_text_survive() {
 }
 
 #[test]
-fn a_group_goes_on_where_it_ended_and_can_be_reset() {
+fn a_group_resumes_at_its_commit_and_can_be_reset() {
     let (_data, node) = node();
     for message in ["one", "two", "three"] {
         node.ok(&["pub", "t", message]);
@@ -286,7 +286,7 @@ fn a_group_goes_on_where_it_ended_and_can_be_reset() {
 }
 
 #[test]
-fn a_reading_without_enough_ends_with_7() {
+fn a_timeout_before_the_count_exits_with_7() {
     let (_data, node) = node();
     node.ok(&["pub", "t", "only"]);
     for group in [&[][..], &["--group", "g"]] {
@@ -311,7 +311,7 @@ fn a_reading_without_enough_ends_with_7() {
 }
 
 #[test]
-fn a_server_that_is_not_there_is_passed_over() {
+fn an_unreachable_server_is_skipped() {
     let (_data, node) = node();
     let servers = format!("{},{}", crate::support::nobody(), node.url);
     run(node
@@ -331,7 +331,7 @@ fn status_shows_the_node() {
 }
 
 #[test]
-fn a_topic_that_a_publish_makes_is_told() {
+fn an_automatically_created_topic_is_reported() {
     let (_data, node) = node();
     let publish = |input: &str| run_with_input(&mut node.hark(&["pub", "ordres"]), input);
     let first = publish("one\n");

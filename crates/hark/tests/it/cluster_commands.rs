@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::support::{Node, PATIENCE, Process, lines, next_line, run, until_acknowledged};
+use crate::support::{Node, Process, TIMEOUT, lines, next_line, run, until_acknowledged};
 
 const HALF: usize = 1000;
 
@@ -48,7 +48,7 @@ fn start(node: &Node, args: &[&str]) -> (Process, BufReader<ChildStdout>) {
 }
 
 #[test]
-fn a_publisher_and_a_follower_go_on_when_the_only_server_they_know_dies() {
+fn clients_fail_over_when_their_only_configured_server_dies() {
     let (directory, nodes) = cluster();
     nodes[0].ok(&["topic", "create", "t"]);
     let (leader, other) = leader_and_other(&nodes, "t");
@@ -85,7 +85,7 @@ fn a_publisher_and_a_follower_go_on_when_the_only_server_they_know_dies() {
 }
 
 #[test]
-fn servers_are_named_one_by_one_or_together_and_a_dead_one_is_passed_over() {
+fn a_dead_server_is_skipped_in_both_list_forms() {
     let (_directory, nodes) = cluster();
     let nobody = crate::support::nobody();
     let together = format!("{nobody},{}", nodes[2].url);
@@ -100,7 +100,7 @@ fn servers_are_named_one_by_one_or_together_and_a_dead_one_is_passed_over() {
 
 /// Waits until every node reports a controller, and all nodes as live voters.
 pub(crate) fn until_formed(nodes: &[Node]) {
-    eventually("all see all alive and voting", PATIENCE, || {
+    eventually("all see all alive and voting", TIMEOUT, || {
         nodes.iter().all(|node| {
             let cluster = node.json(&["node", "list"]);
             let seen = cluster["nodes"].as_array().unwrap();
@@ -153,7 +153,7 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
     assert!(shown.contains("LEADER") && shown.contains(http), "{shown}");
     let active = nodes[0].json(&["node", "activate", "2"]);
     assert_eq!(active["nodes"][2]["state"], "active");
-    eventually("it gets its share", PATIENCE, || held(2) > 0);
+    eventually("it gets its share", TIMEOUT, || held(2) > 0);
 
     let refused: [(&[&str], &str); 2] = [
         (&["node", "replace", "2", "--yes"], "node_in_use"),
@@ -168,7 +168,7 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
     nodes[2].ok(&["pub", "g", "before"]);
     nodes[0].json(&["node", "drain", "2"]);
     nodes[2].ok(&["pub", "g", "after"]);
-    eventually("it has nothing more", PATIENCE, || held(2) == 0);
+    eventually("it has nothing more", TIMEOUT, || held(2) == 0);
     let gone = nodes.pop().unwrap();
     gone.signal("TERM");
     assert_eq!(gone.wait().0, Some(0));
@@ -196,7 +196,7 @@ fn a_node_that_is_removed_while_it_runs_ends_and_says_why() {
 }
 
 #[test]
-fn a_node_that_was_just_killed_can_be_given_up_in_a_moment() {
+fn a_killed_node_can_be_replaced_once_it_is_detected() {
     let (_directory, nodes) = cluster();
     nodes[0].ok(&["topic", "create", "g", "--mode", "gossip"]);
     nodes[2].signal("KILL");
@@ -205,11 +205,11 @@ fn a_node_that_was_just_killed_can_be_given_up_in_a_moment() {
     let says = "stop it first, and try again in a few seconds";
     refused.warns(says);
     // The node may have accepted messages that no other node has.
-    eventually("its removal needs a confirmation", PATIENCE, || {
+    eventually("its removal needs a confirmation", TIMEOUT, || {
         let refused = run(&mut nodes[0].hark(&["node", "remove", "2", "--yes"])).exits(5);
         refused.stderr.contains("accept their loss")
     });
-    eventually("the node is given up", PATIENCE, || {
+    eventually("the node is given up", TIMEOUT, || {
         run(&mut nodes[0].hark(&replace)).code == Some(0)
     });
 }

@@ -3,7 +3,7 @@
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 
-use super::{DEADLINE, hark_done, leaders, make_single_topic};
+use super::{DEADLINE, create_unreplicated_topic, hark_ok, leaders};
 use crate::fixtures::{Cluster, Node};
 use crate::until;
 
@@ -11,16 +11,16 @@ use crate::until;
 const FIRST: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
+async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
     let mut cluster = Cluster::form(3).await.unwrap();
-    make_single_topic(cluster.node(FIRST), "t", 12).await;
+    create_unreplicated_topic(cluster.node(FIRST), "t", 12).await;
     let led = leaders(cluster.node(FIRST), "t").await;
     let own = led.iter().position(|leader| *leader == FIRST);
     let record = json!({"topic": "t", "message": "before", "partition": own.unwrap()});
     let first = cluster.node(FIRST);
     first.post("/publish", Some(record.clone())).await.unwrap();
     let servers = first.url();
-    hark_done(&servers, &["topic", "create", "news", "--mode", "gossip"]);
+    hark_ok(&servers, &["topic", "create", "news", "--mode", "gossip"]);
     // A follower learns that a Raft entry is committed only with the next entry, so append more.
     for _ in 0..2 {
         first.post("/admin/nodes/0/activate", None).await.unwrap();
@@ -63,7 +63,7 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
         assert!(message.contains(waits_for), "{target}: {message}");
     }
     // Gossip topics still accept writes.
-    hark_done(&servers, &["pub", "news", "alone"]);
+    hark_ok(&servers, &["pub", "news", "alone"]);
     let polled = first.get("/poll?topic=news&from=earliest").await.unwrap();
     assert_eq!(polled["records"][0]["message"], "alone", "{polled}");
     // Commits fail too, whether the coordinator is this node or not yet known.

@@ -4,9 +4,9 @@
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
-use super::{DEADLINE, hark_done, leaders};
-use crate::fixtures::{Cluster, Seen, by_group, by_sse, dependency_sources};
-use crate::main_job::{expected, finished, per_key, publish};
+use super::{DEADLINE, hark_ok, leaders};
+use crate::crash_recovery::{expected, finished, per_key, publish};
+use crate::fixtures::{Cluster, ReceivedRecords, by_group, by_sse, dependency_sources};
 use crate::until;
 
 const TOPIC: &str = "sources";
@@ -20,14 +20,14 @@ async fn a_real_text_survives_the_death_of_nodes() {
     lines.truncate(LINES);
     let mut cluster = Cluster::form(3).await.unwrap();
     let servers = cluster.servers();
-    hark_done(&servers, &["topic", "create", TOPIC, "--partitions", "12"]);
+    hark_ok(&servers, &["topic", "create", TOPIC, "--partitions", "12"]);
     let leaders = leaders(cluster.node(0), TOPIC).await;
     assert!(
         VICTIMS.iter().all(|victim| leaders.contains(victim)),
         "{leaders:?}"
     );
 
-    let (group, events) = (Seen::default(), Seen::default());
+    let (group, events) = (ReceivedRecords::default(), ReceivedRecords::default());
     let subscribers = subscribe(&cluster, &group, &events);
     let (publisher, allow) = publish(&servers, TOPIC, lines.clone());
     for (turn, victim) in VICTIMS.into_iter().enumerate() {
@@ -65,8 +65,8 @@ async fn a_real_text_survives_the_death_of_nodes() {
 /// Starts two group members and an SSE consumer, each on a different node.
 fn subscribe(
     cluster: &Cluster,
-    group: &Seen,
-    events: &Seen,
+    group: &ReceivedRecords,
+    events: &ReceivedRecords,
 ) -> Vec<JoinHandle<anyhow::Result<()>>> {
     let urls: Vec<String> = cluster
         .nodes
