@@ -114,11 +114,11 @@ async fn list(owner: Option<&str>, context: &mut Context) -> Outcome {
 
 impl OwnerArgs {
     async fn or_current_user(self, context: &Context) -> Outcome<String> {
-        let nobody =
+        let no_login =
             || Failure::usage("no user is logged in; name the token's owner with --for USER");
         match self.owner {
             Some(name) => Ok(name),
-            None => whoami(context).await?.user.ok_or_else(nobody),
+            None => whoami(context).await?.user.ok_or_else(no_login),
         }
     }
 }

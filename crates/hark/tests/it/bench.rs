@@ -7,7 +7,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::reading::until;
-use crate::support::{Process, hark, nobody, run, signal};
+use crate::support::{Process, hark, run, signal, unreachable_url};
 
 /// Runs a small benchmark, and returns the name and value of each result.
 fn measured(args: &[&str]) -> Vec<(String, f64)> {
@@ -41,10 +41,10 @@ fn measured(args: &[&str]) -> Vec<(String, f64)> {
 fn a_server_from_the_environment_is_ignored() {
     let directory = tempfile::tempdir().unwrap();
     let mut command = hark(&["bench", "http", "--bytes", "1MB", "--limits-for", "20ms"]);
-    command.env("HARK_SERVER", nobody());
+    command.env("HARK_SERVER", unreachable_url());
     run(command.arg("--dir").arg(directory.path())).exits(0);
 
-    command.args(["--server", &nobody()]);
+    command.args(["--server", &unreachable_url()]);
     run(&mut command).exits(1);
 }
 

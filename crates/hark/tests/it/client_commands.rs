@@ -313,7 +313,7 @@ fn a_timeout_before_the_count_exits_with_7() {
 #[test]
 fn an_unreachable_server_is_skipped() {
     let (_data, node) = node();
-    let servers = format!("{},{}", crate::support::nobody(), node.url);
+    let servers = format!("{},{}", crate::support::unreachable_url(), node.url);
     run(node
         .hark(&["topic", "create", "t"])
         .env("HARK_SERVER", servers))

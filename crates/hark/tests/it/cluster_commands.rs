@@ -87,9 +87,9 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
 #[test]
 fn a_dead_server_is_skipped_in_both_list_forms() {
     let (_directory, nodes) = cluster();
-    let nobody = crate::support::nobody();
-    let together = format!("{nobody},{}", nodes[2].url);
-    let one_by_one = ["--server", &nobody, "--server", &nodes[1].url];
+    let unreachable_url = crate::support::unreachable_url();
+    let together = format!("{unreachable_url},{}", nodes[2].url);
+    let one_by_one = ["--server", &unreachable_url, "--server", &nodes[1].url];
     for servers in [&["--server", together.as_str()][..], &one_by_one] {
         let args = [&["status", "--output", "json"], servers].concat();
         let answer = run(&mut crate::support::hark(&args)).exits(0);

@@ -2,7 +2,7 @@
 
 use expect_test::expect_file;
 
-use crate::support::{hark, nobody, run, run_with_input};
+use crate::support::{hark, run, run_with_input, unreachable_url};
 
 const EVERY_COMMAND: [&[&str]; 20] = [
     &[],
@@ -84,7 +84,7 @@ fn an_invalid_address_gets_a_valid_example() {
 
 #[test]
 fn boolean_variables_accept_the_usual_spellings() {
-    let server = nobody();
+    let server = unreachable_url();
     for (value, code) in [("1", 3), ("true", 3), ("no", 3), ("perhaps", 2)] {
         let mut command = hark(&["sub", "t", "--server", &server]);
         let answer = run(command.env("HARK_SUB_JSON", value));
@@ -124,7 +124,7 @@ fn completions_know_the_commands() {
 
 #[test]
 fn without_a_server_it_ends_with_3_and_says_what_to_do() {
-    let server = nobody();
+    let server = unreachable_url();
     let cases: [&[&str]; 9] = [
         &["status"],
         &["verify"],

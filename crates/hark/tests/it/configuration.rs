@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::support::{Answer, Node, hark, nobody, run};
+use crate::support::{Answer, Node, hark, run, unreachable_url};
 
 fn directory_with(file: &str) -> (TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
@@ -70,7 +70,7 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
 /// Docker Compose and systemd pass undefined values as empty variables.
 #[test]
 fn an_empty_variable_counts_as_unset() {
-    let mut command = hark(&["--server", &nobody(), "pub", "t", "m"]);
+    let mut command = hark(&["--server", &unreachable_url(), "pub", "t", "m"]);
     for name in [
         "CONFIG",
         "SERVER",
@@ -82,7 +82,7 @@ fn an_empty_variable_counts_as_unset() {
         command.env(format!("HARK_{name}"), "");
     }
     let answer = run(&mut command);
-    assert_eq!(answer.code, Some(3), "nobody answers: {answer:?}");
+    assert_eq!(answer.code, Some(3), "no server is reachable: {answer:?}");
     let directory = tempfile::tempdir().unwrap();
     let mut command = hark(&["--output", "json", "serve", "--http", "127.0.0.1:0"]);
     for name in [
@@ -129,7 +129,8 @@ fn a_wrong_server_ends_with_78() {
 
 #[test]
 fn options_win_over_the_environment_and_that_over_the_file() {
-    let (by_option, by_environment, by_file) = (nobody(), nobody(), nobody());
+    let (by_option, by_environment, by_file) =
+        (unreachable_url(), unreachable_url(), unreachable_url());
     let (_directory, config) = directory_with(&format!("[client]\nserver = '{by_file}'\n"));
     let asked = |option: bool, environment: bool| {
         let mut command = hark(&["status"]);

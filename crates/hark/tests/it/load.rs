@@ -8,7 +8,7 @@ use serde_json::Value;
 use test_support::eventually;
 
 use crate::cluster_commands::cluster;
-use crate::support::{Node, TIMEOUT, finish, nobody, node, piped, run, signal};
+use crate::support::{Node, TIMEOUT, finish, node, piped, run, signal, unreachable_url};
 
 fn command(node: &Node, dir: &Path, words: &str) -> Command {
     let mut command = node.hark(&Vec::from_iter(words.split_whitespace()));
@@ -170,7 +170,7 @@ fn invalid_arguments_are_rejected_and_overwrite_nothing() {
         ("load -r 0", 2, "--rate"),
         ("load --log no/where", 1, "no/where"),
         (
-            &format!("load --log log --server {}", nobody()),
+            &format!("load --log log --server {}", unreachable_url()),
             3,
             "127.0.0.1",
         ),

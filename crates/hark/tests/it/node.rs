@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::eventually;
 
-use crate::support::{Node, Process, hark, nobody, node, run, signal};
+use crate::support::{Node, Process, hark, node, run, signal, unreachable_url};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -66,7 +66,7 @@ fn a_node_starts_before_its_own_name_is_known() {
     assert!(node.banner["peer"].as_str().unwrap().starts_with(&name));
     node.ok(&["pub", "t", "m"]);
     let log = data.path().join("logs/node.log");
-    eventually("it is told", TIMEOUT, || {
+    eventually("the lookup failure is logged", TIMEOUT, || {
         let log = fs::read_to_string(&log).unwrap();
         log.contains("cannot be looked up here")
     });
@@ -98,7 +98,7 @@ fn a_signal_aborts_a_hanging_startup() {
         .arg(data.path().join("ENGINE"))
         .status();
     assert!(made.unwrap().success());
-    let address = nobody().replace("http://", "");
+    let address = unreachable_url().replace("http://", "");
     let mut command = hark(&["serve", "--http", &address]);
     command
         .arg("--data")

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Process, hark, nobody, run};
+use crate::support::{Process, hark, run, unreachable_url};
 
 const PASSWORD: &str = "PassWord1";
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ fn assert_shown_as_text(said: &str, of: &str) {
 
 #[test]
 fn no_command_shows_the_password_of_a_server() {
-    let refused = nobody().replace("http://", "");
+    let refused = unreachable_url().replace("http://", "");
     let servers = [
         format!("http://ann:{PASSWORD}@{refused}"),
         format!("ann:{PASSWORD}@{refused}"),
@@ -106,7 +106,10 @@ fn no_command_shows_the_password_of_a_server() {
 fn no_settings_file_shows_a_password() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("hark.toml");
-    let url = format!("http://ann:{PASSWORD}@{}", nobody().replace("http://", ""));
+    let url = format!(
+        "http://ann:{PASSWORD}@{}",
+        unreachable_url().replace("http://", "")
+    );
     let cases = [
         format!("[client]\nserver = '{url}'"),
         format!("[client]\nserver = '{url}"),
@@ -124,7 +127,10 @@ fn no_settings_file_shows_a_password() {
 #[test]
 fn no_log_shows_the_password_of_the_discovery_service() {
     let directory = tempfile::tempdir().unwrap();
-    let url = format!("http://ann:{PASSWORD}@{}", nobody().replace("http://", ""));
+    let url = format!(
+        "http://ann:{PASSWORD}@{}",
+        unreachable_url().replace("http://", "")
+    );
     let data = directory.path().join("data");
     let mut command = hark(&[
         "serve",

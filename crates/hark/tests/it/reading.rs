@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Node, Process, hark, next_line, nobody, node, run, signal};
+use crate::support::{Node, Process, hark, next_line, node, run, signal, unreachable_url};
 
 /// The timeout for commands that should exit on their own, with slack for loaded machines.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -159,7 +159,7 @@ fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
         assert_eq!(end(sub), (Some(0), String::new()), "{group:?}");
         drop(output);
     }
-    assert_eq!(group(&node, "g"), (0, None), "nobody has read anything");
+    assert_eq!(group(&node, "g"), (0, None), "nothing is committed");
 }
 
 #[test]
@@ -225,7 +225,8 @@ fn reading_begins_at_a_time() {
 #[test]
 fn an_invalid_start_position_is_rejected_before_connecting() {
     let answer =
-        run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", nobody())).exits(2);
+        run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", unreachable_url()))
+            .exits(2);
     for allowed in ["earliest", "latest", "an offset", "1h", "2026-01-31"] {
         assert!(answer.stderr.contains(allowed), "{allowed}: {answer:?}");
     }

@@ -5,7 +5,7 @@ use std::fs;
 use test_support::eventually;
 
 use crate::cluster_commands::cluster;
-use crate::support::{Node, Running, TIMEOUT, hark, nobody, run};
+use crate::support::{Node, Running, TIMEOUT, hark, run, unreachable_url};
 
 #[test]
 fn it_finds_the_node_by_its_settings_and_needs_no_login() {
@@ -26,10 +26,17 @@ fn it_finds_the_node_by_its_settings_and_needs_no_login() {
         .prints("ready");
     run(hark(&["ready", "--in-sync"])
         .env("HARK_HTTP", address)
-        .env("HARK_SERVER", nobody()))
+        .env("HARK_SERVER", unreachable_url()))
     .exits(0);
-    run(hark(&["ready", "--server", &nobody()]).env("HARK_HTTP", address)).exits(3);
-    run(&mut hark(&["ready", "--server", &nobody(), "-t", "200ms"])).exits(7);
+    run(hark(&["ready", "--server", &unreachable_url()]).env("HARK_HTTP", address)).exits(3);
+    run(&mut hark(&[
+        "ready",
+        "--server",
+        &unreachable_url(),
+        "-t",
+        "200ms",
+    ]))
+    .exits(7);
 }
 
 #[test]
@@ -56,7 +63,7 @@ fn a_node_that_returns_is_in_sync_only_when_it_has_caught_up() {
         "0",
     ]);
 
-    let (address, data) = (nobody(), directory.path().join(format!("d{at}")));
+    let (address, data) = (unreachable_url(), directory.path().join(format!("d{at}")));
     let mut serve = hark(&[
         "serve",
         "--http",

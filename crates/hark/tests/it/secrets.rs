@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{Node, hark, nobody, run, run_with_input};
+use crate::support::{Node, hark, run, run_with_input, unreachable_url};
 
 const TOKEN: &str = "hark_q3ZxT8-Kd0VbN5mWc7YhR2uLp9GsJ4fAe6XiO1kDtHBhbm4";
 const STORAGE_KEY: &str = "1:9f3c1a7be04d58226c90fe1b37a4d5c8e2716b09d4f3a85c10be97f26d48a3c5";
@@ -33,7 +33,9 @@ fn assert_no_secret(text: &str) {
 
 fn command(directory: &Path, line: &str) -> Command {
     let mut command = hark(&Vec::from_iter(line.split(' ')));
-    command.current_dir(directory).env("HARK_SERVER", nobody());
+    command
+        .current_dir(directory)
+        .env("HARK_SERVER", unreachable_url());
     command
 }
 

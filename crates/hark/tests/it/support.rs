@@ -261,7 +261,7 @@ pub(crate) fn node() -> (TempDir, Node) {
 }
 
 /// Returns the URL of a closed port.
-pub(crate) fn nobody() -> String {
+pub(crate) fn unreachable_url() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())
 }

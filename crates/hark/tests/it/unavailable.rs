@@ -62,7 +62,7 @@ fn incomplete_results_are_never_shown_as_complete() {
 #[test]
 fn a_node_that_waits_for_its_peers_says_for_whom() {
     let directory = tempfile::tempdir().unwrap();
-    let [http, other] = [(); 2].map(|()| crate::support::nobody().replace("http://", ""));
+    let [http, other] = [(); 2].map(|()| crate::support::unreachable_url().replace("http://", ""));
     let mut serve = hark(&["serve", "--http", &http, "--peers", &other, "--data"]);
     serve.arg(directory.path().join("data"));
     serve.args(["--peer-address", "127.0.0.1:0"]);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use test_support::eventually;
 
 use crate::local::{Local, free_base};
-use crate::support::{Node, Process, hark, nobody, node, run, signal};
+use crate::support::{Node, Process, hark, node, run, signal, unreachable_url};
 
 /// Restarts are normally quick; this leaves slack for loaded machines.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -123,7 +123,7 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
         "it is started again when the run is interrupted"
     );
 
-    let other = run(command(&kill).args(["--server", &nobody()])).exits(5);
+    let other = run(command(&kill).args(["--server", &unreachable_url()])).exits(5);
     other.warns("hark local");
 }
 

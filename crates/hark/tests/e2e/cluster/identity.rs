@@ -118,11 +118,11 @@ async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
 }
 
 async fn a_node_of_another_cluster(cluster: &Cluster, peers: &str) {
-    let data = cluster.path("stranger");
-    let mut stranger = crate::fixtures::node(&data).unwrap();
-    stranger.options(["--id", "7"]);
-    stranger.up().await.unwrap();
-    stranger.stop().await.unwrap();
+    let data = cluster.path("foreign");
+    let mut foreign = crate::fixtures::node(&data).unwrap();
+    foreign.options(["--id", "7"]);
+    foreign.up().await.unwrap();
+    foreign.stop().await.unwrap();
     let refused = refused_at(&data, &["--peers", peers]).await;
     assert!(refused.contains("belong to another one"), "{refused}");
     let known = cluster.any().unwrap().get("/status").await.unwrap();

@@ -55,7 +55,10 @@ async fn the_majority_makes_progress_and_the_minority_catches_up() {
             has_topic(member, "before").await && has_topic(member, "majority").await
         })
         .await;
-        assert!(!has_topic(member, "minority").await, "nobody has made it");
+        assert!(
+            !has_topic(member, "minority").await,
+            "the minority created a topic"
+        );
     }
 }
 
@@ -85,7 +88,7 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
         )
         .await;
     }
-    eprintln!("all goes on {:?} after a link is cut", cut.elapsed());
+    eprintln!("publishing resumed {:?} after a link is cut", cut.elapsed());
     links
         .iter()
         .for_each(|(from, to)| net.heal(*from, *to).unwrap());

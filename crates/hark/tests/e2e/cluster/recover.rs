@@ -85,10 +85,10 @@ async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
     let rejoin = format!("hark node recover --rejoin {recovered}");
     assert!(code == REFUSED && said.contains(&rejoin), "{code} {said}");
     let data = cluster.node(3).data.clone();
-    let stranger = recover(&data, &["--yes", "--rejoin", &"7".repeat(32)]);
+    let foreign = recover(&data, &["--yes", "--rejoin", &"7".repeat(32)]);
     assert!(
-        is_refused(&stranger, "was not recovered from"),
-        "{stranger:?}"
+        is_refused(&foreign, "was not recovered from"),
+        "{foreign:?}"
     );
     let (code, told) = recover(&data, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{told}");

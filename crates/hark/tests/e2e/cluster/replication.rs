@@ -12,8 +12,7 @@ use crate::until;
 const TOPIC: &str = "sources";
 /// The node that is killed. Consumers connect to the other nodes.
 const VICTIM: usize = 1;
-/// Maximum time from a leader's crash to the next acknowledged publish. Typically 1 s; the rest is slack for loaded
-/// machines.
+/// Maximum time from a leader's crash to the next acknowledged publish, with slack for loaded machines.
 const FAILOVER: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

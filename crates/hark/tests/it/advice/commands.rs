@@ -2,7 +2,7 @@
 
 use crate::advice::{Shell, between};
 use crate::local::{Local, free_base};
-use crate::support::{nobody, node};
+use crate::support::{node, unreachable_url};
 
 #[test]
 fn commands_that_are_refused_say_which_one_works() {
@@ -64,9 +64,9 @@ fn commands_that_are_refused_say_which_one_works() {
 #[test]
 fn without_a_server_one_is_named() {
     let (_data, node) = node();
-    let said = Shell::of(&nobody()).refused("hark status");
+    let said = Shell::of(&unreachable_url()).refused("hark status");
     let option = between(&said, "name yours with ", ".").replace("URL", &node.url);
-    Shell::of(&nobody()).ok(&format!("hark status {option}"));
+    Shell::of(&unreachable_url()).ok(&format!("hark status {option}"));
 }
 
 #[test]
