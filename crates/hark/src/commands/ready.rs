@@ -93,7 +93,7 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
         };
         match args.timeout {
             Some(most) if error.may_pass() && begun.elapsed() < most.0 => {
-                sleep(RETRY_INTERVAL).await
+                sleep(RETRY_INTERVAL).await;
             }
             Some(most) if error.may_pass() => {
                 let why = format!("not ready after {most}: {error}");

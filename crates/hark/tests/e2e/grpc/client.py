@@ -1,4 +1,4 @@
-"""What a Python program does with a node that has TLS and the user alice. python.rs starts the node."""
+"""Tests the gRPC API from Python, over TLS as the user alice. python.rs starts the node."""
 
 import base64
 import itertools
@@ -28,7 +28,7 @@ def channel(password: str | None = "correct horse") -> grpc.Channel:
 
 
 def records(stream: Iterable[Any], count: int) -> tuple[list[bytes], str]:
-    """The messages of at least so many records, and the cursor after them."""
+    """Reads at least the given number of records, and returns their messages and the next cursor."""
     messages: list[bytes] = []
     for response in stream:
         messages += [record.message for record in response.records]
