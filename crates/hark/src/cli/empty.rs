@@ -1,13 +1,13 @@
-//! Empty variables of the environment.
+//! Treats empty environment variables as unset.
 //!
-//! A compose file that says `HARK_RACK: ${RACK}` sets one where nobody has chosen a rack, and so does `Environment=HARK_RACK=`
-//! of systemd. It means the same as none.
+//! A compose file with `HARK_RACK: ${RACK}` sets an empty variable if `RACK` is undefined. So does systemd's
+//! `Environment=HARK_RACK=`.
 
 use std::ffi::{OsStr, OsString};
 
 use clap::Command;
 
-/// The same command, its options without those variables that are empty.
+/// Detaches each option from its environment variable if that variable is empty.
 pub(super) fn without_empty(command: Command) -> Command {
     without(command, &|name| std::env::var_os(name))
 }
@@ -20,11 +20,11 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
         };
         match option.get_value_delimiter() {
             _ if text.is_empty() => option.env(None::<&'static str>),
-            // Of `${A},${B}`, one may be set and the other not.
-            Some(delimiter) => match without_gaps(&text, delimiter) {
+            // A list such as `${A},${B}` has an empty element if only one variable is set.
+            Some(delimiter) => match without_empty_elements(&text, delimiter) {
                 None => option,
                 Some(rest) if rest.is_empty() => option.env(None::<&'static str>),
-                // Parsed once, and for as long as the process lives.
+                // clap needs a static string. Leaking is harmless, because it happens only at startup.
                 Some(rest) => {
                     let rest: &'static str = rest.leak();
                     option.env(None::<&'static str>).default_value(rest)
@@ -42,8 +42,8 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
     })
 }
 
-/// A list without its empty elements, if it has some.
-fn without_gaps(text: &OsStr, delimiter: char) -> Option<String> {
+/// Removes the empty elements of a list. Returns `None` if there are none.
+fn without_empty_elements(text: &OsStr, delimiter: char) -> Option<String> {
     let elements = text.to_str()?.split(delimiter);
     let kept: Vec<&str> = elements
         .clone()
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_variable_is_like_none_for_every_option() {
+    fn an_empty_variable_counts_as_unset_for_every_option() {
         let all = variables(&Cli::command());
         assert!(all.len() > 50, "{all:?}");
         let left = without(Cli::command(), &|_| Some(OsString::new()));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_lose_their_gaps() {
+    fn empty_list_elements_are_removed() {
         let cases = [
             ("a,b", None),
             ("a,", Some("a")),
@@ -91,7 +91,7 @@ mod tests {
             (", ,", Some("")),
         ];
         for (text, expected) in cases {
-            let left = without_gaps(OsStr::new(text), ',');
+            let left = without_empty_elements(OsStr::new(text), ',');
             assert_eq!(left.as_deref(), expected, "{text}");
         }
     }

@@ -1,4 +1,4 @@
-//! `hark ready`: whether one node serves, for health checks and for scripts that restart nodes.
+//! `hark ready`: checks one node's readiness, for health checks and rolling restarts.
 
 use std::time::Duration;
 
@@ -14,39 +14,38 @@ use terminal::output::{Format, Out};
 use terminal::units::Span;
 use tokio::time::{Instant, sleep};
 
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(100);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Options of `hark ready`.
 #[derive(Debug, Args)]
 pub(crate) struct ReadyArgs {
-    /// Also require that the node's copies are in sync, so that the next node may be restarted.
+    /// Also require the node's replicas to be in sync, so that the next node can be restarted safely.
     #[arg(long, env = "HARK_READY_IN_SYNC", value_parser = BoolishValueParser::new())]
     in_sync: bool,
-    /// Ask again until the node is ready, for at most this time.
+    /// Retry until the node is ready, for at most this long.
     #[arg(long, short, env = "HARK_READY_TIMEOUT", value_name = "DURATION")]
     timeout: Option<Span>,
-    /// Ask the node that listens on this address, unless --server names another [default: that of
-    /// `hark serve` with the same settings].
+    /// Check the node that listens on this address, unless --server is given [default: the address of `hark serve` with
+    /// the same settings].
     #[arg(long, env = "HARK_HTTP", value_name = "HOST:PORT")]
     http: Option<ListenAddress>,
-    /// Ask the node with this process id, whatever its port and certificate are (Linux; as its user
-    /// or as root).
+    /// Check the node with this process id, whatever its port and certificate (Linux only; run as the node's user or as
+    /// root).
     #[arg(long, env = "HARK_READY_PID", value_name = "PID")]
     pid: Option<u32>,
 }
 
-/// The node to ask.
+/// The node to check.
 enum Target {
     Server(Client),
-    /// The node of the settings, by its URLs without and with TLS.
+    /// The local node from the settings: its plaintext URL and its TLS URL.
     Own([String; 2]),
     Process(u32),
 }
 
-/// Asks, and answers with the exit code. `http` is the address in the settings file.
+/// Runs the check. `http` is the listen address from the settings file.
 pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAddress>) -> Outcome {
-    // Servers that are named for all commands may be other nodes.
+    // A server from the environment or the settings file may be another node, so the local address takes precedence.
     let own = args.http.as_ref().or(http);
     let defaults = [SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS];
     let target = match (args.pid, &settings.server_on_command_line, own) {
@@ -72,7 +71,7 @@ pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAdd
     }))
 }
 
-/// The question needs no login, and a token file may not exist before the node has started.
+/// Drops the credentials: `/readyz` needs no login, and the token file may not exist until the node has started.
 fn without_login(options: &AccessOptions) -> Access {
     Access {
         authorities: options.ca.clone(),
@@ -84,16 +83,18 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
     let begun = Instant::now();
     loop {
         let answer = match target {
-            Target::Server(client) => ask(client, args.in_sync).await,
-            Target::Own(urls) => ask_own(urls, args.in_sync).await?,
-            Target::Process(pid) => ask_process(*pid, args.in_sync).await?,
+            Target::Server(client) => probe(client, args.in_sync).await,
+            Target::Own(urls) => probe_local(urls, args.in_sync).await?,
+            Target::Process(pid) => probe_process(*pid, args.in_sync).await?,
         };
         let error = match answer {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
         match args.timeout {
-            Some(most) if error.may_pass() && begun.elapsed() < most.0 => sleep(PAUSE).await,
+            Some(most) if error.may_pass() && begun.elapsed() < most.0 => {
+                sleep(RETRY_INTERVAL).await;
+            }
             Some(most) if error.may_pass() => {
                 let why = format!("not ready after {most}: {error}");
                 return Err(Failure::new(Exit::Timeout, why));
@@ -103,8 +104,8 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
     }
 }
 
-/// Fails if the process is no node; the inner result is the node's answer.
-async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
+/// Probes the node with this process id. The outer error means that the process cannot be inspected.
+async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
     let ports = ProcessPorts::of(pid).map_err(|error| {
         let why = format!("cannot find the ports of process {pid}: {error}");
         Failure::new(Exit::NotFound, why)
@@ -113,37 +114,39 @@ async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, Ca
         let why = format!("process {pid} does not listen for clients yet");
         return Ok(Err(CallError::Unreachable(why)));
     };
-    ask_own(
+    probe_local(
         &[false, true].map(|it| node::local_url(address, it)),
         in_sync,
     )
     .await
 }
 
-/// Asks without TLS, and with it if the node requires that.
-async fn ask_own(
+/// Probes the local node in plaintext, then over TLS if the node requires it.
+async fn probe_local(
     [plain, secure]: &[String; 2],
     in_sync: bool,
 ) -> Outcome<Result<HealthAnswer, CallError>> {
     let client = |url: &str| {
-        // A certificate seldom names the address on which its node listens, and the request holds no secret.
+        // A certificate rarely covers the listen address, and the request contains no secret.
         let access = Access {
             accepts_any_certificate: true,
             ..Access::default()
         };
         Client::with_access(&url.into(), access)
     };
-    Ok(match ask(&client(plain)?, in_sync).await {
-        Err(error) if error.code() == Some("tls_required") => ask(&client(secure)?, in_sync).await,
+    Ok(match probe(&client(plain)?, in_sync).await {
+        Err(error) if error.code() == Some("tls_required") => {
+            probe(&client(secure)?, in_sync).await
+        }
         answer => answer,
     })
 }
 
-async fn ask(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {
-    let request = || Request::get(&["readyz"]).answers_within(ANSWER_MAX);
+async fn probe(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {
+    let request = || Request::get(&["readyz"]).answers_within(REQUEST_TIMEOUT);
     let asked = request().query_opt("in_sync", in_sync.then_some(true));
     match client.ask(&asked).await {
-        // An earlier release can only say that it is ready.
+        // Earlier releases do not support `in_sync`.
         Err(error) if error.code() == Some("invalid_query") => client.ask(&request()).await,
         answer => answer,
     }

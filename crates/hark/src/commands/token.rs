@@ -1,4 +1,4 @@
-//! `hark token`: what programs log in with.
+//! `hark token`: manages login tokens.
 
 use clap::{Args, Subcommand};
 use hark_client::Request;
@@ -12,7 +12,6 @@ use terminal::units::Span;
 
 use super::user::{call, line, user_name, users, whoami};
 
-/// What to do with tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
     /// Print a new token, which has the rights of its user. It is shown only once.
@@ -20,14 +19,14 @@ pub(crate) enum TokenCommand {
     Add(AddArgs),
     /// List the tokens of all users that you may see.
     List(OwnerArgs),
-    /// End a token at once, and the streams that use it.
+    /// Revoke a token immediately, and close the streams that use it.
     #[command(alias = "delete")]
     Revoke(TokenArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct OwnerArgs {
-    /// Whose; a new or revoked token is otherwise that of the user who is logged in.
+    /// The token's owner; for add and revoke, the default is the logged-in user.
     #[arg(long = "for", env = "HARK_TOKEN_FOR", value_name = "USER", value_parser = user_name)]
     owner: Option<String>,
 }
@@ -44,12 +43,12 @@ pub(crate) struct TokenArgs {
 pub(crate) struct AddArgs {
     #[command(flatten)]
     token: TokenArgs,
-    /// How long it is valid, or `never`.
+    /// Lifetime of the token, or `never` for no expiry.
     #[arg(long, env = "HARK_TOKEN_EXPIRES", value_name = "DURATION", default_value = "90d", value_parser = lifetime)]
     expires: Lifetime,
 }
 
-/// In milliseconds; none is without end.
+/// A token's lifetime in milliseconds. `None` never expires.
 #[derive(Debug, Clone, Copy)]
 struct Lifetime(Option<u64>);
 
@@ -58,7 +57,7 @@ pub(crate) async fn run(command: TokenCommand, mut context: Context) -> Outcome 
         TokenCommand::Add(args) => add(args, &mut context).await,
         TokenCommand::List(of) => list(of.owner.as_deref(), &mut context).await,
         TokenCommand::Revoke(TokenArgs { name, of }) => {
-            let user = of.or_own(&context).await?;
+            let user = of.or_current_user(&context).await?;
             let request =
                 Request::delete(&["admin", "users", &user, "tokens"]).query("name", &name);
             let answer: DeletedAnswer = call(&context, &request).await?;
@@ -71,7 +70,7 @@ pub(crate) async fn run(command: TokenCommand, mut context: Context) -> Outcome 
 }
 
 async fn add(AddArgs { token, expires }: AddArgs, context: &mut Context) -> Outcome {
-    let user = token.of.or_own(context).await?;
+    let user = token.of.or_current_user(context).await?;
     let request = Request::post(&["admin", "users", &user, "tokens"]).secret();
     let request = request.json(&CreateTokenRequest {
         name: token.name,
@@ -114,12 +113,12 @@ async fn list(owner: Option<&str>, context: &mut Context) -> Outcome {
 }
 
 impl OwnerArgs {
-    async fn or_own(self, context: &Context) -> Outcome<String> {
-        let nobody =
-            || Failure::usage("no user is logged in; say whose token it is with --for USER");
+    async fn or_current_user(self, context: &Context) -> Outcome<String> {
+        let no_login =
+            || Failure::usage("no user is logged in; name the token's owner with --for USER");
         match self.owner {
             Some(name) => Ok(name),
-            None => whoami(context).await?.user.ok_or_else(nobody),
+            None => whoami(context).await?.user.ok_or_else(no_login),
         }
     }
 }
@@ -135,7 +134,7 @@ fn lifetime(text: &str) -> Result<Lifetime, String> {
     let Span(time) = text.parse().map_err(|why| format!("{why}; or 'never'"))?;
     match u64::try_from(time.as_millis()).unwrap_or(u64::MAX) {
         0 => Err(
-            "a token that expires at once is of no use; write 'never' for one without end"
+            "the lifetime must be greater than zero; write 'never' for a token that does not expire"
                 .to_owned(),
         ),
         millis => Ok(Lifetime(Some(millis))),

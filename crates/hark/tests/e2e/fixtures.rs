@@ -1,5 +1,5 @@
-//! What the end-to-end tests of `hark` add to the [`harness`]: temporary directories, reserved ports, limits, a
-//! network that can be cut, and subscribers.
+//! Fixtures on top of [`harness`]: temporary directories, reserved ports, resource limits, a network that can be
+//! partitioned, and subscribers.
 
 mod cluster;
 mod memory;
@@ -13,5 +13,5 @@ pub(crate) use harness::{Node, Process, Signal};
 pub(crate) use memory::MemoryGroup;
 pub(crate) use net::Net;
 pub(crate) use port::free_port;
-pub(crate) use subscriber::{Seen, by_group, by_sse};
+pub(crate) use subscriber::{ReceivedRecords, by_group, by_sse};
 pub(crate) use text::{Line, dependency_sources};

@@ -3,25 +3,25 @@
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails here"
+    reason = "a panic fails the test"
 )]
 #![expect(clippy::print_stderr, reason = "figures, shown with --nocapture")]
 
 mod cluster;
 mod connections;
+mod crash_recovery;
 mod deploy;
 mod examples;
 mod fixtures;
 mod full_disk;
 mod grpc;
 mod login;
-mod main_job;
 mod memory;
 mod proxy;
 
 use std::time::{Duration, Instant};
 
-/// Waits until `condition` holds, without holding up the tasks of the test.
+/// Polls `condition` until it holds, without blocking the test's other tasks.
 async fn until(what: &str, deadline: Duration, mut condition: impl AsyncFnMut() -> bool) {
     let started = Instant::now();
     while !condition().await {

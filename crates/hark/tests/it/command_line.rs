@@ -1,8 +1,8 @@
-//! Help, usage, completions, and what happens without a server.
+//! Help, usage errors, completions, and commands without a reachable server.
 
 use expect_test::expect_file;
 
-use crate::support::{hark, nobody, run, run_with_input};
+use crate::support::{hark, run, run_with_input, unreachable_url};
 
 const EVERY_COMMAND: [&[&str]; 20] = [
     &[],
@@ -43,7 +43,7 @@ fn the_help_is_as_documented() {
 }
 
 #[test]
-fn alone_it_prints_the_help() {
+fn no_subcommand_prints_the_help() {
     let answer = run(&mut hark(&[]));
     assert_eq!((answer.code, answer.stderr.as_str()), (Some(0), ""));
     answer.prints("Usage: hark");
@@ -77,14 +77,14 @@ fn a_wrong_command_line_ends_with_2() {
 }
 
 #[test]
-fn an_address_that_cannot_be_read_is_answered_with_one_that_can() {
+fn an_invalid_address_gets_a_valid_example() {
     let answer = run(&mut hark(&["serve", "--http", "7070"]));
     answer.warns("127.0.0.1:7070");
 }
 
 #[test]
-fn a_switch_is_turned_on_in_the_environment_as_people_do() {
-    let server = nobody();
+fn boolean_variables_accept_the_usual_spellings() {
+    let server = unreachable_url();
     for (value, code) in [("1", 3), ("true", 3), ("no", 3), ("perhaps", 2)] {
         let mut command = hark(&["sub", "t", "--server", &server]);
         let answer = run(command.env("HARK_SUB_JSON", value));
@@ -124,7 +124,7 @@ fn completions_know_the_commands() {
 
 #[test]
 fn without_a_server_it_ends_with_3_and_says_what_to_do() {
-    let server = nobody();
+    let server = unreachable_url();
     let cases: [&[&str]; 9] = [
         &["status"],
         &["verify"],

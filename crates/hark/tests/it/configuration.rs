@@ -1,4 +1,4 @@
-//! Options, environment, file and defaults, in this order; and what is refused.
+//! The precedence of options, environment, settings file and defaults, and errors for invalid settings.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::support::{Answer, Node, hark, nobody, run};
+use crate::support::{Answer, Node, hark, run, unreachable_url};
 
 fn directory_with(file: &str) -> (TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
@@ -67,10 +67,10 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
     }
 }
 
-/// As docker compose and systemd pass what is not set.
+/// Docker Compose and systemd pass undefined values as empty variables.
 #[test]
-fn an_empty_variable_is_like_none() {
-    let mut command = hark(&["--server", &nobody(), "pub", "t", "m"]);
+fn an_empty_variable_counts_as_unset() {
+    let mut command = hark(&["--server", &unreachable_url(), "pub", "t", "m"]);
     for name in [
         "CONFIG",
         "SERVER",
@@ -82,7 +82,7 @@ fn an_empty_variable_is_like_none() {
         command.env(format!("HARK_{name}"), "");
     }
     let answer = run(&mut command);
-    assert_eq!(answer.code, Some(3), "nobody answers: {answer:?}");
+    assert_eq!(answer.code, Some(3), "no server is reachable: {answer:?}");
     let directory = tempfile::tempdir().unwrap();
     let mut command = hark(&["--output", "json", "serve", "--http", "127.0.0.1:0"]);
     for name in [
@@ -129,7 +129,8 @@ fn a_wrong_server_ends_with_78() {
 
 #[test]
 fn options_win_over_the_environment_and_that_over_the_file() {
-    let (by_option, by_environment, by_file) = (nobody(), nobody(), nobody());
+    let (by_option, by_environment, by_file) =
+        (unreachable_url(), unreachable_url(), unreachable_url());
     let (_directory, config) = directory_with(&format!("[client]\nserver = '{by_file}'\n"));
     let asked = |option: bool, environment: bool| {
         let mut command = hark(&["status"]);
@@ -201,7 +202,7 @@ fn a_key_is_given_once_and_never_as_an_argument() {
     );
 }
 
-/// A file that only its owner can read.
+/// Writes a file that only its owner can read.
 fn secret(path: &Path, text: &str) {
     fs::write(path, text).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
@@ -219,7 +220,7 @@ fn a_bad_key_is_noticed_before_anything_is_written() {
     assert!(!data.exists());
 }
 
-/// The text as editors and shells on Windows save it.
+/// Encodes text as Windows tools do: with CRLF, in UTF-16 with and without a BOM, and in UTF-8 with a BOM.
 fn saved(text: &str) -> [Vec<u8>; 3] {
     let text = text.replace('\n', "\r\n");
     let utf_16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -228,7 +229,7 @@ fn saved(text: &str) -> [Vec<u8>; 3] {
 }
 
 #[test]
-fn files_that_people_write_are_read_as_they_save_them() {
+fn files_in_windows_encodings_are_accepted() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
     let (config, keys, peers) = (path("hark.toml"), path("keys"), path("peers.json"));

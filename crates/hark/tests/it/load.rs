@@ -7,8 +7,8 @@ use std::process::Command;
 use serde_json::Value;
 use test_support::eventually;
 
-use crate::several::cluster;
-use crate::support::{Node, PATIENCE, finish, nobody, node, piped, run, signal};
+use crate::cluster_commands::cluster;
+use crate::support::{Node, TIMEOUT, finish, node, piped, run, signal, unreachable_url};
 
 fn command(node: &Node, dir: &Path, words: &str) -> Command {
     let mut command = node.hark(&Vec::from_iter(words.split_whitespace()));
@@ -29,7 +29,7 @@ fn column(report: &Value, table: &str, field: &str) -> Vec<Value> {
 
 fn until_logged(log: &Path, event: &str) {
     let has = || fs::read_to_string(log).is_ok_and(|text| text.contains(event));
-    eventually(event, PATIENCE, has);
+    eventually(event, TIMEOUT, has);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn the_rate_and_the_duration_limit_a_run() {
 }
 
 #[test]
-fn logs_of_several_processes_are_held_against_each_other() {
+fn logs_of_several_processes_are_compared() {
     let (dir, node) = node();
     let dir = dir.path();
     let receiver = piped(&mut command(&node, dir, "load t -s 0 -n 300 --log live"));
@@ -108,7 +108,7 @@ fn logs_of_several_processes_are_held_against_each_other() {
     assert_eq!(column(&both, "strange", "message"), ["from somebody else"]);
     assert_eq!(both["verdict"], "correct");
 
-    // Messages go missing, one comes twice, and one is changed.
+    // Duplicate one message, corrupt one, and delete the oldest records.
     let last = node.ok(&["last", "t", "--json"]);
     let last: Value = serde_json::from_str(&last).unwrap();
     let (key, message) = (
@@ -132,7 +132,7 @@ fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports(
     let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));
     until_logged(&log, "acknowledged");
     node.signal("STOP");
-    // The length of the fault, not a wait for something.
+    // This sleep is the duration of the fault.
     std::thread::sleep(std::time::Duration::from_secs(1));
     node.signal("CONT");
     signal(&load, "INT");
@@ -158,7 +158,7 @@ fn the_log_of_verify_has_the_figures_of_its_report() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_overwrites_nothing() {
+fn invalid_arguments_are_rejected_and_overwrite_nothing() {
     let (dir, node) = node();
     let dir = dir.path();
     report(&node, dir, "load -n 1 --log log", 0);
@@ -170,7 +170,7 @@ fn what_makes_no_sense_is_refused_and_overwrites_nothing() {
         ("load -r 0", 2, "--rate"),
         ("load --log no/where", 1, "no/where"),
         (
-            &format!("load --log log --server {}", nobody()),
+            &format!("load --log log --server {}", unreachable_url()),
             3,
             "127.0.0.1",
         ),
@@ -185,7 +185,7 @@ fn what_makes_no_sense_is_refused_and_overwrites_nothing() {
             .warns(cause);
     }
     assert_eq!(fs::read_to_string(dir.join("log")).unwrap(), log);
-    // As a redirection in PowerShell saves it.
+    // PowerShell redirection writes UTF-16 with CRLF.
     let utf_16 = format!("\u{feff}{}", log.replace('\n', "\r\n"));
     fs::write(
         dir.join("other"),

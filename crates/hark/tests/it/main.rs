@@ -1,42 +1,42 @@
-//! The binary as a user runs it: what it prints, and how it ends.
+//! Tests of the `hark` binary's output and exit codes.
 
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::panic,
-    reason = "a test fails so"
+    reason = "a panic fails the test"
 )]
 
 mod addresses;
 mod advice;
 mod allocator;
 mod bench;
+mod client_commands;
+mod cluster_commands;
 mod command_line;
 mod configuration;
-mod early;
-mod ending;
 mod exec;
 mod failed_topic;
 mod forming;
 mod guards;
-mod handover;
-mod harmless;
 mod load;
 mod local;
 mod lossy;
 mod minority;
-mod missing;
 mod names;
 mod node;
+mod nonexistent_topic;
 mod outage;
+mod output_safety;
 mod patterns;
 mod reading;
 mod ready;
+mod rebalance;
 mod sealed;
 mod secrets;
-mod several;
+mod shutdown;
 mod simulate;
 mod support;
-mod talking;
+mod unavailable;
 mod verify;
 mod workers;

@@ -1,4 +1,4 @@
-//! The life of a node: start, banner, lock, keys, stop.
+//! A node's lifecycle: startup, banner, directory lock, encryption keys and shutdown.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::eventually;
 
-use crate::support::{Node, Process, hark, nobody, node, run, signal};
+use crate::support::{Node, Process, hark, node, run, signal, unreachable_url};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn the_banner_says_where_it_is_and_what_to_type() {
@@ -56,24 +56,24 @@ fn an_address_in_use_is_refused() {
     answer.warns(address);
 }
 
-/// Its name server may be a little late; the others look the name up themselves.
+/// The node's DNS record may appear late, and only its peers need to resolve it.
 #[test]
 fn a_node_starts_before_its_own_name_is_known() {
     let data = tempfile::tempdir().unwrap();
-    // No name server is asked for a name like this.
+    // This label is too long for DNS, so the lookup fails without a query.
     let name = "a".repeat(64);
     let node = Node::start(data.path(), &["--advertise", &name]);
     assert!(node.banner["peer"].as_str().unwrap().starts_with(&name));
     node.ok(&["pub", "t", "m"]);
     let log = data.path().join("logs/node.log");
-    eventually("it is told", PATIENCE, || {
+    eventually("the lookup failure is logged", TIMEOUT, || {
         let log = fs::read_to_string(&log).unwrap();
         log.contains("cannot be looked up here")
     });
 }
 
 #[test]
-fn a_signal_ends_it_in_order_and_nothing_is_lost() {
+fn a_signal_stops_the_node_gracefully_and_nothing_is_lost() {
     let (data, first) = node();
     first.ok(&["pub", "t", "kept"]);
     for signal in ["TERM", "INT"] {
@@ -90,29 +90,29 @@ fn a_signal_ends_it_in_order_and_nothing_is_lost() {
     );
 }
 
-/// A start can take long, here forever: the file that names the engine is a pipe without a writer.
+/// Startup hangs here, because the `ENGINE` file is a FIFO without a writer.
 #[test]
-fn a_signal_ends_a_start_that_is_not_done() {
+fn a_signal_aborts_a_hanging_startup() {
     let data = tempfile::tempdir().unwrap();
     let made = std::process::Command::new("mkfifo")
         .arg(data.path().join("ENGINE"))
         .status();
     assert!(made.unwrap().success());
-    let address = nobody().replace("http://", "");
+    let address = unreachable_url().replace("http://", "");
     let mut command = hark(&["serve", "--http", &address]);
     command
         .arg("--data")
         .arg(data.path())
         .stderr(std::process::Stdio::null());
     let mut child = Process(command.spawn().unwrap());
-    eventually("it starts", PATIENCE, || {
+    eventually("it starts", TIMEOUT, || {
         data.path().join("control.db").exists()
     });
     let early = std::net::TcpStream::connect(&address);
     assert!(early.is_err(), "a client is not left waiting");
     signal(&child.0, "TERM");
     let mut ended = None;
-    eventually("it ends", PATIENCE, || {
+    eventually("it ends", TIMEOUT, || {
         ended = child.0.try_wait().unwrap();
         ended.is_some()
     });
@@ -166,7 +166,7 @@ fn an_encrypted_directory_wants_its_key() {
     answer.warns("chmod 600");
 }
 
-/// `hark.db` lists what a node holds: without it, or with an older one, all partitions would start empty.
+/// `hark.db` lists the node's partitions. With a missing or older file, they would all start empty.
 #[test]
 fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
     let (directory, first) = node();

@@ -1,4 +1,4 @@
-//! `hark sub` as people use it: how it begins and ends, and what it leaves behind.
+//! `hark sub`: start positions, exit conditions, and the resulting group state.
 
 use std::io::{BufRead as _, BufReader, read_to_string};
 use std::process::Child;
@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Node, Process, hark, next_line, nobody, node, run, signal};
+use crate::support::{Node, Process, hark, next_line, node, run, signal, unreachable_url};
 
-/// What ends by itself must do so within this time, on a busy machine too.
-const SOON: Duration = Duration::from_secs(8);
+/// The timeout for commands that should exit on their own, with slack for loaded machines.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// A topic with these many messages: their numbers, each as a line of this length.
+/// Publishes the numbers `0..count`, each padded to `length` characters.
 fn numbers(node: &Node, topic: &str, count: usize, length: usize) {
     let lines: String = (0..count).map(|n| format!("{n:<length$}\n")).collect();
     crate::support::run_with_input(&mut node.hark(&["pub", topic]), &lines).exits(0);
 }
 
-/// The code with which it ends soon, and what it has complained of.
+/// Waits for a command to exit, and returns its exit code and stderr.
 fn end(child: Child) -> (Option<i32>, String) {
     let mut child = Process(child);
     until("it ends", || child.0.try_wait().unwrap().is_some());
@@ -29,10 +29,10 @@ fn end(child: Child) -> (Option<i32>, String) {
 }
 
 pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
-    test_support::eventually(what, SOON, holds);
+    test_support::eventually(what, EXIT_TIMEOUT, holds);
 }
 
-/// How many messages of `t` are read up to its end, with these options.
+/// Reads `t` to its end with extra options, and returns the message count.
 fn count_to_end(node: &Node, more: &[&str]) -> usize {
     let args = [
         "sub", "t", "--until", "end", "--from", "earliest", "-t", "20",
@@ -40,7 +40,7 @@ fn count_to_end(node: &Node, more: &[&str]) -> usize {
     node.ok(&[&args, more].concat()).lines().count()
 }
 
-/// Members and commits of a group: how many, and the offset in partition 0.
+/// Returns a group's member count and its committed offset in partition 0.
 fn group(node: &Node, name: &str) -> (usize, Option<u64>) {
     let answer = run(&mut node.hark(&["--output", "json", "group", "describe", name]));
     let Ok(group) = serde_json::from_str::<Value>(&answer.stdout) else {
@@ -60,7 +60,7 @@ fn a_reader_that_ends_early_loses_nothing() {
     drop(output);
     assert_eq!((line.trim(), end(sub)), ("0", (Some(0), String::new())));
     assert_eq!(group(&node, "g").0, 0, "it has left");
-    // Nobody knows whether the reader had finished with the message.
+    // The reader may not have finished the message, so it is redelivered.
     let next = node.ok(&["sub", "t", "--group", "g", "-n", "1"]);
     assert_eq!(next.trim(), "0");
     let next = node.ok(&["sub", "t", "--group", "g", "-n", "499"]);
@@ -125,9 +125,9 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
             let (tell, lines) = mpsc::channel();
             let reader = spawn(move || output.lines().for_each(|line| tell.send(line).unwrap()));
             for _ in 0..3 {
-                lines.recv_timeout(SOON).unwrap().unwrap();
+                lines.recv_timeout(EXIT_TIMEOUT).unwrap().unwrap();
             }
-            // Twice, as when a terminal and a script both pass it on.
+            // Signal twice, as when both a terminal and a script forward the signal.
             signal(&sub, name);
             signal(&sub, name);
             assert_eq!(end(sub), (Some(code), String::new()), "{args:?}");
@@ -159,11 +159,11 @@ fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
         assert_eq!(end(sub), (Some(0), String::new()), "{group:?}");
         drop(output);
     }
-    assert_eq!(group(&node, "g"), (0, None), "nobody has read anything");
+    assert_eq!(group(&node, "g"), (0, None), "nothing is committed");
 }
 
 #[test]
-fn it_ends_at_the_end() {
+fn until_end_stops_at_the_end_of_the_topic() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--partitions", "3"]);
     let read = |more: &[&str]| count_to_end(&node, more);
@@ -185,7 +185,7 @@ fn it_ends_at_the_end() {
 }
 
 #[test]
-fn the_end_is_also_that_of_what_a_topic_was_before() {
+fn until_end_includes_the_predecessors_of_a_topic() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--partitions", "3"]);
     let read = |more: &[&str]| count_to_end(&node, more);
@@ -223,9 +223,10 @@ fn reading_begins_at_a_time() {
 }
 
 #[test]
-fn a_wrong_beginning_is_told_before_any_server_is_asked() {
+fn an_invalid_start_position_is_rejected_before_connecting() {
     let answer =
-        run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", nobody())).exits(2);
+        run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", unreachable_url()))
+            .exits(2);
     for allowed in ["earliest", "latest", "an offset", "1h", "2026-01-31"] {
         assert!(answer.stderr.contains(allowed), "{allowed}: {answer:?}");
     }

@@ -7,16 +7,16 @@ use serde_json::Value;
 use test_support::eventually;
 
 use crate::local::{Local, free_base};
-use crate::support::{Node, Process, hark, nobody, node, run, signal};
+use crate::support::{Node, Process, hark, node, run, signal, unreachable_url};
 
-/// A node is started again within a moment; a machine that does something else has longer.
+/// Restarts are normally quick; this leaves slack for loaded machines.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
 }
 
-/// The report of a run that must succeed.
+/// Runs `hark verify`, asserts success, and returns its report.
 fn verified(command: &mut Command) -> Value {
     let answer = run(command).exits(0);
     let report: Value = serde_json::from_str(&answer.stdout).unwrap();
@@ -27,7 +27,7 @@ fn verified(command: &mut Command) -> Value {
 }
 
 #[test]
-fn what_a_node_took_is_all_there_and_nothing_stays_behind() {
+fn a_healthy_node_passes_and_the_topic_is_deleted() {
     let (_directory, node) = node();
     let args = ["verify", "--duration", "2s", "--rate", "5000"];
     let report = verified(node.hark(&args).args(["--output", "json"]));
@@ -53,7 +53,7 @@ fn what_a_node_took_is_all_there_and_nothing_stays_behind() {
 }
 
 #[test]
-fn records_that_go_missing_are_told_and_their_topic_is_kept() {
+fn lost_records_are_reported_and_their_topic_is_kept() {
     let data = tempfile::tempdir().unwrap();
     let options = ["--retention-interval", "100ms", "--segment-bytes", "64KiB"];
     let node = Node::start(&data.path().join("data"), &options);
@@ -123,12 +123,12 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
         "it is started again when the run is interrupted"
     );
 
-    let other = run(command(&kill).args(["--server", &nobody()])).exits(5);
+    let other = run(command(&kill).args(["--server", &unreachable_url()])).exits(5);
     other.warns("hark local");
 }
 
 #[test]
-fn wrong_options_are_told_at_once() {
+fn invalid_options_are_rejected_at_once() {
     let directory = tempfile::tempdir().unwrap();
     let cases: [(&[&str], i32, &str); 7] = [
         (&["--writers", "0"], 2, "--writers"),

@@ -1,4 +1,4 @@
-//! Tables about groups.
+//! Output tables of `hark group`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,6 @@ use pubsub::subscribe::Crowd;
 use terminal::output::Table;
 use terminal::time::{now, rough};
 
-/// All groups.
 pub(super) fn list(groups: &[GroupAnswer]) -> Table {
     let mut table = Table::new(&["GROUP", "STATE", "GENERATION", "MEMBERS", "TOPICS", "LAG"]);
     for group in groups {
@@ -18,13 +17,12 @@ pub(super) fn list(groups: &[GroupAnswer]) -> Table {
             group.generation.to_string(),
             group.members.len().to_string(),
             topics(group).join(","),
-            known(lag(group)),
+            or_unknown(lag(group)),
         ]);
     }
     table
 }
 
-/// What holds for the whole group.
 pub(super) fn summary(group: &GroupAnswer) -> Table {
     let state = match group.members.is_empty() {
         true => format!("{}, nobody reads", group.state),
@@ -32,12 +30,12 @@ pub(super) fn summary(group: &GroupAnswer) -> Table {
     };
     let last_commit = match group.last_commit {
         Some(time) => ago(time),
-        None => "not lately, as far as the nodes remember".to_owned(),
+        None => "none recorded recently".to_owned(),
     };
     let mut table = Table::new(&["GROUP", &group.name]);
     table.row(["state", &state]);
     table.row(["generation", &group.generation.to_string()]);
-    table.row(["lag", &known(lag(group))]);
+    table.row(["lag", &or_unknown(lag(group))]);
     table.row(["last commit", &last_commit]);
     table
 }
@@ -57,7 +55,7 @@ pub(super) fn members(group: &GroupAnswer) -> Table {
     table
 }
 
-/// What is wrong with the members, and what helps.
+/// Returns warnings about duplicate consumer names and idle members, each with a remedy.
 pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
     let shared = group.members.iter().filter(|member| member.is_shared);
     let shared = shared.filter_map(|member| member.consumer.as_ref()).map(|name| {
@@ -74,7 +72,7 @@ pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
     shared.chain(crowds).collect()
 }
 
-/// How far the group is in each partition, and who reads it.
+/// Lists the committed offset, lag and assigned consumer of each partition.
 pub(super) fn positions(group: &GroupAnswer) -> Table {
     let committed = group.commits.iter().map(|it| (it, it.offset.to_string()));
     let uncommitted = group.uncommitted.iter().map(|it| (it, "-".to_owned()));
@@ -86,8 +84,8 @@ pub(super) fn positions(group: &GroupAnswer) -> Table {
             it.topic.clone(),
             it.partition.to_string(),
             committed,
-            known(it.end),
-            known(it.lag),
+            or_unknown(it.end),
+            or_unknown(it.lag),
             reader(group, it),
         ]);
     }
@@ -103,19 +101,19 @@ fn reader(group: &GroupAnswer, of: &GroupCommitAnswer) -> String {
     name.map_or_else(|| "nobody".to_owned(), Clone::clone)
 }
 
-/// Servers of earlier releases count only what was committed.
+/// Returns the group's total lag. Earlier releases report lag only for partitions with a committed offset.
 fn lag(group: &GroupAnswer) -> Option<u64> {
     let committed = || group.commits.iter().map(|commit| commit.lag).sum();
     group.lag.or_else(committed)
 }
 
-/// A number, or a mark in the place of one that nobody could tell.
-fn known(number: Option<u64>) -> String {
+/// Formats a number, or `?` if it is unknown.
+fn or_unknown(number: Option<u64>) -> String {
     number.map_or_else(|| "?".to_owned(), |number| number.to_string())
 }
 
 fn ago(time: i64) -> String {
-    // The node's clock may be ahead of this one.
+    // The node's clock may be ahead of the local clock.
     let elapsed = u64::try_from(now().saturating_sub(time)).unwrap_or(0);
     format!("{} ago", rough(Duration::from_millis(elapsed)))
 }
@@ -180,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_says_who_reads_it_and_what_is_left() {
+    fn each_partition_shows_its_consumer_and_lag() {
         expect![[r#"
             TOPIC  PARTITION  COMMITTED  END   LAG   READ BY
             t      0          7          10    3     one
@@ -194,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_share_a_name_or_idle_are_remarked_on() {
+    fn duplicate_and_idle_members_get_a_warning() {
         let mut group = group();
         assert_eq!(remarks(&group), Vec::<String>::new());
         group.members[0].is_shared = true;
@@ -211,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lag_that_is_not_known_whole_is_not_known() {
+    fn the_total_lag_is_unknown_if_any_partition_lag_is() {
         expect![[r#"
             GROUP  STATE   GENERATION  MEMBERS  TOPICS  LAG
             g      stable  3           1        t       ?"#]]

@@ -1,4 +1,4 @@
-//! Tables about a topic.
+//! Output tables of `hark topic`.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,6 @@ use terminal::text::escaped;
 use terminal::time::rfc3339;
 use terminal::units::{Size, Span};
 
-/// All topics.
 pub(super) fn list(TopicsAnswer { topics, node_names }: &TopicsAnswer) -> Table {
     let mut table = Table::new(&[
         "TOPIC",
@@ -25,7 +24,7 @@ pub(super) fn list(TopicsAnswer { topics, node_names }: &TopicsAnswer) -> Table 
         "BEHIND",
     ]);
     for topic in topics {
-        // A plus stands for what could not be counted.
+        // A `+` marks totals that exclude unavailable partitions.
         let more = if topic.unavailable.is_empty() {
             ""
         } else {
@@ -66,7 +65,7 @@ fn replicas_by_state(topic: &TopicSummary) -> (Vec<u16>, Vec<u16>) {
     (in_sync, behind.into_iter().collect())
 }
 
-/// Lists the parts of a topic from before changes of its mode or partitions.
+/// Lists a topic's predecessors, which hold the records from before a change of mode or partition count.
 pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&["BEFORE", "MODE", "PARTITIONS", "RECORDS", "SIZE"]);
     for predecessor in &topic.predecessors {
@@ -81,11 +80,11 @@ pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// Below the logs of a gossiped topic.
+/// The note printed below the origin logs of a gossip topic.
 pub(super) const ABOUT_LOGS: &str = "Each node writes its own log, which is a partition to readers. Offsets in \
     it begin at the time when the node started to write, so they are large, and they have gaps.";
 
-/// The logs of a gossiped topic: one for each node that has written to it.
+/// Lists the origin logs of a gossip topic, one for each node that has written to it.
 pub(super) fn logs(topic: &TopicAnswer) -> Table {
     let header = [
         "LOG",
@@ -106,9 +105,9 @@ pub(super) fn logs(topic: &TopicAnswer) -> Table {
             ),
             nodes(&topic.node_names, &log.replicas),
             nodes(&topic.node_names, &log.isr),
-            known(log.end),
-            known(log.records),
-            known(log.bytes.map(Size)),
+            or_unknown(log.end),
+            or_unknown(log.records),
+            or_unknown(log.bytes.map(Size)),
         ]);
     }
     table
@@ -129,7 +128,7 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
     ]);
     for partition in &topic.partitions {
         let bounds = partition.start.zip(partition.end);
-        // Servers of earlier releases do not count them.
+        // Earlier releases do not report a record count.
         let counted = bounds.map(|(start, end)| end.saturating_sub(start));
         let records = partition.records.or(counted);
         table.row([
@@ -139,10 +138,10 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
                 .map_or_else(|| "-".to_owned(), |id| topic.node_names.label(id)),
             nodes(&topic.node_names, &partition.replicas),
             nodes(&topic.node_names, &partition.isr),
-            known(partition.start),
-            known(partition.end),
-            known(records),
-            known(partition.bytes.map(Size)),
+            or_unknown(partition.start),
+            or_unknown(partition.end),
+            or_unknown(records),
+            or_unknown(partition.bytes.map(Size)),
             partition.epoch.to_string(),
             partition
                 .leader_http
@@ -153,7 +152,7 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// Who has published lately.
+/// Lists the topic's recent publishers.
 pub(super) fn publishers(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&["PUBLISHER", "PROGRAM", "PRODUCER", "MESSAGES", "LAST"]);
     for publisher in &topic.publishers {
@@ -179,25 +178,25 @@ fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
     }
 }
 
-/// A value, or a mark in the place of one that nobody could tell.
-fn known(value: Option<impl ToString>) -> String {
+/// Formats a value, or `?` if it is unknown.
+fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }
 
 pub(super) fn summary(topic: &TopicAnswer) -> Table {
-    let (own, holds) = (&topic.config, &topic.effective);
+    let (own, effective) = (&topic.config, &topic.effective);
     let time = |millis| Span(std::time::Duration::from_millis(millis)).to_string();
     let size = |bytes| Size(bytes).to_string();
     let in_sync_min = setting(
         own.min_isr.map(u64::from),
-        holds.min_isr.map(u64::from),
+        effective.min_isr.map(u64::from),
         |copies| copies.to_string(),
     );
-    let cleanup = match holds.cleanup {
+    let cleanup = match effective.cleanup {
         Some(CleanupName::Compact) => "compact",
         Some(CleanupName::Delete) | None => "delete",
     };
-    let integrity = match holds.integrity {
+    let integrity = match effective.integrity {
         Some(IntegrityName::Signed) => "signed",
         Some(IntegrityName::Link) | None => "link",
     };
@@ -216,19 +215,19 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
         ("integrity", integrity.to_owned()),
         (
             "retention",
-            setting(own.retention_ms, holds.retention_ms, time),
+            setting(own.retention_ms, effective.retention_ms, time),
         ),
         (
             "retention-bytes",
-            setting(own.retention_bytes, holds.retention_bytes, size),
+            setting(own.retention_bytes, effective.retention_bytes, size),
         ),
         (
             "segment-bytes",
-            setting(own.segment_bytes, holds.segment_bytes, size),
+            setting(own.segment_bytes, effective.segment_bytes, size),
         ),
         (
             "max-message-bytes",
-            setting(own.max_message_bytes, holds.max_message_bytes, size),
+            setting(own.max_message_bytes, effective.max_message_bytes, size),
         ),
     ];
     let mut table = Table::new(&["TOPIC", &topic.name]);
@@ -247,9 +246,9 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// What holds, and whether the topic sets it or follows the node.
-fn setting(own: Option<u64>, holds: Option<u64>, show: impl Fn(u64) -> String) -> String {
-    let value = holds.map_or_else(|| "no limit".to_owned(), show);
+/// Formats a setting's effective value, marked as the default unless the topic overrides it.
+fn setting(own: Option<u64>, effective: Option<u64>, show: impl Fn(u64) -> String) -> String {
+    let value = effective.map_or_else(|| "no limit".to_owned(), show);
     match own {
         Some(_) => value,
         None => format!("{value} (default)"),

@@ -1,19 +1,18 @@
-//! Who may be a node, and who is told why not.
+//! Processes with a duplicate, stale or foreign node identity are rejected with an explanation.
 
 use std::fs;
 use std::path::Path;
 
 use reqwest::Method;
 
-use super::{DEADLINE, hark_done, hark_on, make_single_topic, make_topic};
+use super::{DEADLINE, create_topic, create_unreplicated_topic, hark_ok, hark_on};
 use crate::fixtures::Cluster;
 use crate::until;
 
-/// The exit code of whatever is refused.
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_is_not_the_node_is_refused_and_told_why() {
+async fn a_process_with_a_wrong_identity_is_rejected_with_a_reason() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let peers = cluster.peers();
 
@@ -31,16 +30,16 @@ async fn a_process_that_is_not_the_node_is_refused_and_told_why() {
     a_copy_beside_its_original(&mut cluster, &peers).await;
     a_copy_that_is_older(&mut cluster, &peers).await;
     a_node_of_another_cluster(&cluster, &peers).await;
-    // After all of this the cluster is as it was.
+    // The rejected processes have not harmed the cluster.
     cluster.agreed().await.unwrap();
-    make_topic(cluster.node(0), "whole", 3).await;
+    create_topic(cluster.node(0), "whole", 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let peers = cluster.peers();
-    make_single_topic(cluster.node(0), "kept", 6).await;
+    create_unreplicated_topic(cluster.node(0), "kept", 6).await;
 
     cluster.node(2).kill();
     let old = cluster.path("old-n2");
@@ -53,7 +52,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     let kept = hark_on(&cluster.servers(), &lossy);
     assert_eq!(kept.status.code(), Some(REFUSED), "it holds partitions");
     let accepted = [&lossy[..], &["--lose-partitions"]].concat();
-    hark_done(&cluster.servers(), &accepted);
+    hark_ok(&cluster.servers(), &accepted);
     start_again(&mut cluster, 2).await;
     let forgotten = refused_at(&old, &["--peers", &peers]).await;
     assert!(forgotten.contains("hark node replace 2"), "{forgotten}");
@@ -61,7 +60,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     cluster.node(1).kill();
     let data = cluster.node(1).data.clone();
     fenced(&cluster, 1).await;
-    hark_done(
+    hark_ok(
         &cluster.servers(),
         &["node", "remove", "1", "--yes", "--lose-partitions"],
     );
@@ -71,13 +70,13 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     assert!(again.contains("choose another --id"), "{again}");
 }
 
-/// A node that votes alone needs nobody to register it.
+/// A sole voter registers itself, so no other node can detect the duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_beside_a_node_that_stands_alone_is_refused() {
+async fn a_copy_of_a_running_single_node_is_rejected() {
     let mut cluster = Cluster::new(1).unwrap();
     let original = cluster.node(0);
     original.up().await.unwrap();
-    make_topic(original, "t", 1).await;
+    create_topic(original, "t", 1).await;
     let (copy, original) = (cluster.path("copy"), cluster.node(0).data.clone());
     copy_directory(&original, &copy);
     let second = refused_at(&copy, &[]).await;
@@ -88,7 +87,7 @@ async fn a_copy_beside_a_node_that_stands_alone_is_refused() {
     );
 }
 
-/// The second process finds the directory locked; on other ports it does not get further.
+/// A second process on the same directory fails on the lock, even with different ports.
 async fn the_same_directory_twice(cluster: &mut Cluster) {
     let data = cluster.node(1).data.clone();
     let second = refused_at(&data, &[]).await;
@@ -103,12 +102,12 @@ async fn a_copy_beside_its_original(cluster: &mut Cluster, peers: &str) {
     cluster.agreed().await.unwrap();
 }
 
-/// A backup of a node that has run since.
+/// Starts a backup of a node that has run since the backup was taken.
 async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
     cluster.node(2).stop().await.unwrap();
     let (copy, original) = (cluster.path("backup"), cluster.node(2).data.clone());
     copy_directory(&original, &copy);
-    // Two starts, for the one that follows a copy may have failed half-way.
+    // Restart twice: a directory that is one boot behind is tolerated, because that boot may have failed halfway.
     for _ in 0..2 {
         start_again(cluster, 2).await;
         cluster.node(2).stop().await.unwrap();
@@ -119,18 +118,18 @@ async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
 }
 
 async fn a_node_of_another_cluster(cluster: &Cluster, peers: &str) {
-    let data = cluster.path("stranger");
-    let mut stranger = crate::fixtures::node(&data).unwrap();
-    stranger.options(["--id", "7"]);
-    stranger.up().await.unwrap();
-    stranger.stop().await.unwrap();
+    let data = cluster.path("foreign");
+    let mut foreign = crate::fixtures::node(&data).unwrap();
+    foreign.options(["--id", "7"]);
+    foreign.up().await.unwrap();
+    foreign.stop().await.unwrap();
     let refused = refused_at(&data, &["--peers", peers]).await;
     assert!(refused.contains("belong to another one"), "{refused}");
     let known = cluster.any().unwrap().get("/status").await.unwrap();
     assert_eq!(known["nodes"].as_array().map(Vec::len), Some(3), "{known}");
 }
 
-/// A process with a directory of its own beside the cluster's that must be refused: what it said.
+/// Starts a node in a new directory, asserts that it is rejected, and returns its error output.
 async fn refused(cluster: &Cluster, name: &str, options: &[&str]) -> String {
     refused_at(&cluster.path(name), options).await
 }

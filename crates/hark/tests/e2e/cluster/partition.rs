@@ -1,24 +1,23 @@
-//! A network that falls apart: five nodes in network namespaces, two of them cut off from the rest.
+//! Network partitions: five nodes in network namespaces, two of them isolated from the rest.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
 use serde_json::json;
 
-use super::{DEADLINE, has_topic, make_topic};
+use super::{DEADLINE, create_topic, has_topic};
 use crate::fixtures::{Cluster, Net, command};
 use crate::until;
 
 pub(super) const NODES: u8 = 5;
-/// The side that cannot decide.
 pub(super) const MINORITY: [u8; 2] = [3, 4];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
+async fn the_majority_makes_progress_and_the_minority_catches_up() {
     let Some(net) = net() else { return };
     let mut cluster = cluster(&net);
     cluster.up().await.unwrap();
-    make_topic(cluster.node(0), "before", 10).await;
+    create_topic(cluster.node(0), "before", 10).await;
     one_link_is_cut(&net, &mut cluster).await;
 
     each_cut(|from, to| net.cut(from, to).unwrap());
@@ -34,8 +33,8 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
     )
     .await;
     eprintln!("the majority agrees {:?} after the cut", cut.elapsed());
-    make_topic(cluster.node(0), "majority", 5).await;
-    // Each of these waits until the client gives up.
+    create_topic(cluster.node(0), "majority", 5).await;
+    // Each request blocks until the client times out, so send them concurrently.
     let refused = MINORITY.map(|id| {
         let member = cluster.nodes.get(usize::from(id)).unwrap();
         member.post("/admin/topics?name=minority", None)
@@ -56,11 +55,14 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
             has_topic(member, "before").await && has_topic(member, "majority").await
         })
         .await;
-        assert!(!has_topic(member, "minority").await, "nobody has made it");
+        assert!(
+            !has_topic(member, "minority").await,
+            "the minority created a topic"
+        );
     }
 }
 
-/// The controller and another node do not reach each other. Others reach both, so nobody has to do without either.
+/// Cuts the link between the controller and one node. Both must keep working by relaying through other nodes.
 async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
     let controller = u8::try_from(cluster.agreed().await.unwrap()).unwrap();
     let other = (controller + 1) % NODES;
@@ -69,7 +71,7 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
         .iter()
         .for_each(|(from, to)| net.cut(*from, *to).unwrap());
     let cut = Instant::now();
-    make_topic(cluster.node(other.into()), "around", 5).await;
+    create_topic(cluster.node(other.into()), "around", 5).await;
     for id in [controller, other] {
         until(
             "it takes messages for all partitions",
@@ -86,20 +88,20 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
         )
         .await;
     }
-    eprintln!("all goes on {:?} after a link is cut", cut.elapsed());
+    eprintln!("publishing resumed {:?} after a link is cut", cut.elapsed());
     links
         .iter()
         .for_each(|(from, to)| net.heal(*from, *to).unwrap());
     cluster.agreed().await.unwrap();
 }
 
-/// None on a machine that does not allow it.
+/// Creates the network, or skips the test if namespaces are unavailable.
 pub(super) fn net() -> Option<Net> {
     let skip = |why| test_support::skip(&format!("network namespaces: {why:#}"));
     Net::new(NODES).map_err(skip).ok()
 }
 
-/// Five nodes with certificates: they are not on loopback.
+/// Configures five nodes. They need certificates, because they do not listen on loopback.
 pub(super) fn cluster(net: &Net) -> Cluster {
     let mut cluster = Cluster::new(NODES.into()).unwrap();
     let secrets = cluster.path("secrets");

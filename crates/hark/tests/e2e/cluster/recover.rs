@@ -1,21 +1,20 @@
-//! A majority of the voters is lost permanently, and the cluster goes on from a survivor.
+//! `hark node recover` after a majority of the voters is lost permanently.
 
 use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{DEADLINE, hark_done, has_topic, leaders, make_single_topic, make_topic};
+use super::{DEADLINE, create_topic, create_unreplicated_topic, hark_ok, has_topic, leaders};
 use crate::fixtures::{Cluster, Node, command};
 use crate::until;
 
-/// The exit code of whatever is refused.
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
+async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
     let mut cluster = Cluster::form(3).await.unwrap();
-    make_single_topic(cluster.node(1), "t", 12).await;
+    create_unreplicated_topic(cluster.node(1), "t", 12).await;
     let record = record_of(cluster.node(1), 1, "before").await;
     let data = cluster.node(1).data.clone();
     let running = recover(&data, &["--yes"]);
@@ -41,7 +40,7 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
     survivor.up().await.unwrap();
     let receipt = survivor.post("/publish", Some(record)).await.unwrap();
     assert_eq!(receipt["offset"], 1, "{receipt}");
-    make_topic(survivor, "after", 4).await;
+    create_topic(survivor, "after", 4).await;
     assert_eq!(leaders(survivor, "after").await, [1; 4]);
 
     let server = survivor.url();
@@ -53,7 +52,7 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
             "--yes",
             "--lose-partitions",
         ];
-        hark_done(&server, &replace);
+        hark_ok(&server, &replace);
         cluster.node(id).up().await.unwrap();
     }
     cluster.formed().await.unwrap();
@@ -63,9 +62,9 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to() {
+async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
     let mut cluster = Cluster::form(5).await.unwrap();
-    make_single_topic(cluster.node(1), "t", 20).await;
+    create_unreplicated_topic(cluster.node(1), "t", 20).await;
     let record = record_of(cluster.node(3), 3, "kept").await;
     for member in &mut cluster.nodes {
         member.kill();
@@ -86,10 +85,10 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
     let rejoin = format!("hark node recover --rejoin {recovered}");
     assert!(code == REFUSED && said.contains(&rejoin), "{code} {said}");
     let data = cluster.node(3).data.clone();
-    let stranger = recover(&data, &["--yes", "--rejoin", &"7".repeat(32)]);
+    let foreign = recover(&data, &["--yes", "--rejoin", &"7".repeat(32)]);
     assert!(
-        is_refused(&stranger, "was not recovered from"),
-        "{stranger:?}"
+        is_refused(&foreign, "was not recovered from"),
+        "{foreign:?}"
     );
     let (code, told) = recover(&data, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{told}");
@@ -102,9 +101,9 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
         .unwrap();
     assert_eq!(receipt["offset"], 1, "{receipt}");
 
-    // A lost disk that turns up again after it was replaced has no way back.
+    // The old data directory of a replaced node cannot rejoin.
     let replace = ["node", "replace", "4", "--yes", "--lose-partitions"];
-    hark_done(&cluster.node(1).url(), &replace);
+    hark_ok(&cluster.node(1).url(), &replace);
     let (code, told) = recover(&old, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{told}");
     let mut late = crate::fixtures::node(&old).unwrap();
@@ -117,7 +116,7 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
     cluster.agreed().await.unwrap();
 }
 
-/// Publishes a record to a partition of `t` that this node leads; gives it.
+/// Publishes a record to a partition of `t` that node `id` leads, and returns the request body.
 async fn record_of(member: &Node, id: usize, message: &str) -> Value {
     let led = leaders(member, "t").await;
     let partition = led.iter().position(|leader| *leader == id).unwrap();
@@ -132,7 +131,7 @@ fn lose(member: &mut Node) {
     fs::remove_dir_all(&member.data).unwrap();
 }
 
-/// Runs the command on a data directory: its exit code, and what it said.
+/// Runs `hark node recover` on a data directory. Returns the exit code and the combined output.
 fn recover(data: &Path, options: &[&str]) -> (i32, String) {
     let mut recover = command();
     recover.args(["node", "recover", "--data"]).arg(data);

@@ -1,4 +1,4 @@
-//! Topics, groups and the status, and requests that are refused.
+//! The gRPC admin calls for topics, groups and status, and the error codes of invalid requests.
 
 use grpc_api::*;
 use tonic::Code;
@@ -79,7 +79,7 @@ async fn topics_are_created_changed_and_deleted() {
     let by_http = node.get("/admin/topics/t").await.unwrap();
     assert_eq!(by_http["config"], serde_json::json!({"cleanup": "compact"}));
 
-    // A reader follows its topic into the other mode.
+    // A subscription continues across a mode switch.
     let mut reader = hark.subscribe(follow("u", "earliest")).await;
     hark.publish(message("u", "led")).await.unwrap();
     let switch = SwitchModeRequest {
@@ -206,7 +206,7 @@ async fn bad_subscriptions_get_the_codes_of_http() {
 }
 
 #[tokio::test]
-async fn bad_publishes_do_too_and_write_nothing() {
+async fn bad_publishes_get_the_codes_of_http_and_write_nothing() {
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let publishes = [

@@ -39,9 +39,9 @@ impl Transport {
     pub(super) const ALL: [Self; 4] = [Self::Poll, Self::Events, Self::WebSocket, Self::Grpc];
 }
 
-/// The proxy's port, as one client uses it.
+/// A client of the proxy, with its own source address and password.
 #[derive(Debug, Clone)]
-pub(super) struct Front {
+pub(super) struct ProxyClient {
     pub(super) address: SocketAddr,
     authority_file: String,
     source: IpAddr,
@@ -50,7 +50,7 @@ pub(super) struct Front {
 
 type Sink<'a> = &'a mut (dyn FnMut(String) + Send);
 
-impl Front {
+impl ProxyClient {
     pub(super) fn new(address: SocketAddr, authority_file: String) -> Self {
         Self {
             address,
@@ -99,7 +99,7 @@ impl Front {
         Ok(())
     }
 
-    /// Follows the topic, and reconnects with the last cursor, until the returned list of its messages is dropped.
+    /// Consumes the topic in the background, reconnecting with the last cursor, until the returned receiver is dropped.
     pub(super) fn keep_following(&self, transport: Transport) -> watch::Receiver<Vec<String>> {
         let (front, (messages, received)) = (self.clone(), watch::channel(Vec::new()));
         tokio::spawn(async move {

@@ -1,8 +1,8 @@
-//! Commands that a node or the command line refuses.
+//! Advice for commands that the node or the parser rejects.
 
 use crate::advice::{Shell, between};
 use crate::local::{Local, free_base};
-use crate::support::{nobody, node};
+use crate::support::{node, unreachable_url};
 
 #[test]
 fn commands_that_are_refused_say_which_one_works() {
@@ -10,7 +10,7 @@ fn commands_that_are_refused_say_which_one_works() {
     let shell = Shell::of(&node.url);
     shell.ok("hark topic create news --mode leader");
 
-    // A line that is refused; the words around the advice; the line that follows it.
+    // Each case: a failing command, the text around its advice, and the corrected command.
     let cases = [
         (
             "hark pub news hello --acks copies=2",
@@ -64,9 +64,9 @@ fn commands_that_are_refused_say_which_one_works() {
 #[test]
 fn without_a_server_one_is_named() {
     let (_data, node) = node();
-    let said = Shell::of(&nobody()).refused("hark status");
+    let said = Shell::of(&unreachable_url()).refused("hark status");
     let option = between(&said, "name yours with ", ".").replace("URL", &node.url);
-    Shell::of(&nobody()).ok(&format!("hark status {option}"));
+    Shell::of(&unreachable_url()).ok(&format!("hark status {option}"));
 }
 
 #[test]

@@ -1,13 +1,14 @@
-//! A node is away, and with it the only copies of some partitions: commands say what they cannot show.
+//! Commands report incomplete results when the only replica of some partitions is down.
 
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::several::{cluster, until_formed};
-use crate::support::{Node, PATIENCE, hark, run};
+use crate::cluster_commands::{cluster, until_formed};
+use crate::support::{Node, TIMEOUT, hark, run};
 
-/// Two nodes of three. `t` has a message in each of its six partitions, two of which went with node 2.
+/// Starts three nodes and kills node 2. `t` has one message in each of six partitions, two of which are now
+/// unavailable.
 fn without_one() -> (TempDir, Vec<Node>) {
     let (directory, mut nodes) = cluster();
     until_formed(&nodes);
@@ -17,13 +18,13 @@ fn without_one() -> (TempDir, Vec<Node>) {
         nodes[0].ok(&["pub", "t", &text, "--partition", &text]);
     }
     nodes.pop().unwrap().signal("KILL");
-    eventually("its partitions are known to be away", PATIENCE, || {
+    eventually("its partitions are known to be away", TIMEOUT, || {
         nodes[0].json(&["status"])["partitions_unavailable"] == 2
     });
     (directory, nodes)
 }
 
-/// The partitions that an answer names.
+/// Returns the partitions that a response lists as unavailable.
 fn named(answer: &Value) -> Vec<u64> {
     let unavailable = answer["unavailable"].as_array().unwrap();
     assert!(unavailable.iter().all(|it| it["node"] == 2), "{answer}");
@@ -32,7 +33,7 @@ fn named(answer: &Value) -> Vec<u64> {
 }
 
 #[test]
-fn nothing_ends_or_counts_as_if_it_were_complete() {
+fn incomplete_results_are_never_shown_as_complete() {
     let (_directory, nodes) = without_one();
     let node = &nodes[0];
     let described = node.json(&["topic", "describe", "t"]);
@@ -58,18 +59,17 @@ fn nothing_ends_or_counts_as_if_it_were_complete() {
     assert!(status.contains(says), "{status}");
 }
 
-/// A node that was started without the others it was told of.
 #[test]
 fn a_node_that_waits_for_its_peers_says_for_whom() {
     let directory = tempfile::tempdir().unwrap();
-    let [http, other] = [(); 2].map(|()| crate::support::nobody().replace("http://", ""));
+    let [http, other] = [(); 2].map(|()| crate::support::unreachable_url().replace("http://", ""));
     let mut serve = hark(&["serve", "--http", &http, "--peers", &other, "--data"]);
     serve.arg(directory.path().join("data"));
     serve.args(["--peer-address", "127.0.0.1:0"]);
     let process =
         crate::support::Process(serve.stderr(std::process::Stdio::null()).spawn().unwrap());
     let mut status = hark(&["status", "--server", &http]);
-    eventually("it says for whom it waits", PATIENCE, || {
+    eventually("it says for whom it waits", TIMEOUT, || {
         let answer = run(&mut status);
         answer.code == Some(6) && answer.stderr.contains(&format!("waiting for {other}"))
     });

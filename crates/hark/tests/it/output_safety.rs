@@ -1,4 +1,4 @@
-//! What is repeated from outside shows no password, and makes no terminal obey.
+//! Echoed input never reveals a password or passes escape sequences to the terminal.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -8,33 +8,32 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Process, hark, nobody, run};
+use crate::support::{Process, hark, run, unreachable_url};
 
 const PASSWORD: &str = "PassWord1";
-/// How long a node may take to say that it waits for others.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Clears the screen in two ways, rings, and turns the direction of writing.
-const ORDERS: &str = "a\u{1b}[2J\u{9b}2J\u{7}\u{202e}z";
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Two clear-screen sequences, a bell and a right-to-left override.
+const ESCAPES: &str = "a\u{1b}[2J\u{9b}2J\u{7}\u{202e}z";
 
-/// A server that gives this answer to every request.
+/// Starts a server that sends this response to every request, and returns its address.
 fn answering(head: &'static str, body: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
         for connection in listener.incoming() {
             let mut connection = connection.unwrap();
-            // The requests of these tests come in one piece.
+            // One read is enough for these small requests.
             let _ = connection.read(&mut [0; 8192]);
             let length = body.len();
             let end = format!("content-length: {length}\r\nconnection: close\r\n\r\n{body}");
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = connection.write_all(format!("HTTP/1.1 {head}\r\n{end}").as_bytes());
         }
     });
     address
 }
 
-/// Runs a command that fails, or shows help; all that it printed.
+/// Runs a command, and returns its stdout and stderr.
 fn said(command: &mut Command) -> String {
     let answer = run(command);
     answer.stdout + &answer.stderr
@@ -46,9 +45,9 @@ fn assert_hidden(said: &str, of: &str) {
 }
 
 fn assert_shown_as_text(said: &str, of: &str) {
-    let is_order =
+    let is_escape =
         |letter: char| letter == '\u{202e}' || letter.is_control() && !"\n\t".contains(letter);
-    assert!(!said.contains(is_order), "{of}: {said:?}");
+    assert!(!said.contains(is_escape), "{of}: {said:?}");
     assert!(
         said.contains(r"a\x1b[2J\x9b2J\x07\u{202e}z"),
         "{of}: {said:?}"
@@ -57,18 +56,18 @@ fn assert_shown_as_text(said: &str, of: &str) {
 
 #[test]
 fn no_command_shows_the_password_of_a_server() {
-    let refused = nobody().replace("http://", "");
+    let refused = unreachable_url().replace("http://", "");
     let servers = [
         format!("http://ann:{PASSWORD}@{refused}"),
         format!("ann:{PASSWORD}@{refused}"),
         format!("http://{PASSWORD}@{refused}"),
         format!("http://{refused},http://ann:{PASSWORD}@{refused}"),
-        // Refused as invalid.
+        // Invalid URLs.
         format!("https://ann:{PASSWORD}@{refused}"),
         format!("http://ann:{PASSWORD}@{refused}x"),
         format!("http://ann:pass/{PASSWORD}@{refused}"),
         format!("http://ann:{PASSWORD}@"),
-        // Answers that are none of Hark.
+        // Servers that are not Hark.
         format!(
             "http://ann:{PASSWORD}@{}",
             answering("302 Found\r\nlocation: /login", String::new())
@@ -90,7 +89,7 @@ fn no_command_shows_the_password_of_a_server() {
             assert_hidden(&named, server);
             assert_hidden(&said(hark(command).env("HARK_SERVER", server)), server);
         }
-        // The option was forgotten, and the variable is explained.
+        // The URL as a stray argument, as the wrong option's value, and as a variable shown in the help.
         assert_hidden(&said(&mut hark(&["status", server])), server);
         assert_hidden(&said(&mut hark(&["serve", "--http", server])), server);
         for help in [&["--help"], &[][..], &["serve", "--help"]] {
@@ -107,7 +106,10 @@ fn no_command_shows_the_password_of_a_server() {
 fn no_settings_file_shows_a_password() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("hark.toml");
-    let url = format!("http://ann:{PASSWORD}@{}", nobody().replace("http://", ""));
+    let url = format!(
+        "http://ann:{PASSWORD}@{}",
+        unreachable_url().replace("http://", "")
+    );
     let cases = [
         format!("[client]\nserver = '{url}'"),
         format!("[client]\nserver = '{url}"),
@@ -125,7 +127,10 @@ fn no_settings_file_shows_a_password() {
 #[test]
 fn no_log_shows_the_password_of_the_discovery_service() {
     let directory = tempfile::tempdir().unwrap();
-    let url = format!("http://ann:{PASSWORD}@{}", nobody().replace("http://", ""));
+    let url = format!(
+        "http://ann:{PASSWORD}@{}",
+        unreachable_url().replace("http://", "")
+    );
     let data = directory.path().join("data");
     let mut command = hark(&[
         "serve",
@@ -143,33 +148,33 @@ fn no_log_shows_the_password_of_the_discovery_service() {
         assert!(!text.contains(PASSWORD), "{text}");
         text.contains("ann:***@")
     };
-    test_support::eventually("the node says that it waits", PATIENCE, || {
+    test_support::eventually("the node says that it waits", TIMEOUT, || {
         is_told(&log) && is_told(&directory.path().join("errors"))
     });
 }
 
 #[test]
-fn orders_to_a_terminal_are_shown_as_text() {
+fn escape_sequences_are_shown_as_text() {
     let refusing = || {
-        let body = serde_json::json!({"error": {"code": "busy", "message": ORDERS}});
+        let body = serde_json::json!({"error": {"code": "busy", "message": ESCAPES}});
         answering("400 Bad Request", body.to_string())
     };
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().to_str().unwrap();
     let cases: [&[&str]; 9] = [
-        &[ORDERS],
-        &["status", ORDERS],
-        &["topic", "create", ORDERS],
-        &["topic", "create", "t", "--retention", ORDERS],
-        &["serve", "--log-level", ORDERS, "--data", data],
-        &["status", "--config", ORDERS],
-        &["status", "--server", &format!("http://{ORDERS}:port")],
-        &["pub", "t", "--file", ORDERS],
+        &[ESCAPES],
+        &["status", ESCAPES],
+        &["topic", "create", ESCAPES],
+        &["topic", "create", "t", "--retention", ESCAPES],
+        &["serve", "--log-level", ESCAPES, "--data", data],
+        &["status", "--config", ESCAPES],
+        &["status", "--server", &format!("http://{ESCAPES}:port")],
+        &["pub", "t", "--file", ESCAPES],
         &["status", "--server", &refusing()],
     ];
     for arguments in cases {
         assert_shown_as_text(&said(&mut hark(arguments)), &format!("{arguments:?}"));
     }
-    let help = said(hark(&["serve", "--help"]).env("HARK_RACK", ORDERS));
+    let help = said(hark(&["serve", "--help"]).env("HARK_RACK", ESCAPES));
     assert_shown_as_text(&help, "help");
 }

@@ -1,5 +1,5 @@
-//! While nothing fails, each message is processed once, and those of one key one after the other, whatever changes in the
-//! group or the topic.
+//! Without failures, each message is processed exactly once and in order per key, across rebalances and changes of
+//! partition count or mode.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,28 +11,28 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::support::{Node, PATIENCE, Process, node, run, run_with_input, signal};
+use crate::support::{Node, Process, TIMEOUT, node, run, run_with_input, signal};
 
 const KEYS: usize = 8;
 const SESSION: Duration = Duration::from_secs(3);
-/// Logs the begin and the end of message `$n` of `$key`. The first one of each key lasts until the file `go` exists.
+/// A job that logs the start and end of message `$n` of `$key`. It blocks until the file `go` exists.
 const JOB: &str = "echo $key begin $n >>log; until [ -e go ]; do sleep 0.05; done; sleep 0.02; echo $key end $n >>log";
 
 /// A node with the topic `jobs`, and the directory of its workers.
-struct Scene {
+struct Fixture {
     directory: TempDir,
     node: Node,
-    /// Messages of each key so far.
+    /// The number of messages published per key so far.
     rounds: usize,
 }
 
-/// `hark sub`, and the worker behind its pipe.
+/// A `hark sub` process, and the worker that reads its output, if any.
 struct Member(
     Process,
     #[expect(dead_code, reason = "killed when dropped")] Option<Process>,
 );
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         let (directory, node) = node();
         node.ok(&["topic", "create", "jobs", "--partitions", "4"]);
@@ -76,7 +76,7 @@ impl Scene {
     }
 
     fn until_members(&self, count: usize) {
-        eventually(&format!("the group has {count} members"), PATIENCE, || {
+        eventually(&format!("the group has {count} members"), TIMEOUT, || {
             let group = run(&mut self
                 .node
                 .hark(&["--output", "json", "group", "describe", "g"]));
@@ -90,7 +90,7 @@ impl Scene {
     }
 
     fn until_logged(&self, lines: usize) {
-        eventually(&format!("{lines} lines are logged"), PATIENCE * 2, || {
+        eventually(&format!("{lines} lines are logged"), TIMEOUT * 2, || {
             self.log().lines().count() >= lines
         });
     }
@@ -124,7 +124,7 @@ impl Member {
 }
 
 fn everything_changes(words: &str) {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     scene.publish(3);
     let first = scene.join(words);
     scene.until_logged(1);
@@ -164,13 +164,13 @@ fn workers_behind_pipes_keep_the_order_of_keys() {
 
 #[test]
 fn a_member_that_is_stopped_waits_for_its_busy_worker() {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     scene.publish(2);
     let mut first = scene.join("jobs");
     scene.until_logged(1);
     signal(&first.0.0, "TERM");
     let second = scene.join("jobs");
-    // Longer than a worker gets that is not seen working.
+    // Exceed the shutdown grace period of a worker that does not appear busy.
     sleep(Duration::from_secs(6));
     scene.go();
     assert_eq!(first.0.0.wait().unwrap().code(), Some(0));

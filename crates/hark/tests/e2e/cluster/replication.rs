@@ -1,19 +1,18 @@
-//! A topic with three copies outlives the node that leads it, in the middle of a real job.
+//! A topic with three replicas survives the loss of its leader under load.
 
 use std::time::Duration;
 
 use serde_json::json;
 
-use super::{DEADLINE, hark_done};
-use crate::fixtures::{Cluster, Node, Seen, by_sse, dependency_sources};
-use crate::main_job::{expected, finished, per_key, publish};
+use super::{DEADLINE, hark_ok};
+use crate::crash_recovery::{expected, finished, per_key, publish};
+use crate::fixtures::{Cluster, Node, ReceivedRecords, by_sse, dependency_sources};
 use crate::until;
 
 const TOPIC: &str = "sources";
-/// The node that is killed; readers are at the others.
+/// The node that is killed. Consumers connect to the other nodes.
 const VICTIM: usize = 1;
-/// From the death of a leader until a publish through another node is acknowledged, at most. Mostly it takes a
-/// tenth; a machine that does something else meanwhile is slow.
+/// Maximum time from a leader's crash to the next acknowledged publish, with slack for loaded machines.
 const FAILOVER: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -22,8 +21,12 @@ async fn every_acknowledged_line_outlives_its_leader() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let servers = cluster.servers();
     let create = ["topic", "create", TOPIC, "--partitions", "8", "--rf", "3"];
-    hark_done(&servers, &create);
-    let seen = [Seen::default(), Seen::default(), Seen::default()];
+    hark_ok(&servers, &create);
+    let seen = [
+        ReceivedRecords::default(),
+        ReceivedRecords::default(),
+        ReceivedRecords::default(),
+    ];
     let readers: Vec<_> = [0, 2, 2]
         .into_iter()
         .zip(&seen)
@@ -63,7 +66,7 @@ async fn every_acknowledged_line_outlives_its_leader() {
 async fn the_death_of_any_node_holds_up_publishers_only_for_a_moment() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let create = ["topic", "create", TOPIC, "--partitions", "6", "--rf", "3"];
-    hark_done(&cluster.servers(), &create);
+    hark_ok(&cluster.servers(), &create);
     for victim in 0..3 {
         let member = cluster.node((victim + 1) % 3);
         until("all copies are in sync", DEADLINE, async || {
@@ -88,7 +91,7 @@ async fn the_death_of_any_node_holds_up_publishers_only_for_a_moment() {
     }
 }
 
-/// The least number of copies in sync of any partition.
+/// Returns the size of the smallest in-sync replica set of the topic.
 async fn in_sync(member: &Node) -> usize {
     let replicas = member.get(&format!("/replicas/{TOPIC}")).await.unwrap();
     let partitions = replicas["partitions"].as_array().unwrap().iter();

@@ -1,18 +1,17 @@
-//! The main job on three nodes: 20,000 lines go through `hark pub` into 12 partitions while one node
-//! after the other is killed and comes back, and subscribers follow through different nodes. In the end
-//! every line is there exactly once, in order per key, for each of them.
+//! `hark pub` writes 20,000 lines to 12 partitions on three nodes, while two nodes are killed and restarted in turn.
+//! Consumers on different nodes must each receive every line exactly once, in order per key.
 
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
-use super::{DEADLINE, hark_done, leaders};
-use crate::fixtures::{Cluster, Seen, by_group, by_sse, dependency_sources};
-use crate::main_job::{expected, finished, per_key, publish};
+use super::{DEADLINE, hark_ok, leaders};
+use crate::crash_recovery::{expected, finished, per_key, publish};
+use crate::fixtures::{Cluster, ReceivedRecords, by_group, by_sse, dependency_sources};
 use crate::until;
 
 const TOPIC: &str = "sources";
 const LINES: usize = 20_000;
-/// Who is killed: first one that the publisher does not talk to, then the one that it does.
+/// The nodes to kill: first one that the publisher is not connected to, then the publisher's own node.
 const VICTIMS: [usize; 2] = [2, 0];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,14 +20,14 @@ async fn a_real_text_survives_the_death_of_nodes() {
     lines.truncate(LINES);
     let mut cluster = Cluster::form(3).await.unwrap();
     let servers = cluster.servers();
-    hark_done(&servers, &["topic", "create", TOPIC, "--partitions", "12"]);
+    hark_ok(&servers, &["topic", "create", TOPIC, "--partitions", "12"]);
     let leaders = leaders(cluster.node(0), TOPIC).await;
     assert!(
         VICTIMS.iter().all(|victim| leaders.contains(victim)),
         "{leaders:?}"
     );
 
-    let (group, events) = (Seen::default(), Seen::default());
+    let (group, events) = (ReceivedRecords::default(), ReceivedRecords::default());
     let subscribers = subscribe(&cluster, &group, &events);
     let (publisher, allow) = publish(&servers, TOPIC, lines.clone());
     for (turn, victim) in VICTIMS.into_iter().enumerate() {
@@ -63,11 +62,11 @@ async fn a_real_text_survives_the_death_of_nodes() {
     assert_eq!(per_key(&events), expected(&lines), "what the events said");
 }
 
-/// A group of two, and events: through different nodes.
+/// Starts two group members and an SSE consumer, each on a different node.
 fn subscribe(
     cluster: &Cluster,
-    group: &Seen,
-    events: &Seen,
+    group: &ReceivedRecords,
+    events: &ReceivedRecords,
 ) -> Vec<JoinHandle<anyhow::Result<()>>> {
     let urls: Vec<String> = cluster
         .nodes
@@ -84,7 +83,7 @@ fn subscribe(
     ]
 }
 
-/// How many lines the topic holds.
+/// Returns the number of records in the topic.
 fn published(topic: &Value) -> u64 {
     let partitions = topic["partitions"].as_array().unwrap().iter();
     partitions
