@@ -1,51 +1,37 @@
 //! What protects the port for clients: its certificates, the token in the data directory, and the first user.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use broker::{Client, Fault, LoginOptions, UserChanges};
-use listener::Tls;
+use files::data_directory::ADMIN_TOKEN;
 use login::{Secret, Token};
 use model::Clock as _;
-use system::{OsEntropy, SystemClock};
-use terminal::access::{read_secret, warn_of_white_space};
-use terminal::exit::{Failure, Outcome};
-use terminal::time::rfc3339;
-use tls::{Identity, ServerFiles, ServerTls};
+use system::{OsEntropy, SystemClock, rfc3339};
+use tls::ServerTls;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::ServeOptions;
+use crate::plan::AccessPlan;
 
-/// The file in a data directory whose token has all rights on that node.
-pub const ADMIN_TOKEN: &str = "admin.token";
 /// Between two looks at the certificates, and between two tries to add the first user.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-
-/// The options, with their files read.
-#[derive(Debug, Clone)]
-pub(crate) struct AccessPlan {
-    pub(crate) tls: Option<Tls>,
-    /// The `ca.crt` that `hark init` puts beside the certificate, if it is there.
-    pub(crate) authority: Option<PathBuf>,
-    requires_login: bool,
-    pub(crate) first_user: Option<(String, Secret)>,
-}
+const TOKEN_FILE_BYTES_MAX: usize = 4096;
 
 impl AccessPlan {
-    pub(crate) fn new(options: &ServeOptions) -> Outcome<Self> {
-        let certificate = options.tls_cert.as_ref();
-        let authority =
-            certificate.and_then(|it| std::path::absolute(it.with_file_name("ca.crt")).ok());
-        Ok(Self {
-            tls: tls(options)?,
-            authority: authority.filter(|path| path.is_file()),
-            requires_login: options.require_login,
-            first_user: options
-                .first_user_file
-                .as_deref()
-                .map(first_user)
-                .transpose()?,
-        })
+    /// Spawns the tasks that reload certificates and add the first user, where configured.
+    pub(crate) fn spawn_tasks(
+        &mut self,
+        tasks: &mut JoinSet<()>,
+        client: &Client,
+        clock: SystemClock,
+    ) {
+        if let Some(tls) = &self.tls {
+            tasks.spawn(watch_certificates(tls.server.clone(), clock));
+        }
+        if let Some(user) = self.first_user.take() {
+            tasks.spawn(add_first_user(client.clone(), user));
+        }
     }
 
     /// Writes a new token into the data directory, so that one in a backup is of no use.
@@ -57,7 +43,8 @@ impl AccessPlan {
             // On a full disk an administrator is needed most.
             Err(error) => {
                 tracing::warn!(%error, "could not write a new {ADMIN_TOKEN}");
-                read_secret(&path).ok().and_then(|old| Token::parse(&old.0))
+                let old = files::text::read(&path, TOKEN_FILE_BYTES_MAX).ok();
+                old.and_then(|old| Token::parse(old.trim()))
             }
         };
         LoginOptions {
@@ -69,7 +56,7 @@ impl AccessPlan {
 }
 
 /// Uses certificates that are replaced while the node runs.
-pub(crate) async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
+async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     loop {
         sleep(LOOK_EVERY).await;
         let (files, now) = (tls.clone(), clock.wall());
@@ -91,7 +78,7 @@ pub(crate) async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
 }
 
 /// Adds an administrator as soon as the cluster can, unless it has a user. Several nodes may try at once.
-pub(crate) async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
+async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
     let mut has_told = false;
     // A catalog that lacks this start may lack users too.
     while owner.readiness().waits_for.is_some() {
@@ -114,39 +101,4 @@ pub(crate) async fn add_first_user(owner: Client, (name, password): (String, Sec
         sleep(LOOK_EVERY).await;
     }
     tracing::info!("--first-user-file is ignored, because the cluster has users");
-}
-
-fn tls(options: &ServeOptions) -> Outcome<Option<Tls>> {
-    let needs_more = options.tls_only || options.tls_client_ca.is_some();
-    let identity = match (options.tls_cert.clone(), options.tls_key.clone()) {
-        (Some(certificate), Some(key)) => Identity { certificate, key },
-        (None, None) if !needs_more => return Ok(None),
-        _ => {
-            let why =
-                "TLS needs both --tls-cert and --tls-key; `hark init --hosts HOST` makes them";
-            return Err(Failure::config(why));
-        }
-    };
-    let server = ServerTls::load(ServerFiles {
-        identity,
-        client_authorities: options.tls_client_ca.clone(),
-    });
-    Ok(Some(Tls {
-        server: server.map_err(|error| Failure::config(error.to_string()))?,
-        is_required: options.tls_only,
-    }))
-}
-
-fn first_user(path: &Path) -> Outcome<(String, Secret)> {
-    let wrong = |why: &str| Failure::config(format!("{}: {why}", path.display()));
-    let line = read_secret(path)?;
-    let (name, password) = line
-        .0
-        .split_once(':')
-        .ok_or_else(|| wrong("write NAME:PASSWORD"))?;
-    let name = name.trim();
-    warn_of_white_space(password);
-    let checked = login::check_user_name(name).and_then(|()| login::check_password(password));
-    checked.map_err(|invalid| wrong(&invalid.0))?;
-    Ok((name.to_owned(), password.to_owned().into()))
 }

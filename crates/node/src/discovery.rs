@@ -1,73 +1,150 @@
-//! The discovery service, and its client.
-//!
-//! A node registers when it starts without a cluster, and again and again as a member. The service keeps the map in a
-//! file and pushes it to every registered node whenever it changes. It does not watch the nodes, and they do not need
-//! it: without it a running cluster runs on, and so does a node that starts again.
-//!
-//! **A lost map founds no second cluster.** A service that starts with an empty map cannot know whether there was
-//! another one. The members of a cluster know, and register again within seconds. For so long the service says that its
-//! map may be incomplete, and nodes without a cluster wait.
+//! A node's way to the discovery service.
 
-mod book;
-mod client;
-mod push;
-mod registry;
-
-use std::net::SocketAddr;
-use std::path::Path;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use door_http::{HostName, Registry as _};
-use futures_util::future::join_all;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
-use terminal::stop::StopSignal;
+use catalog::Addresses;
+use control::Control;
+use http_api::{BrokerEntry, BrokerMap};
+use model::limits::BROKER_MAP_BYTES_MAX;
+use model::{Entropy as _, NodeId, Rng};
+use redact::escape::escaped;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{ClientBuilder, Url};
+use system::OsEntropy;
 
-pub(crate) use self::client::Client;
-use self::push::push;
-use self::registry::FileRegistry;
-use crate::listen::{BoundPort, ListenAddress};
+/// Time that the service has to answer.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the service until a signal stops it. `ready` gets its address and the number of brokers in its map.
-pub fn serve(
-    listen: &ListenAddress,
-    file: &Path,
-    hosts: &[HostName],
-    ready: &dyn Fn(SocketAddr, usize) -> Outcome,
-) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .while_doing("start the runtime")?;
-    runtime.block_on(async {
-        let stop = StopSignal::new()?;
-        let refused = |failure: Failure| Failure::new(Exit::Refused, failure.message);
-        let port = BoundPort::bind("listen", listen).await.map_err(refused)?;
-        let (local, listeners) = (port.local, port.listen()?);
-        let registry = Arc::new(FileRegistry::open(file.to_owned())?);
-        ready(local, registry.map().brokers.len())?;
-        let http = hark_client::plain_http()
-            .redirect(reqwest::redirect::Policy::none())
-            .build()
-            .while_doing("start the HTTP client")?;
-        let pushing = tokio::spawn(push(registry.changes(), http));
-        let own_name = listen.name().and_then(|name| name.parse().ok());
-        let hosts = Vec::from_iter(hosts.iter().cloned().chain(own_name));
-        let serve = |listener| {
-            door_http::serve_discovery(listener, registry.clone(), &hosts, std::future::pending())
+/// Looks names up where a slow name server holds up nothing else.
+#[derive(Debug)]
+struct Names;
+
+impl Resolve for Names {
+    fn resolve(&self, name: Name) -> Resolving {
+        let name = format!("{}:0", name.as_str());
+        Box::pin(async move {
+            let found = peer::names::look_up(&name).await?;
+            let found: Addrs = Box::new(found.into_iter());
+            Ok(found)
+        })
+    }
+}
+
+/// The URL of a discovery service, and an HTTP client for it.
+#[derive(Clone)]
+pub struct Service {
+    http: reqwest::Client,
+    /// May contain a password, which `Debug` masks.
+    url: Url,
+}
+
+impl Service {
+    /// Completes `http` with a timeout and the node's DNS resolver.
+    pub fn new(url: Url, http: ClientBuilder) -> reqwest::Result<Self> {
+        let http = http.timeout(TIMEOUT).dns_resolver(Arc::new(Names));
+        let http = http.redirect(reqwest::redirect::Policy::none()).build()?;
+        Ok(Self { http, url })
+    }
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&redact::masked_urls(self.url.as_str()))
+    }
+}
+
+/// Registers this node with a discovery service.
+#[derive(Debug, Clone)]
+pub(crate) struct Client {
+    service: Service,
+    me: BrokerEntry,
+}
+
+impl Client {
+    pub(crate) fn new(service: Service, own: &Addresses) -> Self {
+        let me = BrokerEntry {
+            id: None,
+            peer: own.peer.clone(),
+            http: format!("http://{}", own.http),
         };
-        tokio::select! {
-            _ = join_all(listeners.into_iter().map(serve)) => {}
-            () = stop.received() => {}
+        Self { service, me }
+    }
+
+    /// Registers a member periodically: the service may lose its map, and new nodes must find the cluster. `hear`
+    /// gets each answer, because the service cannot push its map to a node that requires a login or TLS.
+    pub(crate) async fn keep_registered(
+        self,
+        control: Control,
+        id: NodeId,
+        hear: impl Fn(BrokerMap),
+    ) {
+        let (mut is_away, mut jitter) = (false, Rng::new(OsEntropy.u64()));
+        loop {
+            let registered = self.register(Some(id)).await;
+            if let (Err(why), false) = (&registered, is_away) {
+                tracing::warn!(target: "node::discovery::client", discovery = %self, why, "not registered; the node runs on without");
+            }
+            is_away = registered.map(&hear).is_err();
+            // Jitter, so that nodes that started together do not register together.
+            let mean = pause(control.view().nodes().count());
+            tokio::time::sleep(mean.mul_f64(2.0 * jitter.fraction())).await;
         }
-        pushing.abort();
-        Ok(())
-    })
+    }
+
+    /// Registers the node, with its id once it has one; the map as it is then. Errors are for a person.
+    pub(crate) async fn register(&self, id: Option<NodeId>) -> Result<BrokerMap, String> {
+        let me = BrokerEntry {
+            id: id.map(|id| id.0),
+            ..self.me.clone()
+        };
+        let mut url = self.service.url.clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().push("register");
+        }
+        let sent = self.service.http.post(url).json(&me).send().await;
+        let response = sent.map_err(|error| plain(&error))?;
+        let status = response.status();
+        let body = body(response).await?;
+        if !status.is_success() {
+            let why = String::from_utf8_lossy(&body);
+            return Err(format!("it answers {status}: {}", escaped(why.trim())));
+        }
+        serde_json::from_slice(&body)
+            .map_err(|error| format!("its answer is no map of brokers: {error}"))
+    }
+}
+
+impl fmt::Display for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the discovery service {:?}", self.service)
+    }
 }
 
 /// The mean pause of a member between two registrations. Those of a cluster come twice a second together, however many
 /// it has, and that of a single node every second.
-pub(crate) fn pause(members: usize) -> Duration {
+fn pause(members: usize) -> Duration {
     let members = u32::try_from(members).unwrap_or(u32::MAX);
     Duration::from_millis(500).saturating_mul(members.max(2))
+}
+
+async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(|error| plain(&error))? {
+        if body.len() + chunk.len() > BROKER_MAP_BYTES_MAX {
+            return Err("its answer is too large".to_owned());
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}
+
+/// The innermost reason: what surrounds it repeats the address.
+fn plain(error: &reqwest::Error) -> String {
+    let mut reason: &dyn std::error::Error = error;
+    while let Some(source) = reason.source() {
+        reason = source;
+    }
+    reason.to_string()
 }

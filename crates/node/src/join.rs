@@ -1,6 +1,5 @@
 //! How a node comes to its cluster: it founds one, joins one, or registers again with the one it was in.
 
-mod address;
 mod ask;
 mod checks;
 pub(crate) mod messages;
@@ -17,12 +16,10 @@ use catalog::{Catalog, Node, Refusal};
 use control::{Control, ControlError, Introduction};
 use model::{ClusterId, NodeId};
 use peer::Target;
+use serde::Serialize;
 use system::SystemClock;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output;
 use tokio::time::Instant;
 
-pub(crate) use self::address::{PEER_PORT_DEFAULT, PeerAddress};
 use self::ask::{Applicant, Unanswered, ask};
 use self::checks::{Duplicate, check_wanted, missed_recovery};
 use self::messages::{Answer, Candidate, Question, Stage};
@@ -32,8 +29,9 @@ pub(crate) use self::search::Seeker;
 use self::search::{Found, Search};
 use self::seeking::Rules;
 use self::sources::Sources;
-use crate::banner::Entry;
+use crate::PeerAddress;
 use crate::discovery;
+use crate::error::{Result, StartError};
 use crate::plan::ClusterPlan;
 use crate::ports::Own;
 use crate::transport::Links;
@@ -47,6 +45,16 @@ const LOOK_EVERY: Duration = Duration::from_secs(3);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest wait for who it was that has just answered.
 const WHO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The way in which a node entered its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Entry {
+    Founded,
+    Joined,
+    /// The node was already a member before this boot.
+    Resumed,
+}
 
 /// Registers this start of a node with its cluster.
 #[derive(Debug)]
@@ -62,6 +70,7 @@ pub(crate) struct Join {
     address: PeerAddress,
     /// When a majority of the voters first answered this start.
     majority_since: OnceLock<Instant>,
+    on_wait: fn(&str),
 }
 
 impl Join {
@@ -71,11 +80,12 @@ impl Join {
         control: &Control,
         links: &Links,
         clock: SystemClock,
-    ) -> Outcome<Self> {
-        let discovery = |url| discovery::Client::new(url, &own.addresses);
+        on_wait: fn(&str),
+    ) -> Self {
+        let discovery = |service| discovery::Client::new(service, &own.addresses);
         let sources = Sources {
             list: plan.peers.clone(),
-            discovery: plan.discovery.as_ref().map(discovery).transpose()?,
+            discovery: plan.discovery.clone().map(discovery),
         };
         let rules = Rules {
             bootstrap: plan.bootstrap,
@@ -95,19 +105,20 @@ impl Join {
             },
             address: own.peer.clone(),
             majority_since: OnceLock::new(),
+            on_wait,
         };
         if control.identity().member.is_none() {
             let seeker = Seeker::new(join.question(), rules, Arc::new(clock));
             join.seeker = Some(Arc::new(seeker));
         }
-        Ok(join)
+        join
     }
 
     /// Returns when this start is registered and the local catalog holds it, however long that takes.
     ///
     /// # Errors
     /// When the cluster does not want this node, with what to do about it.
-    pub(crate) async fn run(&self) -> Outcome<Entry> {
+    pub(crate) async fn run(&self) -> Result<Entry> {
         let entry = match &self.seeker {
             Some(seeker) => self.search(Arc::clone(seeker)).await?,
             None => self.resume().await?,
@@ -127,17 +138,17 @@ impl Join {
     }
 
     /// A data directory keeps its id; asking for another one is a mistake.
-    fn check_id(&self) -> Outcome {
+    fn check_id(&self) -> Result {
         let mine = self.control.identity().node();
         match (mine, self.introduction.id) {
             (Some(registered), Some(wanted)) if registered != wanted => {
-                Err(refused(&Refusal::OtherId { registered }))
+                Err(Refusal::OtherId { registered }.into())
             }
             _ => Ok(()),
         }
     }
 
-    async fn resume(&self) -> Outcome<Entry> {
+    async fn resume(&self) -> Result<Entry> {
         self.check_id()?;
         let mut told = String::new();
         if self.control.view().nodes().count() <= 1 {
@@ -152,13 +163,13 @@ impl Join {
             match registered {
                 Ok(_) => return Ok(Entry::Resumed),
                 Err(ControlError::Unavailable(why)) => self.tell(&why, &mut told),
-                Err(error) => return Err(failed(&error)),
+                Err(error) => return Err(error.into()),
             }
         }
     }
 
     /// A single voter would register itself at once, so it first asks whether a duplicate of it runs.
-    async fn wait_for_duplicates(&self, told: &mut String) -> Outcome {
+    async fn wait_for_duplicates(&self, told: &mut String) -> Result {
         let mut known = self.ask_around(BTreeSet::new()).await?;
         while self.progress.has_duplicate() {
             self.tell("both would agree with themselves", told);
@@ -168,18 +179,18 @@ impl Join {
         Ok(())
     }
 
-    async fn search(&self, seeker: Arc<Seeker>) -> Outcome<Entry> {
+    async fn search(&self, seeker: Arc<Seeker>) -> Result<Entry> {
         let registration = self.control.registration(&self.introduction).await;
         let applicant = Applicant {
             peers: self.links.peers().clone(),
-            registration: registration.map_err(|error| failed(&error))?,
+            registration: registration?,
         };
         let search = Search::new(seeker, Arc::new(applicant), self.sources.clone());
-        match search.run().await? {
+        match search.run(self.on_wait).await? {
             Found::Founder => self.found().await,
             Found::Joined(taken) => {
                 let joined = self.control.joined(&taken).await;
-                joined.map(|()| Entry::Joined).map_err(|it| failed(&it))
+                Ok(joined.map(|()| Entry::Joined)?)
             }
         }
     }
@@ -195,14 +206,14 @@ impl Join {
         }
     }
 
-    async fn found(&self) -> Outcome<Entry> {
+    async fn found(&self) -> Result<Entry> {
         let mut told = String::new();
         let mut founded = self.control.found(&self.introduction).await;
         while let Err(ControlError::Unavailable(why)) = founded {
             self.tell(&why, &mut told);
             founded = self.control.register(&self.introduction).await;
         }
-        founded.map_err(|error| failed(&error))?;
+        founded?;
         if let Some(member) = self.control.identity().member {
             tracing::info!(cluster = %member.cluster, "founded a cluster");
         }
@@ -217,7 +228,7 @@ impl Join {
         let waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
         tracing::warn!(waits_for, why, "not registered yet");
         if *told != waits_for {
-            output::note(&format!("waiting for {waits_for}"));
+            (self.on_wait)(&waits_for);
             *told = waits_for;
         }
     }
@@ -227,7 +238,7 @@ impl Join {
     ///
     /// # Errors
     /// When the cluster does not want this node any more.
-    async fn wait_for_catalog(&self) -> Outcome {
+    async fn wait_for_catalog(&self) -> Result {
         let (mine, boot) = (self.control.identity().node(), self.control.boot());
         let mut views = self.control.watch();
         let seen = views.wait_for(|catalog| {
@@ -247,7 +258,7 @@ impl Join {
 
     /// Tells the others where this node is, and learns where they are. Ends only when this node is not
     /// wanted.
-    async fn announce(&self) -> Failure {
+    async fn announce(&self) -> StartError {
         let mut told = BTreeSet::new();
         loop {
             told = match self.ask_around(told).await {
@@ -259,7 +270,7 @@ impl Join {
     }
 
     /// Asks everybody once; where else there may be nodes, as they say.
-    async fn ask_around(&self, told: BTreeSet<PeerAddress>) -> Outcome<BTreeSet<PeerAddress>> {
+    async fn ask_around(&self, told: BTreeSet<PeerAddress>) -> Result<BTreeSet<PeerAddress>> {
         let told_of = self.told_of().await;
         let answers = self.ask_at(told_of.iter().cloned().chain(told)).await;
         let mut readable_with = None;
@@ -347,7 +358,7 @@ impl Join {
         &self,
         mine: ClusterId,
         answers: &[(Result<Answer, Unanswered>, PeerAddress)],
-    ) -> Outcome<Option<BTreeSet<NodeId>>> {
+    ) -> Result<Option<BTreeSet<NodeId>>> {
         let (identity, catalog) = (self.control.identity(), self.control.view());
         let known = identity.node().and_then(|id| catalog.node(id));
         let known = known.filter(|known| known.storage == identity.storage);
@@ -355,7 +366,7 @@ impl Join {
             .iter()
             .find_map(|(answer, _)| missed_recovery(answer));
         let mut heard = Heard {
-            missed_recovery: missed.map(str::to_owned),
+            missed_recovery: missed.map(|rejection| rejection.reason.clone()),
             ..Heard::default()
         };
         for (answer, address) in answers {
@@ -371,7 +382,7 @@ impl Join {
                 Duplicate::Waiting => heard.duplicate = Some(address.clone()),
                 Duplicate::Registered(id) => {
                     let there = address.to_string();
-                    return Err(refused(&Refusal::AlreadyRunning(id, there)));
+                    return Err(Refusal::AlreadyRunning(id, there).into());
                 }
             }
         }
@@ -419,21 +430,4 @@ impl Join {
 fn member_of(mine: ClusterId, answer: &Result<Answer, Unanswered>) -> Option<&Answer> {
     let answer = answer.as_ref().ok();
     answer.filter(|answer| answer.stage == Stage::Member(mine))
-}
-
-/// For what needs a registration and finds none.
-pub(crate) fn not_registered() -> Failure {
-    Failure::failed("the node is not registered")
-}
-
-fn failed(error: &ControlError) -> Failure {
-    match error {
-        ControlError::Refused(refusal) => refused(refusal),
-        ControlError::Abandoned(_) => Failure::new(Exit::Refused, error.to_string()),
-        error => Failure::failed(error.to_string()),
-    }
-}
-
-fn refused(refusal: &Refusal) -> Failure {
-    Failure::new(Exit::Refused, refusal.to_string())
 }

@@ -1,42 +1,29 @@
-//! Starts and runs a node, and the discovery service.
+//! Starts and runs a node from a [`NodePlan`]. The crate prints nothing: it logs, and returns a [`StartError`].
 //!
-//! `options` become a `plan`. `node` is the list of parts, in the order in which they start: `ports`, `storage`,
-//! `transport`, consensus, `join`, `membership`, the broker with its view of the `cluster`, and the door.
+//! [`Node::start`] lists the parts in the order in which they start: `ports`, `storage`, `transport`, Raft, `join`,
+//! `membership`, the broker with its view of the `cluster`, and the doors.
 //!
-//! The entry points are not generic and return no unboxed futures, so that the crates above do not compile a node
-//! again.
+//! The entry points are not generic and return boxed futures, so that callers do not compile the node's code again.
 
 mod access;
-mod allocator;
-mod banner;
-mod check;
 mod cluster;
 pub mod discovery;
-pub mod hand_written;
+mod error;
 mod join;
-mod listen;
-mod logging;
+pub mod listen;
 pub mod majority;
 mod membership;
 mod node;
-pub mod open_files;
-mod options;
+mod open_files;
 mod plan;
 mod ports;
-mod process;
-mod serve;
-mod storage;
+pub mod storage;
 mod transport;
 
-pub use access::ADMIN_TOKEN;
-pub use allocator::limit_malloc_arenas;
-pub use banner::{Banner, local_url};
-pub use listen::ListenAddress;
-pub use options::ServeOptions;
-pub use plan::peers_file::{PeersFile, check_name as check_node_name};
-pub use plan::{KEY_VARIABLE, read_keys};
-pub use process::ProcessPorts;
-pub use serve::serve;
-pub use storage::{
-    Engine, is_data_directory, lock as lock_directory, open_stopped, standalone_broker,
-};
+pub use error::StartError;
+use http_api::PeerAddress;
+pub use join::Entry;
+pub use listen::{ListenAddress, local_url};
+pub use node::{Event, Node};
+pub use plan::{AccessPlan, ClusterPlan, NodePlan};
+pub use ports::{Own, bind_peer_port};

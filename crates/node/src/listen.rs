@@ -6,11 +6,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
 use serde::Deserialize;
-use terminal::exit::{Exit, Failure, Outcome};
 use tokio::net::{TcpListener, TcpSocket};
 
-use crate::banner::local_url;
-use crate::join::PeerAddress;
+use crate::PeerAddress;
+use crate::error::{Result, StartError};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -27,9 +26,21 @@ pub enum ListenAddress {
     Name(String, u16),
 }
 
+/// The reason why a node cannot listen on an address.
+#[derive(Debug)]
+pub enum ListenError {
+    Resolve(io::Error),
+    InUse,
+    PrivilegedPort,
+    /// No interface of this machine has the address.
+    NotLocal,
+    /// Any other failure, such as an IPv6 scope whose interface is not up yet.
+    Bind(io::Error),
+}
+
 /// TCP sockets that are bound to one port on all local addresses of a [`ListenAddress`], and do not listen yet.
 #[derive(Debug)]
-pub(crate) struct BoundPort {
+pub struct BoundPort {
     option: &'static str,
     configured: ListenAddress,
     sockets: Vec<TcpSocket>,
@@ -56,7 +67,7 @@ impl ListenAddress {
     }
 
     /// Returns the same host with another port.
-    pub(crate) fn with_port(&self, port: u16) -> Self {
+    pub fn with_port(&self, port: u16) -> Self {
         let mut changed = self.clone();
         match &mut changed {
             Self::Ip(address) => address.set_port(port),
@@ -65,28 +76,25 @@ impl ListenAddress {
         changed
     }
 
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         match self {
             Self::Ip(address) => address.port(),
             Self::Name(_, port) => *port,
         }
     }
 
-    pub(crate) const fn is_unspecified(&self) -> bool {
+    pub const fn is_unspecified(&self) -> bool {
         matches!(self, Self::Ip(address) if address.ip().is_unspecified())
     }
 
     /// Returns its addresses, at least one, IPv4 first. `option` names the setting in messages.
-    pub(crate) async fn resolve(&self, option: &str) -> Outcome<Vec<SocketAddr>> {
+    pub async fn resolve(&self, option: &'static str) -> Result<Vec<SocketAddr>> {
         let name = match self {
             Self::Ip(address) => return Ok(vec![*address]),
             Self::Name(name, _) => name,
         };
         let found = peer::names::look_up(&self.to_string()).await;
-        let mut found = found.map_err(|error| {
-            let why = format!("--{option} {self}: cannot resolve the host name {name}: {error}");
-            Failure::new(Exit::Busy, why)
-        })?;
+        let mut found = found.map_err(|error| self.error(option, ListenError::Resolve(error)))?;
         // /etc/hosts may list an address twice.
         found.sort_unstable();
         found.dedup();
@@ -98,36 +106,54 @@ impl ListenAddress {
         Ok(found)
     }
 
-    /// Explains why a socket cannot be bound to this address.
-    pub(crate) fn bind_failure(&self, option: &str, error: &io::Error) -> Failure {
-        let port = self.port();
-        let (host, every) = match self {
-            Self::Ip(SocketAddr::V6(it)) => (it.ip().to_string(), Ipv6Addr::UNSPECIFIED.into()),
-            Self::Ip(it) => (it.ip().to_string(), IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
-            Self::Name(name, _) => (name.clone(), Ipv4Addr::UNSPECIFIED.into()),
+    /// Classifies the failure to bind a socket to this address.
+    pub fn bind_error(&self, option: &'static str, error: io::Error) -> StartError {
+        let cause = match error.kind() {
+            ErrorKind::AddrInUse => ListenError::InUse,
+            ErrorKind::PermissionDenied => ListenError::PrivilegedPort,
+            _ if is_not_local(&error) => ListenError::NotLocal,
+            _ => ListenError::Bind(error),
         };
-        // systemd restarts a node after every exit code but that of `Failure::config`.
-        match error.kind() {
-            ErrorKind::AddrInUse => Failure::new(
-                Exit::Refused,
-                format!(
-                    "{self} is in use: stop what listens there, or choose another port, as in --{option} {}",
-                    self.with_port(port.checked_add(10).unwrap_or(0))
-                ),
-            ),
-            ErrorKind::PermissionDenied => Failure::config(format!(
-                "--{option} {self}: this user may not listen on port {port}; choose one from 1024 on"
-            )),
-            _ if is_not_local(error) => Failure::new(
-                Exit::Busy,
-                format!(
-                    "--{option} {self}: {host} is no address of this machine; {} means all that it has",
-                    SocketAddr::new(every, port)
-                ),
-            ),
-            // Such as the scope of an interface that is not up yet.
-            _ => Failure::new(Exit::Busy, format!("--{option} {self}: {error}")),
+        self.error(option, cause)
+    }
+
+    fn error(&self, option: &'static str, cause: ListenError) -> StartError {
+        StartError::Listen {
+            option,
+            address: self.clone(),
+            cause,
         }
+    }
+}
+
+impl ListenError {
+    pub(crate) fn describe(&self, option: &str, address: &ListenAddress) -> String {
+        let port = address.port();
+        let (host, wildcard) = match address {
+            ListenAddress::Ip(SocketAddr::V6(it)) => {
+                (it.ip().to_string(), Ipv6Addr::UNSPECIFIED.into())
+            }
+            ListenAddress::Ip(it) => (it.ip().to_string(), IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            ListenAddress::Name(name, _) => (name.clone(), Ipv4Addr::UNSPECIFIED.into()),
+        };
+        let why = match self {
+            Self::InUse => {
+                let other = address.with_port(port.checked_add(10).unwrap_or(0));
+                return format!(
+                    "{address} is in use: stop what listens there, or choose another port, as in --{option} {other}"
+                );
+            }
+            Self::Resolve(error) => format!("cannot resolve the host name {host}: {error}"),
+            Self::PrivilegedPort => {
+                format!("this user may not listen on port {port}; choose one from 1024 on")
+            }
+            Self::NotLocal => {
+                let wildcard = SocketAddr::new(wildcard, port);
+                format!("{host} is no address of this machine; {wildcard} means all that it has")
+            }
+            Self::Bind(error) => error.to_string(),
+        };
+        format!("--{option} {address}: {why}")
     }
 }
 
@@ -160,6 +186,17 @@ impl fmt::Display for ListenAddress {
     }
 }
 
+/// The URL under which a program on this machine reaches a listener.
+pub fn local_url(address: SocketAddr, has_tls: bool) -> String {
+    let ip = match address.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+        ip => ip,
+    };
+    let scheme = if has_tls { "https" } else { "http" };
+    format!("{scheme}://{}", SocketAddr::new(ip, address.port()))
+}
+
 fn parse_name(text: &str) -> Option<ListenAddress> {
     let (name, port) = text.split_once(':')?;
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -172,7 +209,7 @@ fn parse_name(text: &str) -> Option<ListenAddress> {
 
 impl BoundPort {
     /// Binds every local address of the host: some clients try only one address of `localhost`.
-    pub(crate) async fn bind(option: &'static str, configured: &ListenAddress) -> Outcome<Self> {
+    pub async fn bind(option: &'static str, configured: &ListenAddress) -> Result<Self> {
         let addresses = configured.resolve(option).await?;
         let is_taken = |error: &io::Error| error.kind() == ErrorKind::AddrInUse;
         let mut bound = bind_all(&addresses);
@@ -181,7 +218,7 @@ impl BoundPort {
                 bound = bind_all(&addresses);
             }
         }
-        let (local, sockets) = bound.map_err(|error| configured.bind_failure(option, &error))?;
+        let (local, sockets) = bound.map_err(|error| configured.bind_error(option, error))?;
         Ok(Self {
             option,
             configured: configured.with_port(local.port()),
@@ -191,15 +228,15 @@ impl BoundPort {
     }
 
     /// Starts to listen. Fails when another process has bound the same address and listened first.
-    pub(crate) fn listen(self) -> Outcome<Vec<TcpListener>> {
+    pub fn listen(self) -> Result<Vec<TcpListener>> {
         let listeners = self.sockets.into_iter().map(|it| it.listen(BACKLOG));
         let listeners = listeners.collect::<io::Result<_>>();
-        listeners.map_err(|error| self.configured.bind_failure(self.option, &error))
+        listeners.map_err(|error| self.configured.bind_error(self.option, error))
     }
 }
 
 /// Binds the addresses that this machine has, all to the port of the first. Returns that address and the sockets.
-pub(crate) fn bind_all(addresses: &[SocketAddr]) -> io::Result<(SocketAddr, Vec<TcpSocket>)> {
+pub fn bind_all(addresses: &[SocketAddr]) -> io::Result<(SocketAddr, Vec<TcpSocket>)> {
     let (mut first, mut sockets) = (None::<SocketAddr>, Vec::new());
     for mut address in addresses.iter().copied() {
         address.set_port(first.unwrap_or(address).port());
@@ -286,8 +323,30 @@ mod tests {
         let second = BoundPort::bind("http", &same).await.unwrap();
         let _listeners = first.listen().unwrap();
         TcpStream::connect(local).await.unwrap();
-        assert_eq!(second.listen().unwrap_err().exit, Exit::Refused);
+        let is_in_use = |error| {
+            matches!(
+                error,
+                StartError::Listen {
+                    cause: ListenError::InUse,
+                    ..
+                }
+            )
+        };
+        assert!(is_in_use(second.listen().unwrap_err()));
         let late = BoundPort::bind("http", &same).await;
-        assert_eq!(late.unwrap_err().exit, Exit::Refused);
+        assert!(is_in_use(late.unwrap_err()));
+    }
+
+    #[test]
+    fn a_listener_on_all_addresses_is_reached_over_loopback() {
+        let cases = [
+            ("127.0.0.1:7070", "http://127.0.0.1:7070"),
+            ("0.0.0.0:80", "http://127.0.0.1:80"),
+            ("[::]:7070", "http://[::1]:7070"),
+            ("192.0.2.1:7070", "http://192.0.2.1:7070"),
+        ];
+        for (address, url) in cases {
+            assert_eq!(local_url(address.parse().unwrap(), false), url);
+        }
     }
 }

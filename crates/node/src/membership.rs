@@ -15,11 +15,11 @@ use peer::membership::{
 };
 use peer::{ClusterKeys, names};
 use system::{OsEntropy, SystemClock};
-use terminal::exit::Outcome;
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
-use crate::join::{PeerAddress, not_registered};
+use crate::PeerAddress;
+use crate::error::{Result, StartError};
 use crate::ports::Own;
 use crate::transport::Links;
 
@@ -40,11 +40,11 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// From here on others see that this node is alive, and it sees them.
-    pub(crate) async fn start(self, control: &Control, links: &Links) -> Outcome {
+    pub(crate) async fn start(self, control: &Control, links: &Links) -> Result {
         let address = address(&self.own.peer, self.own.listens, links.peers().own_ip()).await;
         let identity = control.identity();
         let registered = identity.member.zip(identity.confirmed);
-        let (member, confirmed) = registered.ok_or_else(not_registered)?;
+        let (member, confirmed) = registered.ok_or(StartError::NotRegistered)?;
         let options = GossipOptions {
             me: MemberId {
                 node: member.raft_id.node(),

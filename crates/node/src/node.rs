@@ -1,33 +1,32 @@
 //! The parts of a node. Each one is made from those before it, and they close in reverse order.
 
+use std::fmt;
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, Client};
-use control::{Control, Loaded, Seams};
+use broker::Broker;
+use control::{Control, Loaded, Member, Seams};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
-use futures_util::future::{BoxFuture, FutureExt as _, Shared, join_all};
+use futures_util::future::{LocalBoxFuture, join_all};
 use http_api::BrokerMap;
 use listener::{Handler, Limits, Listener, Reuse};
 use model::NodeId;
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
-use terminal::output::{self, Format};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::access;
-use crate::banner::{Banner, Entry};
 use crate::cluster::{NodeCluster, notices};
-use crate::join::{Join, not_registered};
+use crate::error::{Result, StartError};
+use crate::join::{Entry, Join};
 use crate::membership::{self, Membership};
 use crate::open_files::Shares;
 use crate::plan::NodePlan;
-use crate::ports::Ports;
+use crate::ports::{Own, Ports};
 use crate::storage;
 use crate::transport::{Links, services};
 
@@ -38,29 +37,59 @@ const TELL_AFTER: Duration = Duration::from_secs(2);
 /// Between two checks for failures that send no notification.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Ready when this start is registered and gossip runs. The work stops when the last clone is dropped.
-type Registered = Shared<BoxFuture<'static, Outcome<Entry>>>;
+/// Progress that a running node reports to its owner.
+#[derive(Debug)]
+pub enum Event {
+    /// The node serves readers, but its registration still waits for the condition described.
+    Waiting(String),
+    /// The cluster has registered this boot. This is the last event.
+    Registered {
+        entry: Entry,
+        /// The number of nodes in the local catalog.
+        nodes: usize,
+        /// `off`, `optional` or `required`.
+        login: String,
+        /// Configuration problems that the operator should see.
+        warnings: Vec<String>,
+    },
+}
+
+type OnEvent<'a> = &'a mut dyn FnMut(Event) -> ControlFlow<()>;
+
+/// The task that registers this boot and then starts gossip. Without a Raft majority it is still running when the doors
+/// open. Dropping it aborts the task.
+struct Registration {
+    task: JoinSet<Result<Entry>>,
+    entry: Option<Entry>,
+}
 
 /// A node that is ready to answer clients.
-pub(crate) struct Node {
+pub struct Node {
+    pub own: Own,
+    pub member: Member,
     links: Links,
     control: Control,
-    registered: Registered,
+    registration: Registration,
     broker: Broker,
     /// One for each address of `--http`.
     listeners: Vec<TcpListener>,
     door: Door,
     handler: Arc<dyn Handler>,
-    banner: Banner,
     tasks: JoinSet<()>,
 }
 
 impl Node {
     /// Returns when clients may be answered: once this start is registered or, on a node that was a member before, once it
     /// has asked its peers.
-    pub(crate) async fn start(mut plan: NodePlan) -> Outcome<Self> {
+    ///
+    /// `on_wait` receives a description of what the registration is waiting for, whenever that changes.
+    pub fn start(plan: &mut NodePlan, on_wait: fn(&str)) -> LocalBoxFuture<'_, Result<Self>> {
+        Box::pin(Self::start_parts(plan, on_wait))
+    }
+
+    async fn start_parts(plan: &mut NodePlan, on_wait: fn(&str)) -> Result<Self> {
         // Ports first: a second node that was started by mistake fails before it touches anything.
-        let ports = Ports::bind(&plan).await?;
+        let ports = Ports::bind(plan).await?;
         let disk = storage::lock(&plan.data)?;
         let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
 
@@ -72,11 +101,18 @@ impl Node {
         let (gossip, inbox) = Gossip::new();
         let links = Links::new(security.clone(), state, gossip);
         let control = start_control(loaded, &links, clock).await?;
-        storage::record_start(&plan, &control).await?;
+        storage::record_start(plan, &control).await?;
 
         // The store recovers while the node joins its cluster.
-        let store = storage::recover(&plan, disk);
-        let join = Arc::new(Join::new(&plan.cluster, &own, &control, &links, clock)?);
+        let store = storage::recover(plan, disk);
+        let join = Arc::new(Join::new(
+            &plan.cluster,
+            &own,
+            &control,
+            &links,
+            clock,
+            on_wait,
+        ));
         let opened = services::serve(ports.peer, &join)?;
         let membership = Membership {
             inbox,
@@ -85,50 +121,46 @@ impl Node {
             own: own.clone(),
             clock,
         };
-        let registered = register(Arc::clone(&join), membership);
+        let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(membership::watch_name(own.peer.clone()));
-        let readable = unless_refused(&registered, join.progress.may_be_read());
-        let waiting = ports.http.until(&plan, join.waits_for(), readable);
+        let readable = registration.unless_failed(join.progress.may_be_read());
+        let waiting = ports.http.until(plan, join.waits_for(), readable);
         let (readable, http) = waiting.await?;
         readable?;
 
         // The broker.
-        let member = control.identity().member.ok_or_else(not_registered)?;
+        let member = control.identity().member.ok_or(StartError::NotRegistered)?;
         let cluster = Arc::new(NodeCluster {
             me: member.raft_id.node(),
             control: control.clone(),
             links: links.clone(),
             progress: join.progress.clone(),
         });
-        let store = unless_refused(&registered, store).await?;
-        let store = store.while_doing("open the store")??;
-        let broker = storage::open_broker(&plan, store, cluster.clone(), clock).await?;
+        let store = registration.unless_failed(store).await?;
+        let store = store.map_err(StartError::during("open the store"))??;
+        let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send(broker.rpc()));
 
         // The door, and what runs in the background.
-        let door = door(&plan, own.http, &broker).with_node_certificates(security.report());
+        let door = door(plan, own.http, &broker).with_node_certificates(security.report());
         let hear = hearing(&control, &links);
         let listeners = http.listen()?;
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, hear.clone()));
         }
-        if let Some(tls) = &plan.access.tls {
-            tasks.spawn(access::watch_certificates(tls.server.clone(), clock));
-        }
-        if let Some(user) = plan.access.first_user.take() {
-            tasks.spawn(access::add_first_user(Client::clone(&broker), user));
-        }
+        plan.access.spawn_tasks(&mut tasks, &broker, clock);
         tasks.spawn(notices::run(cluster));
         tasks.spawn(membership::follow_roster(control.clone(), links.clone()));
         tasks.spawn(async move { join.look_for_others().await });
         Ok(Self {
-            banner: Banner::new(&plan, &own, member),
+            own,
+            member,
             handler: handler(plan, &door, hear),
             door,
             links,
             control,
-            registered,
+            registration,
             broker,
             listeners,
             tasks,
@@ -137,30 +169,31 @@ impl Node {
 
     /// Serves until `stop`, then answers the open requests and closes everything.
     ///
+    /// If `on_event` breaks, the node shuts down without transferring leadership first.
+    ///
     /// # Errors
     /// When the node must not continue: another process has taken its place, it was removed from the cluster, or the
     /// control database fails.
-    pub(crate) async fn run_until(
-        mut self,
-        stop: impl Future<Output = ()>,
-        format: Format,
-    ) -> Outcome {
+    pub fn run_until<'a>(
+        self,
+        stop: LocalBoxFuture<'a, ()>,
+        on_event: OnEvent<'a>,
+    ) -> LocalBoxFuture<'a, Result> {
+        Box::pin(self.run(stop, on_event))
+    }
+
+    async fn run(mut self, stop: LocalBoxFuture<'_, ()>, on_event: OnEvent<'_>) -> Result {
         let (broker, control, links) = (&self.broker, &self.control, &self.links);
-        let announced = announce(
-            self.registered,
-            broker,
-            control,
-            self.door.clone(),
-            self.banner,
-            format,
-        );
+        let reported = self
+            .registration
+            .report(broker, control, self.door.clone(), on_event);
         let mut outcome = Ok(());
         let until = async {
             tokio::select! {
-                // The door stays open until others lead what this node has led.
+                // The doors stay open until leadership of all partitions has been transferred.
                 () = stop => broker.leave().await,
                 failure = fatal_failure(control, links) => outcome = Err(failure),
-                Err(failure) = announced => outcome = Err(failure),
+                ControlFlow::Break(result) = reported => outcome = result,
             }
         };
         serve_clients(self.door, self.listeners, self.handler, until).await;
@@ -170,6 +203,14 @@ impl Node {
         control.close().await;
         self.tasks.shutdown().await;
         outcome
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node")
+            .field("own", &self.own)
+            .finish_non_exhaustive()
     }
 }
 
@@ -192,7 +233,7 @@ async fn serve_clients(
     door.serve(last, handler, until).await;
 }
 
-async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Outcome<Control> {
+async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Result<Control> {
     let seams = Seams {
         network: Arc::new(links.clone()),
         liveness: Arc::new(links.clone()),
@@ -200,29 +241,64 @@ async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Out
         entropy: Arc::new(OsEntropy),
     };
     let control = loaded.start(seams).await;
-    control.map_err(|error| Failure::failed(error.to_string()))
+    control.map_err(StartError::control)
 }
 
-/// Joins in a task of its own: without a majority that takes longer than opening the door.
-fn register(join: Arc<Join>, membership: Membership) -> Registered {
-    let mut task = JoinSet::new();
-    task.spawn(async move {
-        let entry = join.run().await?;
-        membership.start(&join.control, &join.links).await?;
-        Ok(entry)
-    });
-    let ended = async move {
-        let ended = task.join_next().await.ok_or_else(not_registered)?;
-        ended.while_doing("join the cluster")?
-    };
-    ended.boxed().shared()
-}
+impl Registration {
+    fn spawn(join: Arc<Join>, membership: Membership) -> Self {
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let entry = join.run().await?;
+            membership.start(&join.control, &join.links).await?;
+            Ok(entry)
+        });
+        Self { task, entry: None }
+    }
 
-/// Waits for a step of the start, unless the cluster refuses this node first.
-async fn unless_refused<T>(registered: &Registered, step: impl Future<Output = T>) -> Outcome<T> {
-    tokio::select! {
-        Err(failure) = registered.clone() => Err(failure),
-        done = step => Ok(done),
+    /// Waits for the task. Cancel-safe, and may be called again after a success.
+    async fn wait(&mut self) -> Result<Entry> {
+        if let Some(result) = self.task.join_next().await {
+            self.entry = Some(result.map_err(StartError::during("join the cluster"))??);
+        }
+        self.entry.ok_or(StartError::NotRegistered)
+    }
+
+    /// Waits for a startup step, unless the registration fails first.
+    async fn unless_failed<T>(&mut self, step: impl Future<Output = T>) -> Result<T> {
+        tokio::select! {
+            Err(failure) = self.wait() => Err(failure),
+            done = step => Ok(done),
+        }
+    }
+
+    /// Reports the progress of the registration. Breaks if it fails, or if `on_event` breaks.
+    async fn report(
+        mut self,
+        broker: &Broker,
+        control: &Control,
+        door: Door,
+        on_event: OnEvent<'_>,
+    ) -> ControlFlow<Result> {
+        let early = timeout(TELL_AFTER, self.wait()).await;
+        if early.is_err()
+            && let Some(waits_for) = broker.monitor().status().waits_for
+        {
+            on_event(Event::Waiting(waits_for)).map_break(Ok)?;
+        }
+        let registered = match early {
+            Ok(registered) => registered,
+            Err(_) => self.wait().await,
+        };
+        let event = registered.map(|entry| Event::Registered {
+            entry,
+            nodes: control.view().nodes().count(),
+            login: door.client().login_mode().as_str().to_owned(),
+            warnings: door.warnings(),
+        });
+        match event {
+            Ok(event) => on_event(event).map_break(Ok),
+            Err(failure) => ControlFlow::Break(Err(failure)),
+        }
     }
 }
 
@@ -241,17 +317,18 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
 
 /// gRPC in front of HTTP.
 fn handler(
-    plan: NodePlan,
+    plan: &NodePlan,
     door: &Door,
     hear: impl Fn(BrokerMap) + Send + Sync + 'static,
 ) -> Arc<dyn Handler> {
     let options = ServerOptions {
         on_broker_map: Some(BrokerMapListener::new(hear)),
-        hosts: plan.hosts,
-        origins: plan.origins,
+        hosts: plan.hosts.clone(),
+        origins: plan.origins.clone(),
         cluster_dir: plan
             .cluster
             .directory
+            .as_ref()
             .and_then(|dir| std::path::absolute(dir).ok()),
         ..ServerOptions::default()
     };
@@ -270,41 +347,18 @@ fn hearing(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone + use
     }
 }
 
-/// Prints the banner once this start is registered, and before that what the node waits for.
-async fn announce(
-    registered: Registered,
-    broker: &Broker,
-    control: &Control,
-    door: Door,
-    mut banner: Banner,
-    format: Format,
-) -> Outcome {
-    if timeout(TELL_AFTER, registered.clone()).await.is_err()
-        && let Some(waits_for) = broker.monitor().status().waits_for
-    {
-        let http = &banner.http;
-        output::note(&format!(
-            "waiting for {waits_for}; until then {http} only reads, and accepts messages for gossiped topics"
-        ));
-    }
-    banner.entry = registered.await?;
-    banner.nodes = control.view().nodes().count();
-    banner.login = door.client().login_mode().as_str().to_owned();
-    banner.show(format, &door.warnings())
-}
-
 /// Returns when this process must end. The catalog decides that, or a member that refuses its calls; gossip does not.
-async fn fatal_failure(control: &Control, links: &Links) -> Failure {
+async fn fatal_failure(control: &Control, links: &Links) -> StartError {
     let mut catalogs = control.watch();
     let failure = loop {
         if let Some(why) = control.status().failure {
-            break Failure::failed(why);
+            break StartError::Control(why);
         }
         if let Err(refusal) = control.view().admit(&control.claim()) {
-            break Failure::new(Exit::Refused, refusal.to_string());
+            break refusal.into();
         }
-        if let Some(why) = links.final_rejection() {
-            break Failure::new(Exit::Refused, why);
+        if let Some(rejection) = links.final_rejection() {
+            break StartError::Rejected(rejection.clone());
         }
         tokio::select! {
             _ = catalogs.changed() => {}
@@ -320,23 +374,56 @@ mod tests {
     use test_support::eventually;
 
     use super::*;
-    use crate::ServeOptions;
+    use crate::{AccessPlan, ClusterPlan, ListenAddress};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_parts_of_a_node_do_not_keep_each_other_alive() {
         let data = tempfile::tempdir().unwrap();
-        let options = ServeOptions {
-            data: Some(data.path().to_owned()),
-            http: "127.0.0.1:0".parse().ok(),
-            peer_address: "127.0.0.1:0".parse().ok(),
-            ..ServeOptions::default()
-        };
-        let plan = crate::plan::plan(options, None).unwrap();
-        let node = Node::start(plan).await.unwrap();
-        assert_eq!(node.registered.clone().await, Ok(Entry::Founded));
-        let (links, catalogs) = (node.links.clone(), node.control.watch());
-        node.run_until(async {}, Format::Json).await.unwrap();
         let deadline = Duration::from_secs(10);
+        let any_port: ListenAddress = "127.0.0.1:0".parse().unwrap();
+        let mut plan = NodePlan {
+            data: data.path().to_owned(),
+            http: any_port.clone(),
+            advertised_http: None,
+            hosts: Vec::new(),
+            origins: Vec::new(),
+            trusted_proxies: Vec::new(),
+            access: AccessPlan::default(),
+            engine: storage::Engine::Log,
+            name: "node".to_owned(),
+            sealer: None,
+            cluster: ClusterPlan {
+                wanted: None,
+                site: model::Site::EVERYWHERE,
+                peers: Vec::new(),
+                discovery: None,
+                bootstrap: false,
+                bind: any_port,
+                takes_any_port: false,
+                advertise: None,
+                rack: None,
+                directory: None,
+            },
+            broker: broker::BrokerOptions {
+                node_name: None,
+                auto_create_topics: true,
+                default_partitions: 1,
+                default_copies: 1,
+                default_mode: model::Mode::Leader,
+                home_patience: deadline,
+                commit_retention: deadline,
+                retention_interval: deadline,
+                initial_rebalance_delay: deadline,
+                topic_defaults: broker::TopicSettings::default(),
+                memory: memory::Plan::now(),
+            },
+        };
+        let mut node = Node::start(&mut plan, |_| {}).await.unwrap();
+        assert_eq!(node.registration.wait().await.unwrap(), Entry::Founded);
+        let (links, catalogs) = (node.links.clone(), node.control.watch());
+        node.run_until(Box::pin(async {}), &mut |_| ControlFlow::Continue(()))
+            .await
+            .unwrap();
         eventually("the links are unused", deadline, || links.is_last());
         // Control holds the sender.
         eventually("control is gone", deadline, || {

@@ -1,14 +1,7 @@
 //! How many files this process may have open, and which part of a node gets how many. Every connection is one.
 
 use model::limits::{HTTP_CONNECTIONS_MAX, SEGMENT_FILES_OPEN_MAX};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use terminal::exit::{Failure, Outcome};
-
-/// As many as all connections and many segment files need.
-const WANTED: u64 = 65_536;
-
-/// With fewer a node does not get through its start.
-const LEAST: u64 = 64;
+use rustix::process::{Resource, getrlimit};
 
 /// The fewest descriptors that clients leave to the node.
 const OWN_MIN: usize = 256;
@@ -45,40 +38,6 @@ impl Shares {
             clients,
             segments: (left / 3 * 2).clamp(SEGMENTS_MIN, SEGMENT_FILES_OPEN_MAX),
         }
-    }
-}
-
-/// Whether a node can run with this limit.
-pub(crate) fn check(limit: u64) -> Outcome {
-    if limit >= LEAST {
-        return Ok(());
-    }
-    Err(Failure::config(format!(
-        "this process may open only {limit} files, and a node needs at least {LEAST}: raise the limit with \
-         'ulimit -n 1024'"
-    )))
-}
-
-/// Raises the limit as far as the system lets us, for this process and those it starts; gives the
-/// limit that holds now.
-pub fn raise_limit() -> u64 {
-    let limit = getrlimit(Resource::Nofile);
-    // On macOS the hard limit is "unlimited", and the kernel has a lower one of its own.
-    let ceilings = [limit.maximum, system::os::NATIVE.open_files_max()];
-    let allowed = ceilings.into_iter().flatten().fold(WANTED, u64::min);
-    let current = limit.current.unwrap_or(u64::MAX);
-    if current >= allowed {
-        return current;
-    }
-    let raised = Rlimit {
-        current: Some(allowed),
-        maximum: limit.maximum,
-    };
-    // A refusal leaves the lower limit, with which a node runs too.
-    if setrlimit(Resource::Nofile, raised).is_ok() {
-        allowed
-    } else {
-        current
     }
 }
 

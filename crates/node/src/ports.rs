@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use catalog::Addresses;
 use futures_util::future::join_all;
-use terminal::exit::{Failure, Outcome};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
 
-use crate::join::PeerAddress;
+use crate::PeerAddress;
+use crate::error::{Result, StartError};
 use crate::listen::{BoundPort, is_not_local};
 use crate::plan::{ClusterPlan, NodePlan};
 
@@ -39,7 +39,7 @@ pub(crate) enum HttpPort {
 
 /// Where others find this node.
 #[derive(Debug, Clone)]
-pub(crate) struct Own {
+pub struct Own {
     /// Where the HTTP door listens.
     pub http: SocketAddr,
     /// For other nodes.
@@ -55,10 +55,13 @@ impl Ports {
     ///
     /// # Errors
     /// When an address is in use or is none of this machine's, or a name cannot be resolved.
-    pub(crate) async fn bind(plan: &NodePlan) -> Outcome<Self> {
+    pub(crate) async fn bind(plan: &NodePlan) -> Result<Self> {
         let http = BoundPort::bind("http", &plan.http).await?;
         let (peer, gossip) = bind_peer(&plan.cluster).await?;
-        let own = Own::of(plan, http.local, peer.local_addr()?)?;
+        let listens = peer
+            .local_addr()
+            .map_err(StartError::during("read the address of the peer port"))?;
+        let own = Own::of(plan, http.local, listens)?;
         Ok(Self {
             http: HttpPort::Bound(http),
             peer,
@@ -75,7 +78,7 @@ impl HttpPort {
         plan: &NodePlan,
         waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
         ready: impl Future<Output = T>,
-    ) -> Outcome<(T, Self)> {
+    ) -> Result<(T, Self)> {
         let mut ready = std::pin::pin!(ready);
         if let Ok(done) = timeout(QUIET, &mut ready).await {
             return Ok((done, self));
@@ -93,7 +96,7 @@ impl HttpPort {
     }
 
     /// Listens, if it does not yet. Fails when another process has bound the same address and listened first.
-    pub(crate) fn listen(self) -> Outcome<Vec<TcpListener>> {
+    pub(crate) fn listen(self) -> Result<Vec<TcpListener>> {
         match self {
             Self::Bound(port) => port.listen(),
             Self::Listening(listeners) => Ok(listeners),
@@ -101,7 +104,7 @@ impl HttpPort {
     }
 }
 
-async fn bind_peer(plan: &ClusterPlan) -> Outcome<(TcpListener, UdpSocket)> {
+async fn bind_peer(plan: &ClusterPlan) -> Result<(TcpListener, UdpSocket)> {
     let mut addresses = plan.bind.resolve("peer-address").await?;
     let bound = match bind_peer_port(&addresses).await {
         Err(error) if plan.takes_any_port && error.kind() == ErrorKind::AddrInUse => {
@@ -110,13 +113,11 @@ async fn bind_peer(plan: &ClusterPlan) -> Outcome<(TcpListener, UdpSocket)> {
         }
         bound => bound,
     };
-    bound.map_err(|error| plan.bind.bind_failure("peer-address", &error))
+    bound.map_err(|error| plan.bind.bind_error("peer-address", error))
 }
 
 /// Binds the first local address: gossip identifies a node by one. Other nodes prefer IPv4 for a name, so this does too.
-pub(crate) async fn bind_peer_port(
-    addresses: &[SocketAddr],
-) -> io::Result<(TcpListener, UdpSocket)> {
+pub async fn bind_peer_port(addresses: &[SocketAddr]) -> io::Result<(TcpListener, UdpSocket)> {
     let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
     for address in addresses.iter().filter(|it| it.is_ipv4() == has_ipv4) {
         match peer::bind(*address).await {
@@ -128,13 +129,12 @@ pub(crate) async fn bind_peer_port(
 }
 
 impl Own {
-    fn of(plan: &NodePlan, http: SocketAddr, listens: SocketAddr) -> Outcome<Self> {
+    fn of(plan: &NodePlan, http: SocketAddr, listens: SocketAddr) -> Result<Self> {
         let advertise = plan.cluster.advertise.as_deref();
         let host = advertise.or_else(|| plan.cluster.bind.name());
         let host = host.map_or_else(|| listens.ip().to_string(), str::to_owned);
         let own = PeerAddress::new(&host, listens.port());
-        let own =
-            own.ok_or_else(|| Failure::config(format!("advertise '{host}': it is no host")))?;
+        let own = own.ok_or_else(|| StartError::InvalidAdvertisedHost(host.clone()))?;
         let addresses = Addresses {
             peer: own.to_string(),
             http: match &plan.advertised_http {

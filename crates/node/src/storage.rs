@@ -5,35 +5,25 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker::seams::Cluster;
-use broker::{Alone, Broker, OpenError};
-use clap::ValueEnum;
+use broker::{Alone, Broker};
 use control::{Control, ControlOptions, Loaded, Timings};
+use files::data_directory::{ENGINE_MARKER, NODE_LOCK};
 use futures_util::future::BoxFuture;
 use memory::Plan;
 use seglog::disk::{Disk as _, RealDisk};
 use seglog::log::{LogOptions, LogStore};
 use seglog::{Sealer, SqliteOptions, SqliteStore, Store, StoreError};
-use serde::Deserialize;
 use system::{OsEntropy, SystemClock};
-use terminal::exit::{Exit, Failure, Outcome, While as _};
-use terminal::output;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::ServeOptions;
+use crate::error::{Result, StartError};
 use crate::open_files::Shares;
-use crate::plan::{NodePlan, plan};
-
-/// Names the engine in the data directory: with the other one it would look empty.
-pub(crate) const MARKER: &str = "ENGINE";
-/// Held for as long as the process lives.
-const NODE_LOCK: &str = "NODE.LOCK";
+use crate::plan::NodePlan;
 
 /// The storage engines.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
     /// A shared journal and segment files (fast).
-    #[default]
     Log,
     /// One SQLite file (easy to copy).
     Sqlite,
@@ -49,74 +39,56 @@ impl Engine {
     }
 }
 
-/// Creates the data directory early, for the log file. An existing one is closed to other users if it is empty;
-/// otherwise a warning says that they can read it.
-pub(crate) fn make_directory(data: &Path) -> Outcome {
-    directory(data)?;
-    let closed = files::text::close_to_others(data);
-    let data = data.display();
-    if let Some(open) = closed.while_doing(format_args!("close {data} to other users"))? {
-        output::note(&format!("warning: {data}: {open}"));
-    }
-    Ok(())
-}
-
 /// The data directory, made when there is none, readable for its owner only.
-fn directory(data: &Path) -> Outcome<Arc<RealDisk>> {
-    let named = |error| {
-        let mut failure = refused(&error);
-        failure.message += "; choose another with --data DIR";
-        failure
-    };
-    RealDisk::open(data).map(Arc::new).map_err(named)
+pub fn directory(data: &Path) -> Result<Arc<RealDisk>> {
+    RealDisk::open(data)
+        .map(Arc::new)
+        .map_err(StartError::DataDirectory)
 }
 
 /// The same, for this process alone. The store takes a lock of its own, but only when its
 /// recovery begins, and what agrees with other nodes must not wait for that.
-pub fn lock(data: &Path) -> Outcome<Arc<RealDisk>> {
+pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
     let disk = directory(data)?;
     match disk.lock(NODE_LOCK) {
         Ok(()) => Ok(disk),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
-            Err(refused(&StoreError::Locked(disk.name())))
+            Err(StoreError::Locked(disk.name()).into())
         }
-        Err(error) => Err(error).while_doing(format_args!("lock {}", data.display())),
+        Err(error) => {
+            Err(error).map_err(StartError::during(format_args!("lock {}", data.display())))
+        }
     }
 }
 
-/// Whether a node has ever started in this directory.
-pub fn is_data_directory(path: &Path) -> bool {
-    [MARKER, NODE_LOCK]
-        .iter()
-        .any(|name| path.join(name).exists())
-}
-
 /// Reads `control.db`: the identity of this node, and the catalog as it last knew it.
-pub(crate) async fn load_control(data: &Path) -> Outcome<Loaded> {
+pub(crate) async fn load_control(data: &Path) -> Result<Loaded> {
     let path = control::SqliteStore::path_in(data);
     let store = spawn_blocking(move || control::SqliteStore::open(&path)).await;
-    let store = store.while_doing("open the control database")?;
+    let store = store.map_err(StartError::during("open the control database"))?;
     let options = ControlOptions {
-        store: Arc::new(store.map_err(|error| Failure::failed(error.to_string()))?),
+        store: Arc::new(store.map_err(StartError::control)?),
         timings: Timings::product(),
         snapshot_after: None,
     };
 
     let loaded = Control::load(options, &OsEntropy).await;
-    loaded.map_err(|error| Failure::failed(error.to_string()))
+    loaded.map_err(StartError::control)
 }
 
 /// Writes this start down, in `control.db` and then in `hark.db`, before anybody is asked to register it.
-pub(crate) async fn record_start(plan: &NodePlan, control: &Control) -> Outcome {
+pub(crate) async fn record_start(plan: &NodePlan, control: &Control) -> Result {
     let claim = control.begin().await;
-    let claim = claim.map_err(|error| Failure::failed(error.to_string()))?;
+    let claim = claim.map_err(StartError::control)?;
     let data = plan.data.clone();
     let bound = spawn_blocking(move || broker::bind(&data, &claim)).await;
-    bound.while_doing("open hark.db")?.map_err(not_opened)
+    bound
+        .map_err(StartError::during("open hark.db"))?
+        .map_err(StartError::BrokerDatabase)
 }
 
 /// Opens the store in a thread of its own: recovery reads for as long as it must.
-pub(crate) fn recover(plan: &NodePlan, disk: Arc<RealDisk>) -> JoinHandle<Outcome<Arc<dyn Store>>> {
+pub(crate) fn recover(plan: &NodePlan, disk: Arc<RealDisk>) -> JoinHandle<Result<Arc<dyn Store>>> {
     let (data, engine) = (plan.data.clone(), plan.engine);
     let sealer = plan.sealer.clone();
     spawn_blocking(move || open(engine, &data, disk, sealer))
@@ -128,36 +100,25 @@ pub(crate) async fn open_broker(
     store: Arc<dyn Store>,
     cluster: Arc<dyn Cluster>,
     clock: SystemClock,
-) -> Outcome<Broker> {
+) -> Result<Broker> {
     let options = plan.broker.clone();
     let (clock, entropy) = (Arc::new(clock), Arc::new(OsEntropy));
     Broker::open(&plan.data, store, cluster, options, clock, entropy)
         .await
-        .map_err(not_opened)
+        .map_err(StartError::Broker)
 }
 
 /// A broker on its storage that belongs to no cluster, without doors: for measurements.
-pub fn standalone_broker(data: &Path) -> BoxFuture<'static, Outcome<Broker>> {
-    let options = ServeOptions {
-        data: Some(data.to_owned()),
-        ..ServeOptions::default()
-    };
+pub fn standalone_broker(plan: &NodePlan) -> BoxFuture<'_, Result<Broker>> {
     Box::pin(async move {
-        let (plan, clock) = (&plan(options, None)?, SystemClock::new());
+        let clock = SystemClock::new();
         let disk = directory(&plan.data)?;
-        let store = recover(plan, disk).await.while_doing("open the store")??;
+        let store = recover(plan, disk)
+            .await
+            .map_err(StartError::during("open the store"))??;
         let alone = Alone::open(&plan.data, Arc::new(clock), Arc::new(OsEntropy)).await;
-        open_broker(plan, store, alone.map_err(not_opened)?, clock).await
+        open_broker(plan, store, alone.map_err(StartError::Broker)?, clock).await
     })
-}
-
-fn not_opened(error: OpenError) -> Failure {
-    match error {
-        OpenError::Store(error) => refused(&error),
-        error @ OpenError::Foreign(_) => Failure::new(Exit::Refused, error.to_string()),
-        error @ OpenError::Defaults(_) => Failure::config(error.to_string()),
-        error => Failure::new(Exit::Failed, error.to_string()),
-    }
 }
 
 /// Opens the store of a node that does not run, whichever engine it has.
@@ -165,7 +126,7 @@ pub fn open_stopped(
     data: &Path,
     disk: Arc<RealDisk>,
     sealer: Option<Arc<Sealer>>,
-) -> Outcome<Arc<dyn Store>> {
+) -> Result<Arc<dyn Store>> {
     let engine = match read_marker(data)?.as_deref().map(str::trim) {
         Some("sqlite") => Engine::Sqlite,
         _ => Engine::Log,
@@ -179,7 +140,7 @@ fn open(
     data: &Path,
     disk: Arc<RealDisk>,
     sealer: Option<Arc<Sealer>>,
-) -> Outcome<Arc<dyn Store>> {
+) -> Result<Arc<dyn Store>> {
     check_marker(engine, data)?;
     let store: Arc<dyn Store> = match engine {
         Engine::Log => {
@@ -189,11 +150,11 @@ fn open(
                 ..LogOptions::default()
             };
             let store = LogStore::open(disk, options, sealer);
-            Arc::new(store.map_err(|error| refused(&error))?)
+            Arc::new(store?)
         }
         Engine::Sqlite => {
             let store = SqliteStore::open(disk, data, SqliteOptions::default(), sealer);
-            Arc::new(store.map_err(|error| refused(&error))?)
+            Arc::new(store?)
         }
     };
     // Written only now: a refused start leaves a directory as it was.
@@ -201,54 +162,40 @@ fn open(
     Ok(store)
 }
 
-/// Chooses the exit code for a store that does not open.
-fn refused(error: &StoreError) -> Failure {
-    let exit = match error {
-        StoreError::Locked(_) => Exit::Refused,
-        StoreError::Key(_) => Exit::Config,
-        StoreError::Full => Exit::Busy,
-        _ => Exit::Failed,
-    };
-    Failure::new(exit, error.to_string())
-}
-
-pub(crate) fn check_marker(engine: Engine, data: &Path) -> Outcome {
+/// Fails if the data directory was written by another storage engine.
+pub fn check_marker(engine: Engine, data: &Path) -> Result {
     match read_marker(data)?.as_deref().map(str::trim) {
         // Each engine refuses the files of the other one, too.
         None => Ok(()),
         Some(found) if found == engine.name() => Ok(()),
-        Some(found @ ("log" | "sqlite")) => Err(Failure::config(format!(
-            "{} holds records of the engine '{found}': start with --store {found}, or choose \
-             another --data directory",
-            data.display()
-        ))),
-        Some(_) => Err(Failure::failed(format!(
-            "{} names an unknown storage engine",
-            data.join(MARKER).display()
-        ))),
+        Some(found @ ("log" | "sqlite")) => Err(StartError::OtherEngine {
+            data: data.to_owned(),
+            found: found.to_owned(),
+        }),
+        Some(_) => Err(StartError::UnknownEngine(data.join(ENGINE_MARKER))),
     }
 }
 
 /// What the marker says, if there is one. Releases before 0.2.0 left it empty on a full disk.
-fn read_marker(data: &Path) -> Outcome<Option<String>> {
-    let path = data.join(MARKER);
+fn read_marker(data: &Path) -> Result<Option<String>> {
+    let path = data.join(ENGINE_MARKER);
     let found = files::durable::read_unless_empty(&path)
-        .while_doing(format_args!("read {}", path.display()))?;
+        .map_err(StartError::during(format_args!("read {}", path.display())))?;
     Ok(found.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 /// On a full disk a later start writes it: readers must not wait for that.
-fn write_marker(engine: Engine, data: &Path) -> Outcome {
+fn write_marker(engine: Engine, data: &Path) -> Result {
     if read_marker(data)?.is_some() {
         return Ok(());
     }
-    let path = data.join(MARKER);
+    let path = data.join(ENGINE_MARKER);
     match files::durable::replace(&path, format!("{}\n", engine.name()).as_bytes(), 0o600) {
         Err(error) if files::durable::is_full(&error) => {
             tracing::warn!(%error, "cannot write {} yet", path.display());
             Ok(())
         }
-        written => written.while_doing(format_args!("write {}", path.display())),
+        written => written.map_err(StartError::during(format_args!("write {}", path.display()))),
     }
 }
 
@@ -268,11 +215,11 @@ mod tests {
             ("?", true),
         ] {
             let data = tempfile::tempdir().unwrap();
-            fs::write(data.path().join(MARKER), text).unwrap();
+            fs::write(data.path().join(ENGINE_MARKER), text).unwrap();
             assert_eq!(check_marker(Engine::Log, data.path()).is_err(), is_refused);
             write_marker(Engine::Log, data.path()).unwrap();
             let expected = if is_refused { text } else { "log\n" };
-            let written = fs::read_to_string(data.path().join(MARKER)).unwrap();
+            let written = fs::read_to_string(data.path().join(ENGINE_MARKER)).unwrap();
             assert_eq!(written, expected, "{text:?}");
         }
     }

@@ -19,8 +19,8 @@ use peer::{
     Admission, CallError, Delivery, Direct, Dispatch, Lane, PeerOptions, Peers, Rejection,
     RejectionCode, Routes, Security, Service, Side, Target,
 };
+use redact::escape::escaped;
 use system::OsEntropy;
-use terminal::text::escaped;
 use tokio::time::Instant;
 
 use self::address_book::AddressBook;
@@ -44,7 +44,7 @@ struct Inner {
     gossip: Gossip,
     routes: Routes,
     /// Why a member no longer accepts this process as its node.
-    final_rejection: OnceLock<String>,
+    final_rejection: OnceLock<Rejection>,
     /// Logs that the cluster was recovered without this node.
     missed_recovery: Once,
     /// Why there is no connection to a node. A call during the backoff only sees a timeout.
@@ -110,8 +110,8 @@ impl Links {
 
     /// Why this process can no longer be its node, if a member has said so. A node that was removed or replaced
     /// gets no catalog updates, and learns it only this way.
-    pub(crate) fn final_rejection(&self) -> Option<&str> {
-        self.0.final_rejection.get().map(String::as_str)
+    pub(crate) fn final_rejection(&self) -> Option<&Rejection> {
+        self.0.final_rejection.get()
     }
 
     #[cfg(test)]
@@ -194,8 +194,11 @@ impl Links {
             return;
         };
         if is_final(rejection) {
-            let reason = || escaped(&rejection.reason).into_owned();
-            self.0.final_rejection.get_or_init(reason);
+            let reason = escaped(&rejection.reason).into_owned();
+            self.0.final_rejection.get_or_init(|| Rejection {
+                reason,
+                ..*rejection
+            });
         }
         // It goes on: the recovery may have been a mistake, and the others may still agree.
         if rejection.code == RejectionCode::Recovered && rejection.by == Side::Us {

@@ -5,6 +5,7 @@
 //!
 //! Data, such as messages and new tokens, never passes through this crate.
 
+pub mod escape;
 mod password;
 mod registry;
 mod shape;

@@ -1,13 +1,17 @@
 //! What a node takes from the operating system: clocks, random bytes, [platform-specific calls](os), and the interface to a [`Disk`].
 
+mod calendar;
 mod disk;
+mod open_files;
 pub mod os;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use model::{Clock, Entropy, Instant, Timestamp, Uptime};
 
+pub use calendar::rfc3339;
 pub use disk::{Disk, DiskFile, DiskSpace};
+pub use open_files::raise_open_file_limit;
 
 /// The operating system's clocks. The monotonic one begins when this value is made.
 #[derive(Debug, Clone, Copy)]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use node::{PeersFile, check_node_name, hand_written};
 use serde::Deserialize;
 use terminal::exit::{Failure, Outcome};
+use terminal::hand_written;
+use terminal::peers_file::{self, PeersFile};
 
 use crate::FleetArgs;
 
@@ -157,7 +158,7 @@ impl Host {
             it.split_once(['=', ' '])
                 .is_some_and(|(name, _)| is_word(name, b""))
         };
-        check_node_name(&self.name)?;
+        peers_file::check_name(&self.name)?;
         let has_password = |destination: &str| {
             let login = destination.trim_start_matches("ssh://").rsplit_once('@');
             login.is_some_and(|(login, _)| login.contains(':'))

@@ -1,14 +1,14 @@
 //! Warnings about settings of `hark serve` that do not reach the nodes which a command starts.
 
-use node::ServeOptions;
 use terminal::context::Settings;
 use terminal::output::note;
+use terminal::serve_variables;
 
 use crate::file::{Host, names};
 
 /// Names the settings of this machine, and those in the `env` of services.
 pub(crate) fn warn(hosts: &[&Host], settings: &Settings) {
-    let mut local = ServeOptions::variables_in_environment();
+    let mut local = serve_variables::in_environment();
     local.extend(
         settings
             .serve_keys
@@ -21,7 +21,7 @@ pub(crate) fn warn(hosts: &[&Host], settings: &Settings) {
             local.join(", ")
         ));
     }
-    for variable in ServeOptions::variables()
+    for variable in serve_variables::all()
         .iter()
         .map(String::as_str)
         .chain(["HARK_CONFIG"])

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use files::data_directory::is_data_directory;
 use harness::{Detached, Node, Program, Signal};
 use model::NodeId;
-use node::is_data_directory;
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::note;
@@ -411,7 +411,7 @@ mod tests {
     #[test]
     fn the_directory_of_a_node_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        drop(node::lock_directory(dir.path()).unwrap());
+        fs::write(dir.path().join(files::data_directory::NODE_LOCK), "").unwrap();
         let refused = Roster::open_or_make(dir.path(), None, None, Vec::new()).unwrap_err();
         assert_eq!(refused.exit, Exit::Refused);
         assert!(!dir.path().join(FILE).exists());

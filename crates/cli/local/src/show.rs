@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use files::data_directory::ADMIN_TOKEN;
 use hark_client::{Access, Client, Login, Request};
 use http_api::{NodeAnswer, StatusAnswer};
 use model::NodeId;
@@ -184,7 +185,7 @@ pub(crate) async fn ask_all(roster: &Roster) -> BTreeMap<u16, StatusAnswer> {
 
 /// With the node's own token, so that it works whatever users there are.
 async fn ask(roster: &Roster, node: &LocalNode) -> Option<StatusAnswer> {
-    let token = read_secret(&roster.data(node).join(::node::ADMIN_TOKEN));
+    let token = read_secret(&roster.data(node).join(ADMIN_TOKEN));
     let access = Access {
         login: token.ok().map(Login::Token),
         ..Access::default()

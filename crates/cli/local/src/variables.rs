@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use clap::builder::{BoolishValueParser, TypedValueParser as _};
-use node::ServeOptions;
 use terminal::context::Settings;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
+use terminal::serve_variables;
 
 const TLS_ONLY: &str = "HARK_TLS_ONLY";
 /// Variables that give one node its identity, addresses and peers. The local cluster sets these itself.
@@ -29,7 +29,7 @@ const OF_ONE_NODE: [&str; 14] = [
 
 /// Returns the variables of `hark serve` that are set and that the nodes inherit.
 pub(crate) fn inherited() -> Vec<String> {
-    let mut names = ServeOptions::variables_in_environment();
+    let mut names = serve_variables::in_environment();
     names.retain(|name| name != TLS_ONLY && !OF_ONE_NODE.contains(&name.as_str()));
     names
 }
@@ -41,7 +41,7 @@ pub(crate) fn check(options: &[String], settings: &Settings) -> Outcome {
         return Err(Failure::usage(why));
     }
     check_no_password(options)?;
-    let mut ignored = ServeOptions::variables_in_environment();
+    let mut ignored = serve_variables::in_environment();
     ignored.retain(|name| OF_ONE_NODE.contains(&name.as_str()));
     if !ignored.is_empty() {
         note(&format!(
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_variables_that_are_held_back_exist() {
-        let known = ServeOptions::variables();
+        let known = serve_variables::all();
         for name in OF_ONE_NODE.iter().chain(&[TLS_ONLY]) {
             assert!(known.iter().any(|known| known == name), "{name}");
         }

@@ -1,6 +1,6 @@
 //! Pieces of messages.
 
-pub use hark_client::escape::{escaped, escaped_json, harmless};
+pub use redact::escape::{escaped, escaped_json, harmless};
 
 /// A node id is shown with at least this many binary digits.
 pub const ID_DIGITS_MIN: usize = 3;

@@ -7,11 +7,11 @@ use catalog::Registration;
 use control::{Joined, NotJoined};
 use futures_util::future::BoxFuture;
 use peer::{CallError, Peers, Rejection, RejectionCode, Service, Target};
-use terminal::text::escaped;
+use redact::escape::escaped;
 
-use super::PeerAddress;
 use super::messages::{Answer, MessageError, Question, decode_joined, encode_join};
 use super::search::{Asking, NoAnswer};
+use crate::PeerAddress;
 
 /// Longest wait for the answer to a question.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);

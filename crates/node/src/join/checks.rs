@@ -7,10 +7,10 @@
 
 use catalog::{Claim, Node};
 use model::{BootId, ClusterId, NodeId};
-use peer::{RejectionCode, Side};
-use terminal::exit::{Exit, Failure, Outcome};
+use peer::{Rejection, RejectionCode, Side};
 
 use super::{Answer, Stage, Unanswered};
+use crate::error::{Result, StartError};
 use crate::transport::is_final;
 
 /// Who answers with the same data directory.
@@ -47,7 +47,7 @@ impl Duplicate {
 pub(super) fn check_wanted<'a>(
     mine: ClusterId,
     answers: impl Iterator<Item = (&'a Result<Answer, Unanswered>, bool)>,
-) -> Outcome {
+) -> Result {
     let (mut strangers, mut own, mut missed) = (false, false, None);
     for (answer, is_told_of) in answers {
         missed = missed.or_else(|| missed_recovery(answer));
@@ -59,39 +59,34 @@ pub(super) fn check_wanted<'a>(
             Err(unanswered) => unanswered.rejection.as_ref(),
         };
         match rejection {
-            Some(it) if is_final(it) => return Err(Failure::new(Exit::Refused, &it.reason)),
+            Some(it) if is_final(it) => return Err(StartError::Rejected(it.clone())),
             Some(rejection) if is_told_of => {
                 strangers |= rejection.code == RejectionCode::OtherCluster;
             }
             _ => {}
         }
     }
-    if let Some(reason) = missed.filter(|_| !own) {
-        return Err(Failure::new(Exit::Refused, reason));
+    if let Some(rejection) = missed.filter(|_| !own) {
+        return Err(StartError::Rejected(rejection.clone()));
     }
     if strangers && !own {
-        let why = format!(
-            "this data directory belongs to cluster {mine}, and the peers belong to another one; \
-             name the peers of its own cluster with --peers, or choose an empty directory with --data"
-        );
-        return Err(Failure::new(Exit::Refused, why));
+        return Err(StartError::PeersOfOtherCluster(mine));
     }
     Ok(())
 }
 
 /// What to do, when the one who was asked belongs to this node's cluster as it was recovered without it.
-pub(super) fn missed_recovery(answer: &Result<Answer, Unanswered>) -> Option<&str> {
+pub(super) fn missed_recovery(answer: &Result<Answer, Unanswered>) -> Option<&Rejection> {
     let rejection = answer.as_ref().err()?.rejection.as_ref()?;
     // The one who dials compares the clusters first.
     let is_missed = rejection.code == RejectionCode::Recovered && rejection.by == Side::Us;
-    is_missed.then_some(rejection.reason.as_str())
+    is_missed.then_some(rejection)
 }
 
 #[cfg(test)]
 mod tests {
     use catalog::{Addresses, Catalog, Command, Registration};
     use model::{Incarnation, Site, StorageId, Timestamp};
-    use peer::Rejection;
 
     use super::*;
     use crate::join::Candidate;
@@ -201,11 +196,14 @@ mod tests {
             let told_of = answers.iter().map(|answer| (answer, true));
             let checked = check_wanted(ClusterId::from_bytes([7; 16]), told_of);
             match expected {
-                None => assert_eq!(checked, Ok(()), "{answers:?}"),
+                None => assert!(checked.is_ok(), "{answers:?}"),
                 Some(words) => {
                     let failure = checked.unwrap_err();
-                    assert!(failure.message.contains(words), "{failure}");
-                    assert_eq!(failure.exit, Exit::Refused);
+                    assert!(failure.to_string().contains(words), "{failure}");
+                    assert!(matches!(
+                        failure,
+                        StartError::Rejected(_) | StartError::PeersOfOtherCluster(_)
+                    ));
                 }
             }
         }
@@ -218,7 +216,7 @@ mod tests {
             let answer = rejected(code, Side::Them);
             check_wanted(mine, [(&answer, false)].into_iter())
         };
-        assert_eq!(check(RejectionCode::OtherCluster), Ok(()));
+        assert!(check(RejectionCode::OtherCluster).is_ok());
         assert!(check(RejectionCode::Removed).is_err());
     }
 }

@@ -11,7 +11,7 @@ use model::{ClusterId, NodeId, StorageId};
 use thiserror::Error;
 use wire::codec::{self, Coded, DecodeError, Fault, Format};
 
-use super::PeerAddress;
+use crate::PeerAddress;
 
 /// The version of both services.
 const VERSION: u8 = 1;

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use catalog::RaftId;
 use model::NodeId;
 use parking_lot::Mutex;
-use terminal::text::ID_DIGITS_MIN;
 use tokio::sync::watch;
 
-use crate::join::PeerAddress;
+use crate::PeerAddress;
+
+/// Node ids are shown in binary with at least this many digits, as in `hark node list`.
+const ID_DIGITS_MIN: usize = 3;
 
 /// How far this process has come with its cluster. Clones are the same.
 #[derive(Debug, Clone, Default)]

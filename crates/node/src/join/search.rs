@@ -9,15 +9,14 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use model::{Clock, ClusterId};
 use parking_lot::Mutex;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output;
-use terminal::text::escaped;
+use redact::escape::escaped;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::seeking::{Entry, Input, Output, Rules, Seeking};
 use super::sources::Sources;
 use super::{Answer, PeerAddress, Question};
+use crate::error::{Result, StartError};
 
 /// Between two looks at the sources.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -136,7 +135,7 @@ impl Search {
     ///
     /// # Errors
     /// When a cluster refuses this node, or the peers belong to several.
-    pub(crate) async fn run(mut self) -> Outcome<Found> {
+    pub(crate) async fn run(mut self, on_wait: fn(&str)) -> Result<Found> {
         let mut look = std::pin::pin!(looks(self.sources.clone()));
         let mut tell = tokio::time::interval(TELL_EVERY);
         tell.reset();
@@ -153,7 +152,7 @@ impl Search {
                 () = self.seeker.asked.notified() => Input::Tick,
                 () = self.seeker.due() => Input::Tick,
                 _ = tell.tick() => {
-                    self.report_waiting();
+                    self.report_waiting(on_wait);
                     continue;
                 }
             };
@@ -161,7 +160,7 @@ impl Search {
         }
     }
 
-    async fn act(&mut self, output: Output) -> Outcome<Option<Found>> {
+    async fn act(&mut self, output: Output) -> Result<Option<Found>> {
         match output {
             Output::Ask(peer) => {
                 let answer = self.asking.ask(peer.clone(), self.seeker.question.clone());
@@ -176,18 +175,13 @@ impl Search {
             }
             Output::Found => Ok(Some(Found::Founder)),
             Output::Join(cluster, through) => self.join(cluster, through).await,
-            Output::Torn(one, other) => Err(Failure::new(
-                Exit::Refused,
-                format!(
-                    "{one} and {other} belong to different clusters; name the peers of one of them only"
-                ),
-            )),
+            Output::Torn(one, other) => Err(StartError::PeersOfSeveralClusters(one, other)),
         }
     }
 
     /// Asks one after the other to be let in. A peer that cannot is reported to the machine, which finds
     /// another way, or the same once more.
-    async fn join(&self, cluster: ClusterId, through: Vec<PeerAddress>) -> Outcome<Option<Found>> {
+    async fn join(&self, cluster: ClusterId, through: Vec<PeerAddress>) -> Result<Option<Found>> {
         for peer in through {
             match self.asking.join(peer.clone()).await {
                 Ok(Ok(taken)) => {
@@ -195,10 +189,10 @@ impl Search {
                     return Ok(Some(Found::Joined(taken)));
                 }
                 Ok(Err(refusal)) => {
-                    return Err(Failure::new(Exit::Refused, refusal.to_string()));
+                    return Err(refusal.into());
                 }
                 Err(NotJoined::Never(why)) => {
-                    return Err(Failure::new(Exit::Refused, escaped(&why)));
+                    return Err(StartError::JoinDenied(escaped(&why).into_owned()));
                 }
                 Err(NotJoined::NotNow(why)) => {
                     let why = escaped(&why).into_owned();
@@ -209,7 +203,7 @@ impl Search {
         Ok(None)
     }
 
-    fn report_waiting(&mut self) {
+    fn report_waiting(&mut self, on_wait: fn(&str)) {
         let (waiting, advice) = {
             let seeking = self.seeker.seeking.lock();
             (seeking.waiting().to_string(), seeking.advice())
@@ -218,7 +212,7 @@ impl Search {
             return;
         }
         tracing::info!(%waiting, "no cluster yet");
-        output::note(&format!("waiting for {waiting}{advice}"));
+        on_wait(&format!("{waiting}{advice}"));
         self.told = waiting;
     }
 }
@@ -314,7 +308,7 @@ mod tests {
         let searches = [0, 1, 2].map(|n| {
             let (search, network) = (search(&network, n), Arc::clone(&network));
             tokio::spawn(async move {
-                let found = search.run().await.unwrap();
+                let found = search.run(|_| {}).await.unwrap();
                 if found == Found::Founder {
                     let address = LIST[usize::from(n)].to_owned();
                     network
@@ -340,8 +334,8 @@ mod tests {
         let cluster = ClusterId::from_bytes([9; 16]);
         network.members.lock().insert(LIST[0].to_owned(), cluster);
         let _member = search(&network, 0);
-        let failure = search(&network, 1).run().await.unwrap_err();
-        assert_eq!(failure.exit, Exit::Refused);
-        assert!(failure.message.contains("removed"), "{failure}");
+        let failure = search(&network, 1).run(|_| {}).await.unwrap_err();
+        assert!(matches!(failure, StartError::Refused(_)));
+        assert!(failure.to_string().contains("removed"), "{failure}");
     }
 }

@@ -19,8 +19,8 @@ use std::time::Duration;
 use model::limits::PEERS_SOUGHT_MAX;
 use model::{ClusterId, Instant};
 
-use super::PeerAddress;
 use super::messages::{Answer, Candidate, Question, Stage};
+use crate::PeerAddress;
 
 /// Pause before a peer is asked again, at first; it doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -116,6 +116,15 @@ struct Peer {
     /// When to ask; none while a question is under way, or when there is nothing to learn.
     ask_at: Option<Instant>,
     pause: Duration,
+}
+
+impl Peer {
+    /// Returns the time of the next request, and doubles the delay for the one after it.
+    fn back_off(&mut self, now: Instant) -> Instant {
+        let next = now.after(self.pause);
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        next
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -244,8 +253,8 @@ impl Seeking {
             Stage::Founding => Heard::Founding,
             Stage::Member(cluster) => Heard::Member(cluster),
         };
-        peer.ask_at = (!is_me).then(|| self.now.after(peer.pause));
-        peer.pause = (peer.pause * 2).min(PAUSE_MAX);
+        let next = peer.back_off(self.now);
+        peer.ask_at = (!is_me).then_some(next);
         if is_me {
             return;
         }
@@ -265,8 +274,7 @@ impl Seeking {
             if !refused || matches!(heard, Heard::Refusal(_)) {
                 peer.heard = heard;
             }
-            peer.ask_at = Some(self.now.after(peer.pause));
-            peer.pause = (peer.pause * 2).min(PAUSE_MAX);
+            peer.ask_at = Some(peer.back_off(self.now));
         }
     }
 

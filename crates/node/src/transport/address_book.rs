@@ -13,7 +13,7 @@ use catalog::Catalog;
 use model::{Incarnation, NodeId};
 use parking_lot::Mutex;
 
-use crate::join::PeerAddress;
+use crate::PeerAddress;
 
 /// Where other nodes may be, beside the catalog.
 #[derive(Debug, Default)]

@@ -14,11 +14,11 @@ use control::{Control, Joined, Network, NetworkError, Newcomer, NotJoined};
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use model::{BootId, ClusterId, NodeId};
 use peer::{CallError, Caller, Delivery, Release, Service, Services};
-use terminal::exit::{Failure, Outcome};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 use super::{Gate, Links};
+use crate::error::Result;
 use crate::join::messages::{Answer, Candidate, Question, Stage, decode_join, encode_joined};
 use crate::join::{Join, Seeker};
 
@@ -34,7 +34,7 @@ struct Router {
 
 /// Lets other nodes call. Consensus must not wait for the recovery of the store, so calls for the broker wait
 /// until it is sent through the returned channel.
-pub(crate) fn serve(listener: TcpListener, join: &Join) -> Outcome<oneshot::Sender<Rpc>> {
+pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sender<Rpc>> {
     let (opened, broker) = oneshot::channel();
     let router = Router {
         control: join.control.clone(),
@@ -42,8 +42,7 @@ pub(crate) fn serve(listener: TcpListener, join: &Join) -> Outcome<oneshot::Send
         seeker: join.seeker.clone(),
         broker: broker.shared(),
     };
-    let served = join.links.peers().serve(listener, Arc::new(router));
-    served.map_err(|error| Failure::config(error.to_string()))?;
+    join.links.peers().serve(listener, Arc::new(router))?;
     Ok(opened)
 }
 

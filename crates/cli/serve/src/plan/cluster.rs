@@ -1,44 +1,19 @@
 //! The part of a plan that concerns other nodes.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 
 use hark_client::url::UrlText;
+use http_api::{PEER_PORT_DEFAULT, PeerAddress};
 use model::{NodeId, Site};
-use peer::Security;
-use terminal::exit::{Exit, Failure, Outcome};
+use node::{ClusterPlan, ListenAddress, discovery};
+use reqwest::Url;
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::peers_file::PeersFile;
 
-use super::peers_file::PeersFile;
-use crate::join::{PEER_PORT_DEFAULT, PeerAddress};
-use crate::{ListenAddress, ServeOptions};
+use crate::ServeOptions;
 
 /// Longest name of a rack.
 const RACK_BYTES_MAX: usize = 64;
-
-/// Who a node is to be among others, and how it finds them.
-#[derive(Debug)]
-pub(crate) struct ClusterPlan {
-    /// The id that it was told to have.
-    pub wanted: Option<NodeId>,
-    /// Where it may be given one.
-    pub site: Site,
-    /// Others, as written.
-    pub peers: Vec<PeerAddress>,
-    /// The URL of a service that knows others.
-    pub discovery: Option<UrlText>,
-    /// Whether it founds a cluster without waiting for silent peers.
-    pub bootstrap: bool,
-    /// Where it listens for others.
-    pub bind: ListenAddress,
-    /// Whether another port will do when that one is taken: nobody chose it.
-    pub takes_any_port: bool,
-    /// The host under which it is reached, unless that is where it listens.
-    pub advertise: Option<String>,
-    /// What breaks together with it.
-    pub rack: Option<String>,
-    /// Where its certificate and the cluster key are.
-    pub directory: Option<PathBuf>,
-}
 
 /// Who the node is to be, and where it looks for others.
 pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
@@ -58,7 +33,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
         wanted: me.id,
         site: options.site.unwrap_or(Site::EVERYWHERE),
         peers: options.peers.iter().chain(others).cloned().collect(),
-        discovery: options.discovery.clone(),
+        discovery: options.discovery.as_ref().map(discovery).transpose()?,
         bootstrap: options.bootstrap,
         takes_any_port: bind.is_none(),
         bind: bind.unwrap_or(ListenAddress::Ip(default_bind)),
@@ -68,47 +43,17 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     })
 }
 
-impl ClusterPlan {
-    /// Reads what protects the connections between nodes. A new node that was told no id takes the one in its
-    /// certificate: under another id, no other node would talk to it.
-    ///
-    /// # Errors
-    /// When the files cannot be used, or the certificate is that of another node.
-    pub(crate) fn load_security(&mut self, registered: Option<NodeId>) -> Outcome<Security> {
-        let Some(directory) = &self.directory else {
-            return Ok(Security::loopback());
-        };
-        let known = registered.or(self.wanted);
-        let security = Security::load(directory, known)
-            .map_err(|error| Failure::config(format!("cluster-dir: {error}")))?;
-        let Some(named) = security.node() else {
-            return Ok(security);
-        };
-        match known {
-            Some(id) if id != named => {
-                let directory = directory.display();
-                return Err(other_node(&directory.to_string(), named, id));
-            }
-            None if !self.site.contains(named) => {
-                let site = self.site;
-                let why =
-                    format!("the certificate is that of node {named}, which is not in site {site}");
-                return Err(Failure::config(why));
-            }
-            _ => self.wanted = self.wanted.or(Some(named)),
-        }
-        Ok(security)
+fn discovery(url: &UrlText) -> Outcome<discovery::Service> {
+    let wrong = |why: &str| Failure::config(format!("discovery '{url}': {why}"));
+    let text = match url.exposed() {
+        text if text.contains("://") => text.to_owned(),
+        text => format!("http://{text}"),
+    };
+    let parsed = Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
+    if parsed.scheme() != "http" {
+        return Err(wrong("write http://HOST:PORT"));
     }
-}
-
-fn other_node(directory: &str, named: NodeId, id: NodeId) -> Failure {
-    let why = format!(
-        "the certificate in {directory} is that of node {named}, not that of node {id}; start the node with \
-         --cluster-dir and the directory of its own certificate (`hark init --dir DIR --ids {}` makes one, where DIR \
-         has the ca.key of the cluster)",
-        id.argument()
-    );
-    Failure::new(Exit::Refused, why)
+    discovery::Service::new(parsed, hark_client::plain_http()).while_doing("start the HTTP client")
 }
 
 /// This node, as far as it is told who it is.
@@ -197,6 +142,8 @@ fn check_site(site: Option<Site>, id: Option<NodeId>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
+
+    use terminal::exit::Exit;
 
     use super::*;
 

@@ -24,7 +24,7 @@ pub fn read<T, E: fmt::Display>(
 }
 
 /// Reads a file of JSON.
-pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
+pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
     read(path, |text| http_api::read_json(text.as_bytes()))
 }
 

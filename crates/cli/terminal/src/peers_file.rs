@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use http_api::PeerAddress;
 use model::NodeId;
 use model::limits::{ADDRESS_BYTES_MAX, NODES_MAX};
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use terminal::exit::{Failure, Outcome};
 
+use crate::exit::{Failure, Outcome};
 use crate::hand_written;
-use crate::join::PeerAddress;
 
 /// Longest name of a node in the file.
 const NAME_BYTES_MAX: usize = 64;
@@ -39,7 +39,7 @@ impl PeersFile {
     }
 
     /// The addresses, in the order of the names.
-    pub(crate) fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
+    pub fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
         self.nodes.values()
     }
 
@@ -51,7 +51,7 @@ impl PeersFile {
 
     /// The node of this name: its id and its address. Where every name in the file is itself an id,
     /// that is the id; otherwise the id is the position of the name among the sorted names, from 0.
-    pub(crate) fn node(&self, name: &str) -> Option<(NodeId, &PeerAddress)> {
+    pub fn node(&self, name: &str) -> Option<(NodeId, &PeerAddress)> {
         let address = self.nodes.get(name)?;
         let id = match name.parse() {
             Ok(id) if self.names_are_ids() => id,
@@ -68,7 +68,7 @@ impl PeersFile {
     }
 
     /// The names, for a message.
-    pub(crate) fn names(&self) -> String {
+    pub fn names(&self) -> String {
         let names: Vec<&str> = self.nodes.keys().map(String::as_str).collect();
         names.join(", ")
     }
@@ -285,6 +285,6 @@ mod tests {
                 .message
                 .starts_with("peers file /nowhere/peers.json: ")
         );
-        assert_eq!(failure.exit, terminal::exit::Exit::Config);
+        assert_eq!(failure.exit, crate::exit::Exit::Config);
     }
 }

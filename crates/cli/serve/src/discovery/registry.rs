@@ -10,11 +10,11 @@ use door_http::{Registry, RegistryError};
 use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap};
 use terminal::exit::{Failure, Outcome};
+use terminal::hand_written;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::book::Book;
-use crate::hand_written;
 
 /// How long members of a cluster have to register with a service that starts with an empty map: it may have lost the
 /// one it had. They come sooner, see [`pause`](super::pause).

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use redact::without_passwords;
+use crate::without_passwords;
 
 /// `text` with everything escaped that a terminal would obey instead of showing: control
 /// characters (but not the tab) and the marks that turn the direction of writing.

@@ -2,18 +2,18 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
 use clap::builder::BoolishValueParser;
+use clap::{Args, ValueEnum};
 use door::TrustedProxy;
 use door_http::{HostName, Origin};
 use hark_client::url::UrlText;
+use http_api::PeerAddress;
 use model::{NodeId, Site};
+use node::ListenAddress;
+use node::storage::Engine;
 use serde::{Deserialize, Deserializer};
 use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
-
-use crate::join::PeerAddress;
-use crate::{Engine, KEY_VARIABLE, ListenAddress};
 
 /// Over the options that protect the port for clients.
 const SECURITY: &str = "TLS and users";
@@ -63,7 +63,7 @@ pub struct ServeOptions {
     pub trusted_proxy: Vec<TrustedProxy>,
     /// Storage engine, chosen at the first start of a data directory [default: log].
     #[arg(long, env = "HARK_STORE", value_name = "ENGINE")]
-    pub store: Option<Engine>,
+    pub store: Option<EngineArg>,
     /// Name of this node: lists show it, commands accept it instead of the id, and the log file
     /// is named after it [default: its --id, or node].
     #[arg(long, env = "HARK_NODE_NAME", value_name = "NAME")]
@@ -182,43 +182,34 @@ pub struct ServeOptions {
     pub check: Option<Option<u32>>,
 }
 
+/// The value of `--store`.
+#[derive(Debug, Clone, Copy, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EngineArg {
+    /// A shared journal and segment files (fast).
+    Log,
+    /// One SQLite file (easy to copy).
+    Sqlite,
+}
+
+impl EngineArg {
+    pub const fn engine(self) -> Engine {
+        match self {
+            Self::Log => Engine::Log,
+            Self::Sqlite => Engine::Sqlite,
+        }
+    }
+}
+
 impl ServeOptions {
-    /// Returns the names of the environment variables that configure a node.
-    pub fn variables() -> Vec<String> {
-        let serve = Self::augment_args(clap::Command::new("serve"));
-        let names = serve
-            .get_arguments()
-            .filter_map(|option| option.get_env()?.to_str());
-        names.chain([KEY_VARIABLE]).map(str::to_owned).collect()
-    }
-
-    /// Returns those of the [variables](Self::variables) that are set and not empty.
-    pub fn variables_in_environment() -> Vec<String> {
-        let mut names = Self::variables();
-        names.retain(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
-        names
-    }
-
     /// These options; where they say nothing, those.
     pub fn over(self, below: Self) -> Self {
         Self {
             data: self.data.or(below.data),
             http: self.http.or(below.http),
-            allow_host: if self.allow_host.is_empty() {
-                below.allow_host
-            } else {
-                self.allow_host
-            },
-            allow_origin: if self.allow_origin.is_empty() {
-                below.allow_origin
-            } else {
-                self.allow_origin
-            },
-            trusted_proxy: if self.trusted_proxy.is_empty() {
-                below.trusted_proxy
-            } else {
-                self.trusted_proxy
-            },
+            allow_host: list_or(self.allow_host, below.allow_host),
+            allow_origin: list_or(self.allow_origin, below.allow_origin),
+            trusted_proxy: list_or(self.trusted_proxy, below.trusted_proxy),
             store: self.store.or(below.store),
             node_name: self.node_name.or(below.node_name),
             encryption_key_file: self.encryption_key_file.or(below.encryption_key_file),
@@ -243,11 +234,7 @@ impl ServeOptions {
             rebalance_delay: self.rebalance_delay.or(below.rebalance_delay),
             id: self.id.or(below.id),
             site: self.site.or(below.site),
-            peers: if self.peers.is_empty() {
-                below.peers
-            } else {
-                self.peers
-            },
+            peers: list_or(self.peers, below.peers),
             peers_file: self.peers_file.or(below.peers_file),
             discovery: self.discovery.or(below.discovery),
             bootstrap: self.bootstrap || below.bootstrap,
@@ -260,6 +247,10 @@ impl ServeOptions {
             check: self.check,
         }
     }
+}
+
+fn list_or<T>(list: Vec<T>, fallback: Vec<T>) -> Vec<T> {
+    if list.is_empty() { fallback } else { list }
 }
 
 /// In a file a name that is a number needs no quotes.
@@ -304,4 +295,19 @@ fn proxies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<TrustedProx
     let texts = Vec::<String>::deserialize(deserializer)?;
     let parse = |text: &String| text.parse().map_err(serde::de::Error::custom);
     texts.iter().map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_commands_know_every_variable() {
+        let serve = ServeOptions::augment_args(clap::Command::new("serve"));
+        let names = serve
+            .get_arguments()
+            .filter_map(|it| it.get_env()?.to_str());
+        let names = Vec::from_iter(names.chain([crate::plan::KEY_VARIABLE]));
+        assert_eq!(names, terminal::serve_variables::all());
+    }
 }

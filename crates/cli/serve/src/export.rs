@@ -13,7 +13,8 @@ use clap::builder::BoolishValueParser;
 use http_api::PublishLine;
 use http_api::record_answer;
 use model::TopicName;
-use node::{KEY_VARIABLE, ServeOptions, lock_directory, open_stopped, read_keys};
+use node::storage::open_stopped;
+use pubsub::publish::publish_records;
 use seglog::Store;
 use terminal::context::{Context, Settings, block_on};
 use terminal::exit::{Exit, Failure, Outcome};
@@ -21,7 +22,9 @@ use terminal::output::{Out, note};
 use tokio::sync::mpsc;
 
 use self::present::Present;
-use crate::publish::publish_records;
+use crate::exit_code::failure;
+use crate::plan::{KEY_VARIABLE, read_keys};
+use crate::{ServeOptions, lock_directory};
 
 /// Messages that are handed over together.
 const CHUNK_RECORDS: usize = 1000;
@@ -74,7 +77,7 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
     // No node uses the directory while this is held.
     let disk = lock_directory(&data)?;
     let keys = read_keys(keys, std::env::var(KEY_VARIABLE).ok())?;
-    let store = open_stopped(&data, disk, keys)?;
+    let store = open_stopped(&data, disk, keys).map_err(failure)?;
     let topics = stored_topics(&data).map_err(|error| Failure::failed(error.to_string()))?;
     let topics = chosen(topics, &args.topics)?;
     let client = settings.client()?;

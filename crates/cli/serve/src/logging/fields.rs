@@ -3,8 +3,8 @@
 
 use std::fmt::{self, Debug};
 
+use redact::escape::escaped;
 use redact::redacted;
-use terminal::text::escaped;
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;

@@ -2,16 +2,17 @@
 
 use std::io::{self, ErrorKind};
 
+use files::data_directory::ENGINE_MARKER;
+use node::listen::{ListenAddress, bind_all};
+use node::{NodePlan, bind_peer_port, storage};
 use rustix::fs::{Access, access};
 use seglog::seal::KEY_CHECK_FILE;
 use serde_json::json;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
 
-use crate::listen::{ListenAddress, bind_all};
-use crate::plan::NodePlan;
-use crate::ports::bind_peer_port;
-use crate::{ProcessPorts, storage};
+use crate::ProcessPorts;
+use crate::exit_code::failure;
 
 /// Checks what planning has not: the data directory, the cluster's keys and the addresses. Writes nothing.
 /// `running` is the process id of the node that the new one would replace.
@@ -22,7 +23,7 @@ pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Form
     let needs_id =
         directory.is_some_and(|it| !it.join("node.crt").exists() && it.join("ca.crt").exists());
     if plan.cluster.wanted.is_some() || !needs_id {
-        plan.cluster.load_security(None)?;
+        plan.cluster.load_security(None).map_err(failure)?;
     }
     // If the process cannot be inspected, any port may be its own.
     let ports = running.map(ProcessPorts::of);
@@ -31,12 +32,12 @@ pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Form
         Some(Err(_)) => true,
         None => false,
     };
-    let http = plan.http.resolve("http").await?;
+    let http = plan.http.resolve("http").await.map_err(failure)?;
     let bound = bind_all(&http).map(drop);
     check_bound("http", &plan.http, bound, is_released)?;
     if !plan.cluster.takes_any_port {
         let bind = &plan.cluster.bind;
-        let addresses = bind.resolve("peer-address").await?;
+        let addresses = bind.resolve("peer-address").await.map_err(failure)?;
         let bound = bind_peer_port(&addresses).await.map(drop);
         check_bound("peer-address", bind, bound, is_released)?;
         let is_local = addresses
@@ -64,10 +65,10 @@ fn check_directory(plan: &NodePlan) -> Outcome {
         access(existing.join("."), Access::WRITE_OK)
             .map_err(|error| wrong(format!("cannot write to {}: {error}", existing.display())))?;
     }
-    storage::check_marker(plan.engine, &data)?;
+    storage::check_marker(plan.engine, &data).map_err(failure)?;
     let why = match (plan.sealer.is_some(), data.join(KEY_CHECK_FILE).exists()) {
         (false, true) => "its records are encrypted; give the key with --encryption-key-file",
-        (true, false) if data.join(storage::MARKER).exists() => {
+        (true, false) if data.join(ENGINE_MARKER).exists() => {
             "its records are not encrypted; start without the key"
         }
         _ => return Ok(()),
@@ -77,13 +78,13 @@ fn check_directory(plan: &NodePlan) -> Outcome {
 
 /// Fails if an address could not be bound, unless the running node will release its port.
 fn check_bound(
-    option: &str,
+    option: &'static str,
     address: &ListenAddress,
     bound: io::Result<()>,
     is_released: impl Fn(u16) -> bool,
 ) -> Outcome {
     match bound {
         Err(error) if error.kind() == ErrorKind::AddrInUse && is_released(address.port()) => Ok(()),
-        bound => bound.map_err(|error| address.bind_failure(option, &error)),
+        bound => bound.map_err(|error| failure(address.bind_error(option, error))),
     }
 }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 /// Longest name of a host (RFC 1035, section 2.3.4).
 const HOST_BYTES_MAX: usize = 253;
 /// The port of peers, where an address names none.
-pub(crate) const PEER_PORT_DEFAULT: u16 = 7946;
+pub const PEER_PORT_DEFAULT: u16 = 7946;
 
 /// Where a node may be reached by other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
@@ -21,7 +21,7 @@ pub struct PeerAddress {
 
 impl PeerAddress {
     /// From its parts; none when the host is neither a name nor an IP address.
-    pub(crate) fn new(host: &str, port: u16) -> Option<Self> {
+    pub fn new(host: &str, port: u16) -> Option<Self> {
         is_host(host).then(|| Self {
             host: host.to_owned(),
             port,
@@ -29,23 +29,23 @@ impl PeerAddress {
     }
 
     /// Its host, without brackets.
-    pub(crate) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         &self.host
     }
 
     /// Its port.
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
     /// Whether it leads back to the machine that uses it.
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         let literal = self.literal();
         literal.is_some_and(|it| it.ip().is_loopback()) || self.host == "localhost"
     }
 
     /// The address itself, unless the host is a name, which must be looked up.
-    pub(crate) fn literal(&self) -> Option<SocketAddr> {
+    pub fn literal(&self) -> Option<SocketAddr> {
         let ip: IpAddr = self.host.parse().ok()?;
         Some(SocketAddr::new(ip, self.port))
     }

@@ -1,11 +1,9 @@
 //! Who has registered: a pure map.
 
 use door_http::RegistryError;
-use http_api::{BrokerEntry, BrokerMap};
+use http_api::{BrokerEntry, BrokerMap, PeerAddress};
 use model::limits::PEERS_SOUGHT_MAX;
 use reqwest::Url;
-
-use crate::join::PeerAddress;
 
 /// Longest address or URL.
 const TEXT_BYTES_MAX: usize = 300;

@@ -1,79 +1,65 @@
 //! What a node prints when it has started.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use control::Member;
+use files::data_directory::ADMIN_TOKEN;
 use listener::Tls;
 use model::NodeId;
-use serde::{Deserialize, Serialize};
+use node::{Entry, Event, Node, NodePlan, local_url};
+use serde::Serialize;
 use terminal::advice;
 use terminal::exit::{Exit, Outcome};
 use terminal::output::{self, Format, Out};
 use terminal::text::{ID_DIGITS_MIN, quoted};
 
-use crate::ADMIN_TOKEN;
-use crate::plan::{NODE_NAME_DEFAULT, NodePlan};
-use crate::ports::Own;
+use crate::plan::NODE_NAME_DEFAULT;
 
 /// Enough of a cluster's identity to tell two apart.
 const CLUSTER_DIGITS: usize = 8;
 
 /// Where a node is, and what to type next.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Banner {
+#[derive(Debug, Serialize)]
+pub(crate) struct Banner {
     /// Its name.
-    pub node: String,
+    node: String,
     /// The version it runs.
-    pub version: String,
+    version: String,
     /// The address it listens on.
-    pub address: SocketAddr,
+    address: SocketAddr,
     /// Where a program on this machine finds it.
-    pub http: String,
+    http: String,
     /// Whether clients have to use TLS: `off`, `optional` or `required`.
-    #[serde(default)]
-    pub tls: String,
+    tls: String,
     /// Whether they have to log in, in the same words.
-    #[serde(default)]
-    pub login: String,
+    login: String,
     /// Where its data is.
-    pub data: PathBuf,
+    data: PathBuf,
     /// `log` or `sqlite`.
-    pub store: String,
+    store: String,
     /// Whether its records are encrypted at rest.
-    pub encrypted: bool,
+    encrypted: bool,
     /// Its number among the nodes.
-    pub id: u16,
+    id: u16,
     /// The cluster that it belongs to.
-    pub cluster: String,
+    cluster: String,
     /// How it came to its cluster.
-    pub entry: Entry,
+    entry: Entry,
     /// How many nodes the cluster has, as far as this one knows yet.
-    pub nodes: usize,
+    nodes: usize,
     /// Where other nodes reach it.
-    pub peer: String,
+    peer: String,
     /// Whether connections between nodes are protected.
-    pub protected: bool,
+    protected: bool,
     /// The file with which clients can verify the node's certificate, if it is known.
     #[serde(skip)]
     authority: Option<PathBuf>,
 }
 
-/// How a node came to its cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Entry {
-    /// It has begun it.
-    Founded,
-    /// It was let in.
-    Joined,
-    /// It was a member before.
-    Resumed,
-}
-
 impl Banner {
     /// The banner of a node whose start may not be registered yet: `entry`, `nodes` and `login` are only known afterwards.
-    pub(crate) fn new(plan: &NodePlan, own: &Own, member: Member) -> Self {
+    pub(crate) fn new(plan: &NodePlan, node: &Node) -> Self {
+        let (own, member) = (&node.own, node.member);
         Self {
             node: plan.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -98,8 +84,29 @@ impl Banner {
         }
     }
 
-    /// Prints it to standard output.
-    pub(crate) fn show(&self, format: Format, warnings: &[String]) -> Outcome {
+    /// Prints what the node is waiting for, or the banner once it is registered.
+    pub(crate) fn report(&mut self, event: Event, format: Format) -> Outcome {
+        match event {
+            Event::Waiting(what) => {
+                let http = &self.http;
+                output::note(&format!(
+                    "waiting for {what}; until then {http} only reads, and accepts messages for gossiped topics"
+                ));
+                Ok(())
+            }
+            Event::Registered {
+                entry,
+                nodes,
+                login,
+                warnings,
+            } => {
+                (self.entry, self.nodes, self.login) = (entry, nodes, login);
+                self.show(format, &warnings)
+            }
+        }
+    }
+
+    fn show(&self, format: Format, warnings: &[String]) -> Outcome {
         let mut out = Out::new(format)?;
         match out.format {
             Format::Json => out.json(self)?,
@@ -112,7 +119,7 @@ impl Banner {
         match out.flush() {
             // Standard output may be a file on the full disk on which the node is to serve.
             Err(failure) if failure.exit != Exit::Ok => {
-                tracing::warn!("{}", failure.message);
+                tracing::warn!(target: "node::banner", "{}", failure.message);
                 Ok(())
             }
             written => written,
@@ -222,17 +229,6 @@ Hark {version}{name}
     }
 }
 
-/// The URL under which a program on this machine reaches a listener.
-pub fn local_url(address: SocketAddr, has_tls: bool) -> String {
-    let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
-        ip => ip,
-    };
-    let scheme = if has_tls { "https" } else { "http" };
-    format!("{scheme}://{}", SocketAddr::new(ip, address.port()))
-}
-
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
@@ -285,18 +281,5 @@ mod tests {
                 "  listens on  every address, from here http://127.0.0.1:80"
             ]
         );
-    }
-
-    #[test]
-    fn a_listener_on_all_addresses_is_reached_over_loopback() {
-        let cases = [
-            ("127.0.0.1:7070", "http://127.0.0.1:7070"),
-            ("0.0.0.0:80", "http://127.0.0.1:80"),
-            ("[::]:7070", "http://[::1]:7070"),
-            ("192.0.2.1:7070", "http://192.0.2.1:7070"),
-        ];
-        for (address, url) in cases {
-            assert_eq!(local_url(address.parse().unwrap(), false), url);
-        }
     }
 }

@@ -10,10 +10,9 @@ use hark_client::{Backoff, Client, Request};
 use http_api::record_answer;
 use http_api::{PollAnswer, RecordAnswer};
 use model::{Delivered, TopicName};
+use pubsub::subscribe::Ends;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use wire::cursor::Cursor;
-
-use crate::subscribe::Ends;
 
 /// How many messages are asked for at once.
 const RECORDS: usize = 5000;

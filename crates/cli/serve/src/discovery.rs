@@ -1,0 +1,120 @@
+//! The discovery service, and its client.
+//!
+//! A node registers when it starts without a cluster, and again and again as a member. The service keeps the map in a
+//! file and pushes it to every registered node whenever it changes. It does not watch the nodes, and they do not need
+//! it: without it a running cluster runs on, and so does a node that starts again.
+//!
+//! **A lost map founds no second cluster.** A service that starts with an empty map cannot know whether there was
+//! another one. The members of a cluster know, and register again within seconds. For so long the service says that its
+//! map may be incomplete, and nodes without a cluster wait.
+
+mod book;
+mod push;
+mod registry;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use door_http::{HostName, Registry as _};
+use futures_util::future::join_all;
+use node::listen::{BoundPort, ListenAddress};
+use serde_json::json;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Format, Out};
+use terminal::stop::StopSignal;
+
+use self::push::push;
+use self::registry::FileRegistry;
+use crate::exit_code::failure;
+
+/// Options of `hark discovery`.
+#[derive(Debug, Args)]
+pub struct DiscoveryArgs {
+    /// Address to listen on; port 0 chooses a free port.
+    #[arg(
+        long,
+        env = "HARK_DISCOVERY_LISTEN",
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:7900"
+    )]
+    listen: ListenAddress,
+    /// Host name by which nodes call the service, if it has a dot and is not an IP address; can be repeated.
+    #[arg(
+        long,
+        env = "HARK_DISCOVERY_ALLOW_HOST",
+        value_name = "NAME",
+        value_delimiter = ','
+    )]
+    allow_host: Vec<HostName>,
+    /// File for the map of nodes.
+    #[arg(
+        long,
+        env = "HARK_DISCOVERY_FILE",
+        value_name = "FILE",
+        default_value = "hark-brokers.json"
+    )]
+    file: PathBuf,
+}
+
+/// Runs the service until a signal stops it.
+pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
+    let (listen, hosts) = (&args.listen, &args.allow_host);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .while_doing("start the runtime")?;
+    runtime.block_on(async {
+        let stop = StopSignal::new()?;
+        let refused = |error: node::StartError| Failure::new(Exit::Refused, error.to_string());
+        let port = BoundPort::bind("listen", listen).await.map_err(refused)?;
+        let (local, listeners) = (port.local, port.listen().map_err(failure)?);
+        let registry = Arc::new(FileRegistry::open(args.file.clone())?);
+        say(args, local, registry.map().brokers.len(), format)?;
+        let http = hark_client::plain_http()
+            .redirect(reqwest::redirect::Policy::none())
+            .build()
+            .while_doing("start the HTTP client")?;
+        let pushing = tokio::spawn(push(registry.changes(), http));
+        let own_name = listen.name().and_then(|name| name.parse().ok());
+        let hosts = Vec::from_iter(hosts.iter().cloned().chain(own_name));
+        let serve = |listener| {
+            door_http::serve_discovery(listener, registry.clone(), &hosts, std::future::pending())
+        };
+        tokio::select! {
+            _ = join_all(listeners.into_iter().map(serve)) => {}
+            () = stop.received() => {}
+        }
+        pushing.abort();
+        Ok(())
+    })
+}
+
+/// The command that starts a node. That the service listens on every address does not say where others find it.
+pub fn start_command(listen: &ListenAddress, address: SocketAddr) -> String {
+    let host = match (listen.name(), address.ip().is_unspecified()) {
+        (Some(name), _) => format!("{name}:{}", address.port()),
+        (None, true) => format!("HOST:{}", address.port()),
+        (None, false) => address.to_string(),
+    };
+    format!("hark serve --discovery http://{host}")
+}
+
+fn say(args: &DiscoveryArgs, address: SocketAddr, brokers: usize, format: Format) -> Outcome {
+    let mut out = Out::new(format)?;
+    match format {
+        Format::Json => out.json(&json!({
+            "address": address.to_string(),
+            "file": args.file,
+            "brokers": brokers,
+        }))?,
+        Format::Table => out.line(&format!(
+            "Hark discovery on http://{address}, map in {} ({brokers} brokers)\n\n\
+             Start nodes with\n  {}",
+            args.file.display(),
+            start_command(&args.listen, address)
+        ))?,
+    }
+    out.flush()
+}

@@ -1,0 +1,128 @@
+//! Maps a node's errors to exit codes and messages.
+
+use std::path::Path;
+
+use broker::OpenError;
+use catalog::Refusal;
+use control::ControlError;
+use model::Lineage;
+use node::StartError;
+use node::listen::ListenError;
+use peer::RejectionCode;
+use seglog::StoreError;
+use terminal::exit::{Exit, Failure};
+use terminal::text::quoted;
+
+/// Chooses the exit code. systemd restarts the node after every code except [`Exit::Config`].
+pub(crate) fn failure(error: StartError) -> Failure {
+    use StartError::*;
+    let exit = match &error {
+        Listen { cause, .. } => match cause {
+            ListenError::InUse => Exit::Refused,
+            ListenError::PrivilegedPort => Exit::Config,
+            ListenError::Resolve(_) | ListenError::NotLocal | ListenError::Bind(_) => Exit::Busy,
+        },
+        DataDirectory(error) | Store(error) => store_exit(error),
+        BrokerDatabase(error) | Broker(error) => match error {
+            OpenError::Store(error) => return Failure::new(store_exit(error), error.to_string()),
+            OpenError::Foreign(_) => Exit::Refused,
+            OpenError::Defaults(_) => Exit::Config,
+            _ => Exit::Failed,
+        },
+        InvalidAdvertisedHost(_)
+        | PeerPort(_)
+        | ClusterDirectory(_)
+        | CertificateOutsideSite { .. }
+        | OtherEngine { .. } => Exit::Config,
+        CertificateOfOtherNode { .. }
+        | Registration(ControlError::Abandoned(_))
+        | Refused(_)
+        | Rejected(_)
+        | JoinDenied(_)
+        | PeersOfOtherCluster(_)
+        | PeersOfSeveralClusters(..) => Exit::Refused,
+        UnknownEngine(_) | Control(_) | Registration(_) | NotRegistered | System { .. } => {
+            Exit::Failed
+        }
+    };
+    Failure::new(exit, error.to_string())
+}
+
+const fn store_exit(error: &StoreError) -> Exit {
+    match error {
+        StoreError::Locked(_) => Exit::Refused,
+        StoreError::Key(_) => Exit::Config,
+        StoreError::Full => Exit::Busy,
+        _ => Exit::Failed,
+    }
+}
+
+/// Like [`failure`], but first suggests `hark export` if the operator may react by emptying a directory that holds records.
+pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
+    let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
+    let mut failure = failure(error);
+    if is_at_risk {
+        let keys = key_file.map(|file| format!(" --encryption-key-file {}", named(file)));
+        let command = format!(
+            "hark export --data {}{}",
+            named(data),
+            keys.unwrap_or_default()
+        );
+        failure.message = format!(
+            "`{command}` prints the messages in this data directory, which may be nowhere else; {failure}"
+        );
+    }
+    failure
+}
+
+/// Returns true if the error says that the data directory is stale, duplicated or unwanted.
+fn invites_wipe(error: &StartError) -> bool {
+    use {Refusal::*, StartError::*};
+    match error {
+        Refused(OtherCluster { theirs, ours }) => {
+            matches!(ours.lineage(*theirs), Lineage::Same | Lineage::Stranger)
+        }
+        Refused(OldCopy(_) | AlreadyRunning(..) | Removed(_) | DiskForgotten(_))
+        | Registration(ControlError::Abandoned(_))
+        | BrokerDatabase(OpenError::Foreign(_))
+        | PeersOfOtherCluster(_) => true,
+        Rejected(rejection) => rejection.code != RejectionCode::Recovered,
+        _ => false,
+    }
+}
+
+/// A path as a shell reads it, from any directory.
+fn named(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    quoted(&path.to_string_lossy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_comes_first_and_works_in_a_shell() {
+        let parent = tempfile::tempdir().unwrap();
+        let data = parent.path().join("it's mine");
+        std::fs::create_dir(&data).unwrap();
+        let copy = || StartError::Refused(Refusal::OldCopy(model::NodeId(1)));
+        assert_eq!(
+            with_export(copy(), &data, None),
+            failure(copy()),
+            "nothing is there"
+        );
+        std::fs::write(data.join("hark.db"), "").unwrap();
+        let advised = with_export(copy(), &data, Some(Path::new("/keys"))).message;
+        let parent = parent.path().display();
+        let command =
+            format!("`hark export --data '{parent}/it'\\''s mine' --encryption-key-file /keys`");
+        let first = advised.find(&command);
+        assert!(
+            first.is_some() && first < advised.find("empty this one"),
+            "{advised}"
+        );
+        let other = || StartError::Store(StoreError::Locked("data".to_owned()));
+        assert_eq!(with_export(other(), &data, None), failure(other()));
+    }
+}

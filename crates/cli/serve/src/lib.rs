@@ -1,0 +1,23 @@
+//! The commands that link the server: `hark serve`, [`hark discovery`](discovery) and [`hark export`](export).
+//!
+//! `hark serve` turns its `options` into a `plan`, sets up `logging` and signals, starts a [`node::Node`], and prints the
+//! `banner`. `exit_code` maps the node's errors to exit codes.
+
+mod allocator;
+mod banner;
+mod check;
+mod data_directory;
+pub mod discovery;
+mod exit_code;
+pub mod export;
+mod logging;
+mod options;
+mod plan;
+mod process;
+mod serve;
+
+pub use allocator::limit_malloc_arenas;
+pub use data_directory::{lock_directory, standalone_broker};
+pub use options::{EngineArg, ServeOptions};
+pub use process::ProcessPorts;
+pub use serve::serve;

@@ -1,0 +1,189 @@
+//! From options to a plan: defaults are filled in, and what makes no sense is refused.
+
+mod access;
+mod cluster;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::BrokerOptions;
+use http_api::PeerAddress;
+use memory::Plan;
+use model::Mode;
+use model::limits::COMMIT_RETENTION_DEFAULT;
+use node::storage::Engine;
+use node::{ListenAddress, NodePlan};
+use seglog::Sealer;
+use terminal::exit::{Failure, Outcome};
+use terminal::mode::ModeArg;
+use terminal::units::Span;
+use zeroize::Zeroizing;
+
+use crate::{EngineArg, ServeOptions};
+
+/// Copies of each partition, as far as there are nodes.
+const COPIES_DEFAULT: u16 = 3;
+/// How long the copies of a partition must be steady before its home leads it again.
+const HOME_PATIENCE: Duration = Duration::from_secs(10);
+/// The key itself may come from the environment, never from the command line, which every user of
+/// the machine can read.
+pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
+/// The name of a node that was given none.
+pub(crate) const NODE_NAME_DEFAULT: &str = "node";
+
+/// Fills in the defaults and refuses what makes no sense.
+pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
+    let topic_defaults = topic_defaults(&options)?;
+    let cluster = cluster::plan(&options)?;
+    let access = access::plan(&options)?;
+    // The mark of a decimal number is no part of a name.
+    let id = options.id.map(|id| match id.strip_prefix("0d") {
+        Some(digits) => digits.to_owned(),
+        None => id,
+    });
+    let name = options.node_name.or(id);
+    // A node's own id in decimal says nothing new. In binary, as in a peers file of a hypercube, it is a name.
+    let is_own_id = |name: &String| cluster.wanted.is_some_and(|id| id.to_string() == *name);
+    let node_name = name.clone().filter(|name| !is_own_id(name));
+    let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
+    check_name(&name)?;
+    let sealer = read_keys(options.encryption_key_file, key_text)?;
+    let partitions = options.default_partitions.unwrap_or(1);
+    check_partitions(partitions)?;
+    let copies = options.default_replication_factor.unwrap_or(COPIES_DEFAULT);
+    check_copies(copies)?;
+    let advertised_http = options.advertise_http.as_deref().map(client_address);
+    let advertised_http = advertised_http.transpose()?;
+    let default_http = ListenAddress::Ip(SocketAddr::from(([127, 0, 0, 1], 7070)));
+    let http = options.http.unwrap_or(default_http);
+    let advertised = [
+        http.name(),
+        cluster.bind.name(),
+        cluster.advertise.as_deref(),
+        advertised_http.as_ref().map(PeerAddress::host),
+    ];
+    let advertised = advertised.into_iter().filter_map(|it| it?.parse().ok());
+    Ok(NodePlan {
+        data: options.data.unwrap_or_else(|| PathBuf::from("hark-data")),
+        hosts: options.allow_host.into_iter().chain(advertised).collect(),
+        http,
+        advertised_http,
+        origins: options.allow_origin,
+        trusted_proxies: options.trusted_proxy,
+        access,
+        engine: options.store.map_or(Engine::Log, EngineArg::engine),
+        name,
+        sealer,
+        cluster,
+        broker: BrokerOptions {
+            node_name,
+            auto_create_topics: !options.no_auto_create_topics,
+            default_partitions: partitions,
+            default_copies: copies,
+            default_mode: options.default_mode.map_or(Mode::Leader, ModeArg::mode),
+            home_patience: HOME_PATIENCE,
+            commit_retention: options
+                .commit_retention
+                .map_or(COMMIT_RETENTION_DEFAULT, |s| s.0),
+            retention_interval: at_least(options.retention_interval, "retention-interval", 30_000)?,
+            initial_rebalance_delay: options
+                .rebalance_delay
+                .map_or(Duration::from_millis(200), |span| span.0),
+            topic_defaults,
+            memory: Plan::now(),
+        },
+    })
+}
+
+/// An address with its port: the default port of a peer would be wrong here.
+fn client_address(text: &str) -> Outcome<PeerAddress> {
+    let has_port = |it: &PeerAddress| it.to_string().eq_ignore_ascii_case(text.trim());
+    let address = text.parse().ok().filter(has_port);
+    address.ok_or_else(|| {
+        Failure::config(format!(
+            "advertise-http '{text}': write HOST:PORT, as in hark.example.com:7070"
+        ))
+    })
+}
+
+/// Reads the keys, if there are any: before the node writes anything, so that a mistake leaves nothing
+/// behind.
+pub(crate) fn read_keys(
+    file: Option<PathBuf>,
+    text: Option<String>,
+) -> Outcome<Option<Arc<Sealer>>> {
+    let keys = match (file, text.map(Zeroizing::new)) {
+        (None, None) => return Ok(None),
+        (Some(file), None) => Sealer::from_file(&file),
+        (None, Some(text)) => Sealer::from_text(&text),
+        (Some(_), Some(_)) => {
+            return Err(Failure::config(format!(
+                "both encryption-key-file and {KEY_VARIABLE} are set; keep one"
+            )));
+        }
+    };
+    let keys = keys.map_err(|error| Failure::config(error.to_string()))?;
+    Ok(Some(Arc::new(keys)))
+}
+
+fn topic_defaults(options: &ServeOptions) -> Outcome<broker::TopicSettings> {
+    let defaults = broker::TopicSettings {
+        retention: options.retention.map(|span| span.0),
+        retention_bytes: options.retention_bytes.map(|size| size.0),
+        segment_bytes: options.segment_bytes.map(|size| size.0),
+        // A size past the address space is past every limit too.
+        max_message_bytes: options
+            .max_message_bytes
+            .map(|size| usize::try_from(size.0).unwrap_or(usize::MAX)),
+    };
+    match defaults.check() {
+        Ok(()) => Ok(defaults),
+        Err(error) => Err(Failure::config(format!("defaults for topics: {error}"))),
+    }
+}
+
+/// The name becomes part of a file name.
+fn check_name(name: &str) -> Outcome {
+    let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
+    let fits = (1..=64).contains(&name.len()) && name.bytes().all(allowed);
+    if fits && !name.starts_with('.') {
+        return Ok(());
+    }
+    Err(Failure::config(format!(
+        "node-name '{name}': 1 to 64 letters, digits, '.', '_' or '-', not beginning with '.'"
+    )))
+}
+
+fn check_partitions(partitions: u32) -> Outcome {
+    let most = model::limits::PARTITIONS_PER_TOPIC_MAX;
+    if (1..=most).contains(&partitions) {
+        return Ok(());
+    }
+    Err(Failure::config(format!(
+        "default-partitions {partitions}: a topic has 1 to {most}"
+    )))
+}
+
+fn check_copies(copies: u16) -> Outcome {
+    let most = model::limits::REPLICAS_MAX;
+    if (1..=most).contains(&usize::from(copies)) {
+        return Ok(());
+    }
+    Err(Failure::config(format!(
+        "default-replication-factor {copies}: a partition has 1 to {most} copies"
+    )))
+}
+
+/// A period of less than 100 ms would keep the node busy with nothing else.
+fn at_least(span: Option<Span>, key: &str, default_ms: u64) -> Outcome<Duration> {
+    let period = span.map_or_else(|| Duration::from_millis(default_ms), |span| span.0);
+    if period.as_millis() >= 100 {
+        return Ok(period);
+    }
+    Err(Failure::config(format!(
+        "{key} {}: must be 100ms or more",
+        Span(period)
+    )))
+}

@@ -1,0 +1,24 @@
+//! The environment variables of `hark serve`, for commands that start nodes but do not link the server.
+
+/// The names without `HARK_`. A test in the crate `serve` keeps this list equal to its options.
+const SUFFIXES: &str = "\
+    DATA HTTP ALLOW_HOST ALLOW_ORIGIN TRUSTED_PROXY STORE NODE_NAME ENCRYPTION_KEY_FILE TLS_CERT TLS_KEY \
+    TLS_CLIENT_CA TLS_ONLY REQUIRE_LOGIN FIRST_USER_FILE NO_AUTO_CREATE_TOPICS DEFAULT_PARTITIONS DEFAULT_MODE \
+    DEFAULT_REPLICATION_FACTOR RETENTION RETENTION_BYTES SEGMENT_BYTES MAX_MESSAGE_BYTES RETENTION_INTERVAL \
+    COMMIT_RETENTION REBALANCE_DELAY ID SITE PEERS PEERS_FILE DISCOVERY BOOTSTRAP PEER_ADDRESS ADVERTISE \
+    ADVERTISE_HTTP RACK CLUSTER_DIR LOG_LEVEL STORAGE_KEY";
+
+/// Returns the names of all variables that configure a node.
+pub fn all() -> Vec<String> {
+    SUFFIXES
+        .split(' ')
+        .map(|suffix| format!("HARK_{suffix}"))
+        .collect()
+}
+
+/// Returns the names of the variables that are set and not empty.
+pub fn in_environment() -> Vec<String> {
+    let mut names = all();
+    names.retain(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
+    names
+}

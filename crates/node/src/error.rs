@@ -1,0 +1,120 @@
+//! The reasons why a node cannot start, or must stop.
+
+use std::path::PathBuf;
+use std::{fmt, io};
+
+use broker::OpenError;
+use catalog::Refusal;
+use control::ControlError;
+use model::{ClusterId, NodeId, Site};
+use peer::{Rejection, SecurityError};
+use seglog::StoreError;
+use thiserror::Error;
+
+use crate::listen::ListenError;
+use crate::{ListenAddress, PeerAddress};
+
+pub(crate) type Result<T = (), E = StartError> = std::result::Result<T, E>;
+
+/// The reason why a node cannot start. A running node also stops with one, for example after it was removed.
+#[derive(Debug, Error)]
+pub enum StartError {
+    /// `option` is the setting that names the address, such as `http`.
+    #[error("{}", cause.describe(option, address))]
+    Listen {
+        option: &'static str,
+        address: ListenAddress,
+        cause: ListenError,
+    },
+    #[error("advertise '{0}': it is no host")]
+    InvalidAdvertisedHost(String),
+    #[error(transparent)]
+    PeerPort(#[from] peer::StartError),
+
+    #[error("cluster-dir: {0}")]
+    ClusterDirectory(#[from] SecurityError),
+    #[error("the certificate is that of node {certified}, which is not in site {site}")]
+    CertificateOutsideSite { certified: NodeId, site: Site },
+    #[error(
+        "the certificate in {} is that of node {certified}, not that of node {id}; start the node with \
+         --cluster-dir and the directory of its own certificate (`hark init --dir DIR --ids {}` makes one, where DIR \
+         has the ca.key of the cluster)",
+        directory.display(),
+        id.argument()
+    )]
+    CertificateOfOtherNode {
+        directory: PathBuf,
+        certified: NodeId,
+        id: NodeId,
+    },
+
+    /// The data directory cannot be created or opened.
+    #[error("{0}; choose another with --data DIR")]
+    DataDirectory(StoreError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(
+        "{} holds records of the engine '{found}': start with --store {found}, or choose another --data directory",
+        data.display()
+    )]
+    OtherEngine { data: PathBuf, found: String },
+    #[error("{} names an unknown storage engine", .0.display())]
+    UnknownEngine(PathBuf),
+    /// `hark.db` cannot be opened, or does not match `control.db`.
+    #[error(transparent)]
+    BrokerDatabase(OpenError),
+    #[error(transparent)]
+    Broker(OpenError),
+    /// `control.db` or Raft failed, with this message.
+    #[error("{0}")]
+    Control(String),
+
+    /// Registration failed for a reason other than a refusal by the catalog.
+    #[error(transparent)]
+    Registration(ControlError),
+    /// The catalog does not admit this node.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The handshake with a member showed that this process cannot take part in the cluster.
+    #[error("{}", .0.reason)]
+    Rejected(Rejection),
+    /// A member permanently denied the join request, with this message.
+    #[error("{0}")]
+    JoinDenied(String),
+    #[error(
+        "this data directory belongs to cluster {0}, and the peers belong to another one; \
+         name the peers of its own cluster with --peers, or choose an empty directory with --data"
+    )]
+    PeersOfOtherCluster(ClusterId),
+    #[error("{0} and {1} belong to different clusters; name the peers of one of them only")]
+    PeersOfSeveralClusters(PeerAddress, PeerAddress),
+    #[error("the node is not registered")]
+    NotRegistered,
+
+    /// A system call failed or a task panicked. `action` is a verb phrase, such as `open hark.db`.
+    #[error("cannot {action}: {source}")]
+    System { action: String, source: io::Error },
+}
+
+impl StartError {
+    /// Returns a function for `map_err` that creates [`Self::System`].
+    pub(crate) fn during<E: Into<io::Error>>(action: impl fmt::Display) -> impl FnOnce(E) -> Self {
+        move |source| Self::System {
+            action: action.to_string(),
+            source: source.into(),
+        }
+    }
+
+    pub(crate) fn control(error: impl fmt::Display) -> Self {
+        Self::Control(error.to_string())
+    }
+}
+
+impl From<ControlError> for StartError {
+    fn from(error: ControlError) -> Self {
+        match error {
+            ControlError::Refused(refusal) => Self::Refused(refusal),
+            error => Self::Registration(error),
+        }
+    }
+}
