@@ -17,12 +17,13 @@ use std::ffi::{OsStr, OsString};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use measure::{analyze, bench, load, simulate, verify};
-use pubsub::{export, key, last, publish, subscribe};
+use pubsub::{key, last, publish, subscribe};
+use serve::{discovery, export};
 use terminal::advice;
 use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::commands::{
-    acl, completions, discovery, group, init, node, ready, subscription, token, topic, user,
+    acl, completions, group, init, node, ready, subscription, token, topic, user,
 };
 use crate::config::CommonOptions;
 
@@ -59,7 +60,7 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a node.
-    Serve(Box<::node::ServeOptions>),
+    Serve(Box<serve::ServeOptions>),
     /// Make the certificates and the key that protect a cluster and its clients.
     Init(init::InitArgs),
     /// Run a service that helps nodes find each other.

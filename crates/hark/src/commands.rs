@@ -2,7 +2,6 @@
 
 pub(crate) mod acl;
 pub(crate) mod completions;
-pub(crate) mod discovery;
 pub(crate) mod group;
 pub(crate) mod init;
 pub(crate) mod node;
@@ -14,18 +13,19 @@ pub(crate) mod topic;
 pub(crate) mod user;
 
 use measure::{analyze, bench, load, simulate, verify};
-use pubsub::{export, key, last, publish, subscribe};
+use pubsub::{key, last, publish, subscribe};
+use serve::{ServeOptions, discovery, export};
 use terminal::context::{Settings, with_client};
 use terminal::exit::Outcome;
 
 use crate::cli::Command;
 
 /// Runs a command to its end.
-pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOptions) -> Outcome {
+pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> Outcome {
     match command {
-        Command::Serve(options) => ::node::serve(options.over(serve), settings.format),
+        Command::Serve(options) => serve::serve(options.over(serve), settings.format),
         Command::Init(args) => init::run(args, &settings),
-        Command::Discovery(args) => discovery::run(args, &settings),
+        Command::Discovery(args) => discovery::run(&args, settings.format),
         Command::Topic(command) => with_client(&settings, |context| topic::run(command, context)),
         Command::Pub(args) => publish::run(args, settings.context()?),
         Command::Sub(args) => subscribe::run(args, settings.context()?),

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use hark_client::url::UrlText;
-use node::{ServeOptions, hand_written};
 use serde::{Deserialize, Deserializer};
+use serve::ServeOptions;
 use terminal::access::AccessOptions;
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
 use terminal::exit::{Failure, Outcome};
+use terminal::hand_written;
 use terminal::output::Format;
 
 use crate::cli::secrets::Values;

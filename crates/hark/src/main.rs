@@ -1,6 +1,6 @@
 //! The program: [`cli`] names the commands, and [`commands`] runs them.
 //!
-//! This crate is built without optimisation. Code that must be fast is in [`node`], [`pubsub`] and [`measure`].
+//! This crate is built without optimisation. Code that must be fast is in [`node`], [`serve`], [`pubsub`] and [`measure`].
 
 mod cli;
 mod commands;
@@ -30,7 +30,7 @@ fn run(cli: cli::Cli) -> Outcome {
         return cli::print_help();
     };
     if matches!(command, cli::Command::Serve(_)) {
-        node::limit_malloc_arenas();
+        serve::limit_malloc_arenas();
     }
     terminal::advice::repeat_options(&cli.connection);
     let mut values = cli.values;

@@ -1,6 +1,5 @@
-//! The commands that move messages: `hark pub`, `sub`, `last` and `export`, which must be fast, and `hark key`.
+//! The commands that move messages: `hark pub`, `sub` and `last`, which must be fast, and `hark key`.
 
-pub mod export;
 pub mod key;
 pub mod last;
 pub mod publish;

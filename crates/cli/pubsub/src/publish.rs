@@ -142,7 +142,7 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
 }
 
 /// Publishes records of any source as lines are published. Those that have a time keep it.
-pub(crate) async fn publish_records(
+pub async fn publish_records(
     topic: TopicName,
     context: Context,
     records: Receiver<Outcome<Vec<Record>>>,

@@ -50,7 +50,7 @@ pub use self::args::SubscribeArgs;
 use self::args::{Order, Until, is_ago, place};
 use self::denied::Bookmark;
 use self::ending::{End, Ending};
-pub(crate) use self::ends::Ends;
+pub use self::ends::Ends;
 use self::exec::Turns;
 pub use self::idle::Crowd;
 use self::missing_topic::MissingTopic;

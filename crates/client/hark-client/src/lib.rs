@@ -9,7 +9,6 @@ mod backoff;
 pub mod batcher;
 mod credentials;
 mod error;
-pub mod escape;
 mod hedge;
 mod liveness;
 mod overview;
@@ -44,6 +43,7 @@ pub use backoff::Backoff;
 pub use error::{CallError, InvalidServer};
 pub use overview::Overview;
 pub use proxy::{ProxyError, ProxyErrorKind};
+pub use redact::escape;
 pub use request::Request;
 pub use tls::Identity;
 

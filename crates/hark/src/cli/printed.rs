@@ -192,3 +192,18 @@ fn commands_that_local_up_suggests_work() {
     assert_eq!(typed.len(), 7, "{text}");
     typed.into_iter().for_each(assert_works);
 }
+
+#[test]
+fn the_command_that_discovery_suggests_works() {
+    let cases = [
+        ("0.0.0.0:7900", "HOST:7900"),
+        ("[::]:7900", "HOST:7900"),
+        ("10.0.0.1:7900", "10.0.0.1:7900"),
+    ];
+    for (address, expected) in cases {
+        let line =
+            serve::discovery::start_command(&address.parse().unwrap(), address.parse().unwrap());
+        assert!(line.ends_with(&format!("http://{expected}")), "{line}");
+        assert_works(&line);
+    }
+}

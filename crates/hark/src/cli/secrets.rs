@@ -68,7 +68,7 @@ impl Values {
 
     /// Collects the values of a settings file.
     pub(crate) fn add_settings(&mut self, settings: &toml::Table) {
-        for (key, text) in node::hand_written::strings(settings) {
+        for (key, text) in terminal::hand_written::strings(settings) {
             self.values.push(Value {
                 name: key.to_owned(),
                 label: format!("the setting {key}"),

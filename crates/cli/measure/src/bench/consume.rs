@@ -52,7 +52,7 @@ struct Reader<'a> {
 /// Measures.
 pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
     let topic = local::topic(&broker, "consume", 1).await?;
     let batch = local::batch(64)?;
     let batches = args.bytes.0.div_ceil(batch.bytes().len() as u64);
@@ -67,7 +67,7 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     // After a close and an open everything lies in segments. The lock goes with the last handle.
     broker.close().await;
     drop(broker);
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
 
     let flushed = read_flushed(&broker, &load, scratch.path()).await?;
     let raw = flushed.files.rate();

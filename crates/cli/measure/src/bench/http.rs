@@ -95,7 +95,7 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
 /// The same amount without HTTP, to compare with.
 async fn in_process(session: &Session, args: &HttpArgs) -> Outcome<f64> {
     let scratch = Scratch::new(&session.dir)?;
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
     let topic = local::topic(&broker, "compare", args.partitions).await?;
     let batch = local::batch(64)?;
     let batches = args.bytes.0.div_ceil(batch.bytes().len() as u64);

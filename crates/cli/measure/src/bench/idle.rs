@@ -157,7 +157,7 @@ async fn wait_until_all_wait(node: &Node, count: u32) -> Outcome {
 /// Both this process and the node, which inherits the limit, need a file for every poll.
 fn check_files(count: u32) -> Outcome {
     let wanted = u64::from(count) + 256;
-    if node::open_files::raise_limit() >= wanted {
+    if system::raise_open_file_limit() >= wanted {
         return Ok(());
     }
     Err(Failure::failed(format!(

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 use harness::Cluster;
-use node::Engine;
+use serve::EngineArg;
 use terminal::exit::Outcome;
 use terminal::mode::ModeArg;
 use terminal::output::note;
@@ -87,7 +87,7 @@ pub(super) struct LatencyArgs {
         value_name = "ENGINE",
         default_value = "log"
     )]
-    store: Engine,
+    store: EngineArg,
     /// Also measure how long each message takes to a reader.
     #[arg(long, env = "HARK_BENCH_LATENCY_DELIVERY", value_parser = clap::builder::BoolishValueParser::new())]
     delivery: bool,
@@ -146,7 +146,7 @@ impl LatencyArgs {
 
 /// Starts the cluster, or the one node.
 async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Cluster> {
-    let store = format!("--store={}", args.store.name());
+    let store = format!("--store={}", args.store.engine().name());
     let mut cluster = nodes::cluster(dir, args.nodes)?;
     for node in &mut cluster.nodes {
         node.options([&store]);

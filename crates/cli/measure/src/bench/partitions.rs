@@ -66,7 +66,7 @@ pub(super) async fn run(session: &mut Session, args: &PartitionsArgs) -> Outcome
 
 async fn write_to(session: &Session, args: &PartitionsArgs, partitions: u32) -> Outcome<Rates> {
     let scratch = Scratch::new(&session.dir)?;
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
     let topic = local::topic(&broker, "small", partitions).await?;
     let batch = local::batch(args.records)?;
     let size = batch.bytes().len() as u64;
@@ -83,7 +83,7 @@ async fn write_to(session: &Session, args: &PartitionsArgs, partitions: u32) -> 
     broker.close().await;
     // It holds the directory until it is gone.
     drop(broker);
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
     produce(&broker, load(WARM_UP_BYTES.div_ceil(size)), "warm up").await?;
     let measured = load(args.bytes.0.div_ceil(size));
     let rates = produce(&broker, measured, &format!("to {partitions}")).await?;

@@ -77,7 +77,7 @@ pub(super) struct Rates {
 /// Measures.
 pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
     let topic = local::topic(&broker, "produce", args.partitions).await?;
     let batch = local::batch(64)?;
     let batches = args.bytes.0.div_ceil(batch.bytes().len() as u64);

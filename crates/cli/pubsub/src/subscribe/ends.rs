@@ -10,7 +10,7 @@ use wire::cursor::Cursor;
 
 /// The ends of the partitions that are to be read.
 #[derive(Debug)]
-pub(crate) struct Ends {
+pub struct Ends {
     /// One past the last message, where there are any.
     ends: BTreeMap<u32, u64>,
     /// The topic that they belong to. With another mode or number of partitions a topic has another identity.
@@ -31,7 +31,7 @@ enum Phase {
 
 impl Ends {
     /// Asks for the ends of these partitions, or of all.
-    pub(crate) async fn ask(
+    pub async fn ask(
         client: &Client,
         patience: Backoff,
         topic: &TopicName,
@@ -82,7 +82,7 @@ impl Ends {
     }
 
     /// Whether a reader at this cursor has read everything.
-    pub(crate) fn is_reached(&mut self, at: &Cursor) -> bool {
+    pub fn is_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
         match self.phase {
             Phase::Before => false,

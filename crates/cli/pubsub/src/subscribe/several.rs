@@ -49,7 +49,7 @@ struct Several<'a> {
 
 /// Follows them until the end that was asked for.
 pub(super) async fn run(following: &Following) -> Outcome {
-    node::open_files::raise_limit();
+    system::raise_open_file_limit();
     let args = &following.args;
     let mut topics: BTreeSet<_> = args
         .topics

@@ -5,8 +5,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use node::{is_data_directory, lock_directory};
+use files::data_directory::is_data_directory;
 use serde_json::json;
+use serve::lock_directory;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Format, Out};
 

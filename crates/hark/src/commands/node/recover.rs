@@ -13,7 +13,7 @@ use ::broker::seams::{Entropy as _, OsEntropy};
 use clap::Args;
 use control::{RecoverError, SqliteStore, Survivor};
 use model::ClusterId;
-use node::lock_directory;
+use serve::lock_directory;
 use terminal::context::{Settings, block_on};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Format, Out};
