@@ -1,4 +1,4 @@
-//! What protects the port for clients: its certificates, the token in the data directory, and the first user.
+//! Access control on the client port: certificate reloading, the local admin token, and the first user.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use tokio::time::sleep;
 
 use crate::plan::AccessPlan;
 
-/// Between two looks at the certificates, and between two tries to add the first user.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between certificate checks, and between attempts to add the first user.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const TOKEN_FILE_BYTES_MAX: usize = 4096;
 
 impl AccessPlan {
@@ -34,13 +34,13 @@ impl AccessPlan {
         }
     }
 
-    /// Writes a new token into the data directory, so that one in a backup is of no use.
+    /// Returns the login options. Writes a new admin token, so that a token copied into a backup stops working.
     pub(crate) fn login_options(&self, data: &Path) -> LoginOptions {
         let (path, (token, text)) = (data.join(ADMIN_TOKEN), Token::generate("", &OsEntropy));
         let line = Secret::from(format!("{}\n", text.exposed()));
         let local_token = match files::durable::replace(&path, line.exposed().as_bytes(), 0o600) {
             Ok(()) => Some(token),
-            // On a full disk an administrator is needed most.
+            // Keep the old token: an administrator needs access most when the disk is full.
             Err(error) => {
                 tracing::warn!(%error, "could not write a new {ADMIN_TOKEN}");
                 let old = files::text::read(&path, TOKEN_FILE_BYTES_MAX).ok();
@@ -55,10 +55,10 @@ impl AccessPlan {
     }
 }
 
-/// Uses certificates that are replaced while the node runs.
+/// Reloads the TLS files whenever they change on disk.
 async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let (files, now) = (tls.clone(), clock.wall());
         match tokio::task::spawn_blocking(move || files.reload(now)).await {
             Ok(Ok(true)) => {
@@ -77,12 +77,12 @@ async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     }
 }
 
-/// Adds an administrator as soon as the cluster can, unless it has a user. Several nodes may try at once.
+/// Adds the administrator once the cluster accepts changes, unless a user exists. Several nodes may race to do this.
 async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
-    let mut has_told = false;
-    // A catalog that lacks this start may lack users too.
+    let mut has_warned = false;
+    // Until this boot is registered, the local catalog may be stale and miss existing users.
     while owner.readiness().waits_for.is_some() {
-        sleep(LOOK_EVERY / 10).await;
+        sleep(POLL_INTERVAL / 10).await;
     }
     while owner.users().is_empty() {
         let settings = UserChanges {
@@ -92,13 +92,13 @@ async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
         match owner.add_user(&name, settings).await {
             Ok(_) => return,
             Err(error) if error.fault() != Fault::Busy => break,
-            Err(_) if has_told => {}
+            Err(_) if has_warned => {}
             Err(error) => {
                 tracing::warn!(%error, "the first user is not added yet");
-                has_told = true;
+                has_warned = true;
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     tracing::info!("--first-user-file is ignored, because the cluster has users");
 }

@@ -1,4 +1,4 @@
-//! The cluster, as the broker sees it.
+//! Implements the broker's [`Cluster`] trait on top of Raft, gossip and the peer connections.
 
 pub(crate) mod notices;
 
@@ -21,25 +21,24 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use self::notices::Troubles;
-use crate::join::Progress;
+use self::notices::ClusterHealth;
+use crate::join::JoinProgress;
 use crate::majority::{self, Majority};
 use crate::transport::Links;
 
-/// How long a command waits for a majority that does not answer: it may be back soon. Shorter than the
-/// broker waits for a fresh catalog, so that it hears why there is none.
-const NO_MAJORITY_PATIENCE: Duration = Duration::from_millis(800);
+/// Time that a request waits for a missing majority to return. Shorter than the broker's timeout for a fresh catalog,
+/// so that the broker gets this cause instead of a plain timeout.
+const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How long the machine of a node has to say whether anybody listens there.
-const PROBE_PATIENCE: Duration = Duration::from_millis(300);
+/// Timeout for the TCP connection that tests whether a node's process has exited.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Control, gossip and connections as one.
 #[derive(Debug)]
 pub(crate) struct NodeCluster {
     pub me: NodeId,
     pub control: Control,
     pub links: Links,
-    pub progress: Progress,
+    pub progress: JoinProgress,
 }
 
 impl Cluster for NodeCluster {
@@ -57,15 +56,15 @@ impl Cluster for NodeCluster {
 
     fn fresh(&self) -> BoxFuture<'_, Result<Arc<Catalog>, ClusterError>> {
         Box::pin(async move {
-            let fresh = self.agreed(self.control.fresh()).await;
+            let fresh = self.await_controller(self.control.fresh()).await;
             fresh.map_err(|error| ClusterError::Unavailable(error.to_string()))
         })
     }
 
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         Box::pin(async move {
-            let agreed = self.agreed(self.control.propose(command)).await;
-            agreed.map_err(|error| match error {
+            let outcome = self.await_controller(self.control.propose(command)).await;
+            outcome.map_err(|error| match error {
                 control::ProposeError::Refused(refusal) => ProposeError::Refused(refusal),
                 control::ProposeError::Unavailable(why) => ProposeError::Unavailable(why),
             })
@@ -76,34 +75,34 @@ impl Cluster for NodeCluster {
         let catalog = self.control.view();
         let fenced = catalog.node(node).is_some_and(|node| node.fenced);
         match self.seen().liveness(node) {
-            // The controller may know better: a node whose datagrams alone are lost still answers it.
-            Liveness::Down => fenced || !self.is_decided_by_another(node),
+            // Defer to the controller: a node that loses only its gossip datagrams still answers Raft requests.
+            Liveness::Down => fenced || !self.can_be_fenced(node),
             Liveness::Alive | Liveness::Suspected => false,
-            // A node that has just started has seen no others yet.
+            // Just after startup gossip has seen no peers, so rely on the catalog.
             Liveness::NeverSeen => fenced,
         }
     }
 
     fn has_ended(&self, node: NodeId) -> BoxFuture<'_, bool> {
         let catalog = self.control.view();
-        // A node that others reach has not ended, even if a connection from here is refused.
+        // A node that is reachable through a relay is running, even if it refuses direct connections.
         let known = catalog
             .node(node)
             .filter(|known| self.links.routes().relay_for(known.id).is_none());
         let address = known.map(|node| node.addresses.peer.clone());
-        let patience = PROBE_PATIENCE + self.links.round_trip(node).unwrap_or_default();
+        let limit = PROBE_TIMEOUT + self.links.round_trip(node).unwrap_or_default();
         Box::pin(async move {
             let Some(address) = address else {
                 return false;
             };
-            let connected = timeout(patience, TcpStream::connect(address)).await;
+            let connected = timeout(limit, TcpStream::connect(address)).await;
             let error = connected.ok().and_then(Result::err);
             error.is_some_and(|error| error.kind() == ErrorKind::ConnectionRefused)
         })
     }
 
-    fn answers(&self, node: NodeId, patience: Duration) -> BoxFuture<'_, bool> {
-        Box::pin(self.links.routes().answers(&self.links, node, patience))
+    fn answers(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, bool> {
+        Box::pin(self.links.routes().answers(&self.links, node, limit))
     }
 
     fn heed_end(&self, node: NodeId) -> BoxFuture<'_, ()> {
@@ -117,11 +116,11 @@ impl Cluster for NodeCluster {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
         Box::pin(async move {
-            let answer = self
+            let response = self
                 .links
                 .call(to, Service::Broker, request, deadline)
                 .await;
-            answer.map_err(|error| call_error(&error))
+            response.map_err(|error| call_error(&error))
         })
     }
 
@@ -133,7 +132,7 @@ impl Cluster for NodeCluster {
             false => self.links.peers().release(node).map(|it| it.version),
         };
         let (me, view) = (self.me, &self.seen());
-        // A node goes on naming its last controller until it hears of the next.
+        // Raft keeps reporting the last controller until a new one is elected, even without a majority.
         let controller = status.controller.filter(|_| majority.answers);
         let controller = controller.map(catalog::RaftId::node);
         let cube: Cube = catalog.nodes().map(|node| node.id).collect();
@@ -175,14 +174,13 @@ impl Cluster for NodeCluster {
 }
 
 impl NodeCluster {
-    /// The outcome of asking the controller. While no majority answers it is not waited for long, and the
-    /// person is told what that means.
-    async fn agreed<T>(
+    /// Awaits a request to the controller. Without a majority, fails early with a message that names the silent voters.
+    async fn await_controller<T>(
         &self,
-        asking: impl Future<Output = Result<T, control::ProposeError>>,
+        request: impl Future<Output = Result<T, control::ProposeError>>,
     ) -> Result<T, control::ProposeError> {
         let outcome = tokio::select! {
-            outcome = asking => outcome,
+            outcome = request => outcome,
             silent = self.majority_lost() => {
                 return Err(control::ProposeError::Unavailable(majority::lost(&silent)));
             }
@@ -197,10 +195,10 @@ impl NodeCluster {
         )
     }
 
-    /// Returns when no majority answers, not at once, with the voters that are silent.
+    /// Waits until a periodic check finds no majority, and returns the silent voters.
     async fn majority_lost(&self) -> Vec<NodeId> {
         loop {
-            tokio::time::sleep(NO_MAJORITY_PATIENCE).await;
+            tokio::time::sleep(NO_MAJORITY_TIMEOUT).await;
             let seen = self.majority(&self.control.status());
             if !seen.answers {
                 return seen.silent;
@@ -208,8 +206,8 @@ impl NodeCluster {
         }
     }
 
-    /// Whether there is a controller, and a majority for what it says of this node.
-    fn is_decided_by_another(&self, node: NodeId) -> bool {
+    /// Returns true if a controller other than `node` has a majority, and so can fence `node`.
+    fn can_be_fenced(&self, node: NodeId) -> bool {
         let status = self.control.status();
         let controller = status.controller.map(catalog::RaftId::node);
         controller.is_some_and(|controller| controller != node) && self.majority(&status).answers
@@ -217,14 +215,14 @@ impl NodeCluster {
 
     fn majority(&self, status: &Status) -> Majority {
         if !self.links.gossip().is_started() {
-            let is_silent = |id| id != self.me && !self.progress.has_heard(id);
+            let is_silent = |id| id != self.me && !self.progress.has_responded(id);
             return Majority::of(status, true, is_silent);
         }
         let (view, catalog) = (self.seen(), self.control.view());
         let is_fenced = |id| catalog.node(id).is_some_and(|node| node.fenced);
         let is_silent = |id| match view.liveness(id) {
             Liveness::Down => true,
-            // A node that has just started has seen no others yet.
+            // Just after startup gossip has seen no peers, so rely on the catalog.
             Liveness::NeverSeen => is_fenced(id),
             Liveness::Alive | Liveness::Suspected => false,
         };
@@ -232,8 +230,8 @@ impl NodeCluster {
         Majority::of(status, is_led, |id| id != self.me && is_silent(id))
     }
 
-    /// What is wrong with the cluster; none while this node does not know yet.
-    fn troubles(&self) -> Option<Troubles> {
+    /// Returns the cluster's health, or `None` before gossip has started.
+    fn health(&self) -> Option<ClusterHealth> {
         if !self.links.gossip().is_started() {
             return None;
         }
@@ -242,14 +240,14 @@ impl NodeCluster {
         let is_down = |node: &Arc<Node>| node.fenced || view.liveness(node.id) == Liveness::Down;
         let down = others.filter(|node| is_down(node)).map(|node| node.id);
         let majority = self.majority(&self.control.status());
-        Some(Troubles {
+        Some(ClusterHealth {
             nodes: catalog.nodes().map(|node| node.id).collect(),
             down: down.collect(),
             majority_lost: (!majority.answers).then_some(majority.silent),
         })
     }
 
-    /// What gossip says; nothing before there is gossip.
+    /// Returns gossip's member view, which is empty before gossip has started.
     fn seen(&self) -> Arc<MemberView> {
         self.links.gossip().view()
     }

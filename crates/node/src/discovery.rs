@@ -1,4 +1,4 @@
-//! A node's way to the discovery service.
+//! The client of the discovery service.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,14 +14,13 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{ClientBuilder, Url};
 use system::OsEntropy;
 
-/// Time that the service has to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Looks names up where a slow name server holds up nothing else.
+/// Resolves host names with `peer::names`, so that a slow DNS server blocks no other work.
 #[derive(Debug)]
-struct Names;
+struct NodeResolver;
 
-impl Resolve for Names {
+impl Resolve for NodeResolver {
     fn resolve(&self, name: Name) -> Resolving {
         let name = format!("{}:0", name.as_str());
         Box::pin(async move {
@@ -43,7 +42,7 @@ pub struct Service {
 impl Service {
     /// Completes `http` with a timeout and the node's DNS resolver.
     pub fn new(url: Url, http: ClientBuilder) -> reqwest::Result<Self> {
-        let http = http.timeout(TIMEOUT).dns_resolver(Arc::new(Names));
+        let http = http.timeout(TIMEOUT).dns_resolver(Arc::new(NodeResolver));
         let http = http.redirect(reqwest::redirect::Policy::none()).build()?;
         Ok(Self { http, url })
     }
@@ -72,28 +71,28 @@ impl Client {
         Self { service, me }
     }
 
-    /// Registers a member periodically: the service may lose its map, and new nodes must find the cluster. `hear`
-    /// gets each answer, because the service cannot push its map to a node that requires a login or TLS.
+    /// Registers this member periodically, because the service may lose its map and new nodes must find the cluster.
+    /// Passes each response to `on_map`, because the service cannot push to a node that requires a login or TLS.
     pub(crate) async fn keep_registered(
         self,
         control: Control,
         id: NodeId,
-        hear: impl Fn(BrokerMap),
+        on_map: impl Fn(BrokerMap),
     ) {
-        let (mut is_away, mut jitter) = (false, Rng::new(OsEntropy.u64()));
+        let (mut has_failed, mut jitter) = (false, Rng::new(OsEntropy.u64()));
         loop {
             let registered = self.register(Some(id)).await;
-            if let (Err(why), false) = (&registered, is_away) {
+            if let (Err(why), false) = (&registered, has_failed) {
                 tracing::warn!(target: "node::discovery::client", discovery = %self, why, "not registered; the node runs on without");
             }
-            is_away = registered.map(&hear).is_err();
+            has_failed = registered.map(&on_map).is_err();
             // Jitter, so that nodes that started together do not register together.
-            let mean = pause(control.view().nodes().count());
+            let mean = registration_interval(control.view().nodes().count());
             tokio::time::sleep(mean.mul_f64(2.0 * jitter.fraction())).await;
         }
     }
 
-    /// Registers the node, with its id once it has one; the map as it is then. Errors are for a person.
+    /// Registers the node, with its id if it has one, and returns the current map. Errors are display text.
     pub(crate) async fn register(&self, id: Option<NodeId>) -> Result<BrokerMap, String> {
         let me = BrokerEntry {
             id: id.map(|id| id.0),
@@ -104,7 +103,7 @@ impl Client {
             segments.pop_if_empty().push("register");
         }
         let sent = self.service.http.post(url).json(&me).send().await;
-        let response = sent.map_err(|error| plain(&error))?;
+        let response = sent.map_err(|error| root_cause(&error))?;
         let status = response.status();
         let body = body(response).await?;
         if !status.is_success() {
@@ -112,7 +111,7 @@ impl Client {
             return Err(format!("it answers {status}: {}", escaped(why.trim())));
         }
         serde_json::from_slice(&body)
-            .map_err(|error| format!("its answer is no map of brokers: {error}"))
+            .map_err(|error| format!("its response is not a map of brokers: {error}"))
     }
 }
 
@@ -122,16 +121,16 @@ impl fmt::Display for Client {
     }
 }
 
-/// The mean pause of a member between two registrations. Those of a cluster come twice a second together, however many
-/// it has, and that of a single node every second.
-fn pause(members: usize) -> Duration {
+/// Returns a member's mean interval between registrations. The service gets two per second from a cluster of any size,
+/// and one per second from a single node.
+fn registration_interval(members: usize) -> Duration {
     let members = u32::try_from(members).unwrap_or(u32::MAX);
     Duration::from_millis(500).saturating_mul(members.max(2))
 }
 
 async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| plain(&error))? {
+    while let Some(chunk) = response.chunk().await.map_err(|error| root_cause(&error))? {
         if body.len() + chunk.len() > BROKER_MAP_BYTES_MAX {
             return Err("its answer is too large".to_owned());
         }
@@ -140,8 +139,8 @@ async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {
     Ok(body)
 }
 
-/// The innermost reason: what surrounds it repeats the address.
-fn plain(error: &reqwest::Error) -> String {
+/// Returns the root cause. The outer errors only repeat the URL.
+fn root_cause(error: &reqwest::Error) -> String {
     let mut reason: &dyn std::error::Error = error;
     while let Some(source) = reason.source() {
         reason = source;

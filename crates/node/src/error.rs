@@ -26,7 +26,7 @@ pub enum StartError {
         address: ListenAddress,
         cause: ListenError,
     },
-    #[error("advertise '{0}': it is no host")]
+    #[error("advertise '{0}': not a host name or IP address")]
     InvalidAdvertisedHost(String),
     #[error(transparent)]
     PeerPort(#[from] peer::StartError),

@@ -1,11 +1,11 @@
-//! How a node comes to its cluster: it founds one, joins one, or registers again with the one it was in.
+//! Cluster entry: a node founds a cluster, joins one, or registers again with the cluster that it belongs to.
 
-mod ask;
 mod checks;
+mod client;
+mod formation;
 pub(crate) mod messages;
 mod progress;
 mod search;
-mod seeking;
 mod sources;
 
 use std::collections::BTreeSet;
@@ -20,55 +20,55 @@ use serde::Serialize;
 use system::SystemClock;
 use tokio::time::Instant;
 
-use self::ask::{Applicant, Unanswered, ask};
-use self::checks::{Duplicate, check_wanted, missed_recovery};
-use self::messages::{Answer, Candidate, Question, Stage};
-use self::progress::Heard;
-pub(crate) use self::progress::Progress;
-pub(crate) use self::search::Seeker;
-use self::search::{Found, Search};
-use self::seeking::Rules;
-use self::sources::Sources;
+use self::checks::{Duplicate, check_accepted, missed_recovery};
+use self::client::{JoinClient, ProbeError, probe};
+use self::formation::FormationRules;
+use self::messages::{Candidate, ProbeRequest, ProbeResponse, Stage};
+pub(crate) use self::progress::JoinProgress;
+use self::progress::ProbeRound;
+pub(crate) use self::search::SharedFormation;
+use self::search::{Search, SearchOutcome};
+use self::sources::PeerSources;
 use crate::PeerAddress;
 use crate::discovery;
 use crate::error::{Result, StartError};
 use crate::plan::ClusterPlan;
-use crate::ports::Own;
+use crate::ports::NodeAddresses;
 use crate::transport::Links;
 
-/// A member that starts again tells others where it is this often, until the cluster has registered it.
-const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
-/// How often a running node looks for those that are down.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
-/// How long a restarted node that reaches a majority keeps readers waiting. A majority may answer and still agree on
-/// nothing, as on full disks.
+/// Interval at which a restarted member announces its address to peers until it is registered.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a running node probes its peers while any node is fenced.
+const FENCED_PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// Maximum time for which a restarted node that reaches a majority keeps readers waiting. A reachable majority may
+/// still be unable to commit, for example on full disks.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest wait for who it was that has just answered.
-const WHO_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for asking a peer for its claim (its id, boot and incarnation).
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The way in which a node entered its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Entry {
+pub enum JoinOutcome {
     Founded,
     Joined,
     /// The node was already a member before this boot.
     Resumed,
 }
 
-/// Registers this start of a node with its cluster.
+/// Registers this boot of the node with its cluster.
 #[derive(Debug)]
 pub(crate) struct Join {
     pub control: Control,
     pub links: Links,
-    /// None on a node that was a member when it started.
-    pub seeker: Option<Arc<Seeker>>,
-    pub progress: Progress,
-    pub sources: Sources,
+    /// `None` if the node was already a member when it started.
+    pub seeker: Option<Arc<SharedFormation>>,
+    pub progress: JoinProgress,
+    pub sources: PeerSources,
     introduction: Introduction,
-    /// Where others reach this node.
+    /// This node's advertised peer address.
     address: PeerAddress,
-    /// When a majority of the voters first answered this start.
+    /// The time at which a majority of the voters first responded during this boot.
     majority_since: OnceLock<Instant>,
     on_wait: fn(&str),
 }
@@ -76,18 +76,18 @@ pub(crate) struct Join {
 impl Join {
     pub(crate) fn new(
         plan: &ClusterPlan,
-        own: &Own,
+        own: &NodeAddresses,
         control: &Control,
         links: &Links,
         clock: SystemClock,
         on_wait: fn(&str),
     ) -> Self {
         let discovery = |service| discovery::Client::new(service, &own.addresses);
-        let sources = Sources {
+        let sources = PeerSources {
             list: plan.peers.clone(),
             discovery: plan.discovery.clone().map(discovery),
         };
-        let rules = Rules {
+        let rules = FormationRules {
             bootstrap: plan.bootstrap,
             may_stand_alone: sources.may_stand_alone(),
         };
@@ -95,7 +95,7 @@ impl Join {
             control: control.clone(),
             links: links.clone(),
             seeker: None,
-            progress: Progress::default(),
+            progress: JoinProgress::default(),
             sources,
             introduction: Introduction {
                 id: plan.wanted,
@@ -108,17 +108,15 @@ impl Join {
             on_wait,
         };
         if control.identity().member.is_none() {
-            let seeker = Seeker::new(join.question(), rules, Arc::new(clock));
+            let seeker = SharedFormation::new(join.request(), rules, Arc::new(clock));
             join.seeker = Some(Arc::new(seeker));
         }
         join
     }
 
-    /// Returns when this start is registered and the local catalog holds it, however long that takes.
-    ///
-    /// # Errors
-    /// When the cluster does not want this node, with what to do about it.
-    pub(crate) async fn run(&self) -> Result<Entry> {
+    /// Waits, without a timeout, until this boot is registered and appears in the local catalog. Fails if the cluster
+    /// rejects the node.
+    pub(crate) async fn run(&self) -> Result<JoinOutcome> {
         let entry = match &self.seeker {
             Some(seeker) => self.search(Arc::clone(seeker)).await?,
             None => self.resume().await?,
@@ -128,7 +126,8 @@ impl Join {
         Ok(entry)
     }
 
-    /// Says what the node waits for, to clients that come before it has a cluster.
+    /// Returns a function that describes what the node is waiting for, for clients that connect before it has a
+    /// cluster.
     pub(crate) fn waits_for(&self) -> impl Fn() -> String + Clone + use<> {
         let seeker = self.seeker.clone();
         move || match &seeker {
@@ -137,7 +136,7 @@ impl Join {
         }
     }
 
-    /// A data directory keeps its id; asking for another one is a mistake.
+    /// Fails if the configured id differs from the id stored in the data directory.
     fn check_id(&self) -> Result {
         let mine = self.control.identity().node();
         match (mine, self.introduction.id) {
@@ -148,56 +147,57 @@ impl Join {
         }
     }
 
-    async fn resume(&self) -> Result<Entry> {
+    async fn resume(&self) -> Result<JoinOutcome> {
         self.check_id()?;
-        let mut told = String::new();
+        let mut reported = String::new();
         if self.control.view().nodes().count() <= 1 {
-            self.wait_for_duplicates(&mut told).await?;
+            self.wait_for_duplicates(&mut reported).await?;
         }
-        let mut telling = std::pin::pin!(self.announce());
+        let mut announcing = std::pin::pin!(self.announce());
         loop {
             let registered = tokio::select! {
                 registered = self.control.register(&self.introduction) => registered,
-                failure = &mut telling => return Err(failure),
+                failure = &mut announcing => return Err(failure),
             };
             match registered {
-                Ok(_) => return Ok(Entry::Resumed),
-                Err(ControlError::Unavailable(why)) => self.tell(&why, &mut told),
+                Ok(_) => return Ok(JoinOutcome::Resumed),
+                Err(ControlError::Unavailable(why)) => self.report_waiting(&why, &mut reported),
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// A single voter would register itself at once, so it first asks whether a duplicate of it runs.
-    async fn wait_for_duplicates(&self, told: &mut String) -> Result {
-        let mut known = self.ask_around(BTreeSet::new()).await?;
+    /// Waits until no other process uses a copy of this data directory. A single voter must check this itself, because
+    /// it would approve its own registration at once.
+    async fn wait_for_duplicates(&self, reported: &mut String) -> Result {
+        let mut known = self.probe_round(BTreeSet::new()).await?;
         while self.progress.has_duplicate() {
-            self.tell("both would agree with themselves", told);
-            tokio::time::sleep(ANNOUNCE_EVERY).await;
-            known = self.ask_around(known).await?;
+            self.report_waiting("both would agree with themselves", reported);
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+            known = self.probe_round(known).await?;
         }
         Ok(())
     }
 
-    async fn search(&self, seeker: Arc<Seeker>) -> Result<Entry> {
+    async fn search(&self, seeker: Arc<SharedFormation>) -> Result<JoinOutcome> {
         let registration = self.control.registration(&self.introduction).await;
-        let applicant = Applicant {
+        let client = JoinClient {
             peers: self.links.peers().clone(),
             registration: registration?,
         };
-        let search = Search::new(seeker, Arc::new(applicant), self.sources.clone());
+        let search = Search::new(seeker, Arc::new(client), self.sources.clone());
         match search.run(self.on_wait).await? {
-            Found::Founder => self.found().await,
-            Found::Joined(taken) => {
-                let joined = self.control.joined(&taken).await;
-                Ok(joined.map(|()| Entry::Joined)?)
+            SearchOutcome::Founder => self.found().await,
+            SearchOutcome::Joined(outcome) => {
+                let joined = self.control.joined(&outcome).await;
+                Ok(joined.map(|()| JoinOutcome::Joined)?)
             }
         }
     }
 
-    fn question(&self) -> Question {
+    fn request(&self) -> ProbeRequest {
         let identity = self.control.identity();
-        Question {
+        ProbeRequest {
             who: Candidate {
                 wanted: identity.node().or(self.introduction.id),
                 storage: identity.storage,
@@ -206,38 +206,35 @@ impl Join {
         }
     }
 
-    async fn found(&self) -> Result<Entry> {
-        let mut told = String::new();
+    async fn found(&self) -> Result<JoinOutcome> {
+        let mut reported = String::new();
         let mut founded = self.control.found(&self.introduction).await;
         while let Err(ControlError::Unavailable(why)) = founded {
-            self.tell(&why, &mut told);
+            self.report_waiting(&why, &mut reported);
             founded = self.control.register(&self.introduction).await;
         }
         founded?;
         if let Some(member) = self.control.identity().member {
             tracing::info!(cluster = %member.cluster, "founded a cluster");
         }
-        Ok(Entry::Founded)
+        Ok(JoinOutcome::Founded)
     }
 
-    /// Says for what this start waits, if that is news.
-    fn tell(&self, why: &str, told: &mut String) {
+    /// Logs a failed registration attempt, and calls `on_wait` if the blocking condition has changed.
+    fn report_waiting(&self, why: &str, reported: &mut String) {
         let me = self.control.identity().node();
         let voters = self.control.status().voters;
         let waits_for = me.and_then(|me| self.progress.waits_for(me, &voters));
         let waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
         tracing::warn!(waits_for, why, "not registered yet");
-        if *told != waits_for {
+        if *reported != waits_for {
             (self.on_wait)(&waits_for);
-            *told = waits_for;
+            *reported = waits_for;
         }
     }
 
-    /// Waits until the catalog that is here knows this start. When that takes long, the others are asked
-    /// meanwhile: a node that was removed just after it joined gets no catalog updates, not even that one.
-    ///
-    /// # Errors
-    /// When the cluster does not want this node any more.
+    /// Waits until the local catalog contains this boot. If that takes long, also probes the peers: a node that was
+    /// removed just after joining gets no catalog updates, and learns of its removal only from their rejections.
     async fn wait_for_catalog(&self) -> Result {
         let (mine, boot) = (self.control.identity().node(), self.control.boot());
         let mut views = self.control.watch();
@@ -245,54 +242,56 @@ impl Join {
             let node = mine.and_then(|id| catalog.node(id));
             node.is_some_and(|node| node.boot == boot)
         });
-        let asking = async {
-            tokio::time::sleep(ANNOUNCE_EVERY).await;
+        let probing = async {
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
             self.announce().await
         };
         tokio::select! {
-            // It fails only when control ends, which the next call reports.
+            // This fails only when Raft has shut down, which the next call reports.
             _ = seen => Ok(()),
-            failure = asking => Err(failure),
+            failure = probing => Err(failure),
         }
     }
 
-    /// Tells the others where this node is, and learns where they are. Ends only when this node is not
-    /// wanted.
+    /// Repeatedly announces this node's address and learns those of its peers. Returns only if the node is rejected.
     async fn announce(&self) -> StartError {
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         loop {
-            told = match self.ask_around(told).await {
-                Ok(told) => told,
+            reported = match self.probe_round(reported).await {
+                Ok(reported) => reported,
                 Err(failure) => return failure,
             };
-            tokio::time::sleep(ANNOUNCE_EVERY).await;
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
         }
     }
 
-    /// Asks everybody once; where else there may be nodes, as they say.
-    async fn ask_around(&self, told: BTreeSet<PeerAddress>) -> Result<BTreeSet<PeerAddress>> {
-        let told_of = self.told_of().await;
-        let answers = self.ask_at(told_of.iter().cloned().chain(told)).await;
+    /// Probes all known addresses and those in `learned` once. Returns the addresses that the members report.
+    async fn probe_round(&self, reported: BTreeSet<PeerAddress>) -> Result<BTreeSet<PeerAddress>> {
+        let configured_peers = self.configured_peers().await;
+        let responses = self
+            .probe_all(configured_peers.iter().cloned().chain(reported))
+            .await;
         let mut readable_with = None;
         if let Some(member) = self.control.identity().member {
-            let each = answers.iter();
-            let each = each.map(|(answer, address)| (answer, told_of.contains(address)));
-            check_wanted(member.cluster, each)?;
-            readable_with = self.note_answers(member.cluster, &answers).await?;
+            let each = responses.iter();
+            let each =
+                each.map(|(response, address)| (response, configured_peers.contains(address)));
+            check_accepted(member.cluster, each)?;
+            readable_with = self.record_round(member.cluster, &responses).await?;
         }
-        let heard = answers.into_iter();
-        let known = heard
-            .flat_map(|(answer, address)| self.hear(answer, address))
+        let round = responses.into_iter();
+        let known = round
+            .flat_map(|(response, address)| self.record_response(response, address))
             .collect();
-        // After `hear`, which records the current addresses of the members.
+        // Must follow `record_response`, which records the current addresses of the members.
         if let Some(members) = readable_with {
             self.admit_readers(members).await;
         }
         Ok(known)
     }
 
-    /// Lets clients read before this start is registered, unless the local catalog may accept logins that the cluster has
-    /// ended. Registering brings the catalog up to date.
+    /// Lets clients read before this boot is registered, unless the local catalog may still accept revoked logins.
+    /// Registration brings the catalog up to date.
     async fn admit_readers(&self, members: BTreeSet<NodeId>) {
         if self.progress.is_readable() {
             return;
@@ -319,67 +318,66 @@ impl Join {
         }
     }
 
-    /// Asks at these addresses, and wherever else there may be nodes.
-    async fn ask_at(
+    /// Probes the addresses in `more` and in the address book, concurrently.
+    async fn probe_all(
         &self,
         more: impl Iterator<Item = PeerAddress>,
-    ) -> Vec<(Result<Answer, Unanswered>, PeerAddress)> {
-        let question = self.question();
+    ) -> Vec<(Result<ProbeResponse, ProbeError>, PeerAddress)> {
+        let request = self.request();
         let mut addresses = self.links.book().everywhere(&self.control.view());
         addresses.extend(more);
         addresses.remove(&self.address);
-        let asks = addresses.into_iter().map(|address| {
-            let answer = ask(self.links.peers(), &address, &question);
-            async move { (answer.await, address) }
+        let probes = addresses.into_iter().map(|address| {
+            let response = probe(self.links.peers(), &address, &request);
+            async move { (response.await, address) }
         });
-        futures_util::future::join_all(asks).await
+        futures_util::future::join_all(probes).await
     }
 
-    /// Tells nodes that are down where this one is, for as long as it runs. They may have started again at
-    /// other addresses, know only the old one of this node, and wait for its vote.
-    pub(crate) async fn look_for_others(&self) {
+    /// Keeps announcing this node's address while any node is fenced. A fenced node may have restarted at a new
+    /// address, know only this node's old address, and need its vote.
+    pub(crate) async fn announce_to_fenced(&self) {
         let mut catalogs = self.control.watch();
         let is_any_down = |catalog: &Arc<Catalog>| catalog.nodes().any(|node| node.fenced);
         while catalogs.wait_for(is_any_down).await.is_ok() {
-            let told_of = self.told_of().await;
-            for (answer, address) in self.ask_at(told_of.into_iter()).await {
-                self.hear(answer, address);
+            let configured_peers = self.configured_peers().await;
+            for (response, address) in self.probe_all(configured_peers.into_iter()).await {
+                self.record_response(response, address);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(FENCED_PROBE_INTERVAL).await;
         }
     }
 
-    /// Records the answers, none of which has refused this node. Returns the members that answered if clients may read what
-    /// this node holds: it is a member by its own catalog, and no other process has the same data directory.
+    /// Records a round of responses, none of which rejected this node. Returns the members that responded if local data
+    /// may be served: the local catalog lists this node, and no other process has the same data directory.
     ///
-    /// # Errors
-    /// When such a process is the registered one.
-    async fn note_answers(
+    /// Fails if such a process exists and is the registered one.
+    async fn record_round(
         &self,
         mine: ClusterId,
-        answers: &[(Result<Answer, Unanswered>, PeerAddress)],
+        responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
     ) -> Result<Option<BTreeSet<NodeId>>> {
         let (identity, catalog) = (self.control.identity(), self.control.view());
         let known = identity.node().and_then(|id| catalog.node(id));
         let known = known.filter(|known| known.storage == identity.storage);
-        let missed = answers
+        let missed = responses
             .iter()
-            .find_map(|(answer, _)| missed_recovery(answer));
-        let mut heard = Heard {
+            .find_map(|(response, _)| missed_recovery(response));
+        let mut round = ProbeRound {
             missed_recovery: missed.map(|rejection| rejection.reason.clone()),
-            ..Heard::default()
+            ..ProbeRound::default()
         };
-        for (answer, address) in answers {
-            let Some(Answer { who, .. }) = member_of(mine, answer) else {
+        for (response, address) in responses {
+            let Some(ProbeResponse { who, .. }) = member_of(mine, response) else {
                 continue;
             };
-            heard.members.extend(who.wanted);
+            round.members.extend(who.wanted);
             if who.storage != identity.storage {
                 continue;
             }
             match self.duplicate_at(address, known.map(Arc::as_ref)).await {
                 Duplicate::Myself => {}
-                Duplicate::Waiting => heard.duplicate = Some(address.clone()),
+                Duplicate::Waiting => round.duplicate = Some(address.clone()),
                 Duplicate::Registered(id) => {
                     let there = address.to_string();
                     return Err(Refusal::AlreadyRunning(id, there).into());
@@ -387,47 +385,56 @@ impl Join {
             }
         }
         let may_be_read =
-            identity.confirmed.is_some() && known.is_some() && heard.duplicate.is_none();
-        let members = may_be_read.then(|| heard.members.clone());
-        self.progress.set_heard(heard);
+            identity.confirmed.is_some() && known.is_some() && round.duplicate.is_none();
+        let members = may_be_read.then(|| round.members.clone());
+        self.progress.set_round(round);
         Ok(members)
     }
 
-    /// Who has the same data directory there.
+    /// Identifies the process at `address`, which reported this node's storage id.
     async fn duplicate_at(&self, address: &PeerAddress, known: Option<&Node>) -> Duplicate {
         let there = Target::anybody(address.to_string());
-        match self.links.peers().who(&there, WHO_TIMEOUT).await {
+        match self.links.peers().who(&there, CLAIM_TIMEOUT).await {
             Ok(claim) => Duplicate::of(&claim, self.control.boot(), known),
-            // It has just answered; until it says more it may be anybody.
+            // The process responded a moment ago. Until it is identified, assume that it is a duplicate.
             Err(_) => Duplicate::Waiting,
         }
     }
 
-    /// The peers that a person or the discovery service names.
-    async fn told_of(&self) -> BTreeSet<PeerAddress> {
-        let entries = self.sources.look().await;
+    /// Returns the peer addresses from the configuration and the discovery service.
+    async fn configured_peers(&self) -> BTreeSet<PeerAddress> {
+        let entries = self.sources.lookup().await;
         let listed = entries.into_iter().filter_map(|entry| entry.addresses.ok());
         listed.flatten().collect()
     }
 
-    /// Where else there may be nodes, as one of the same cluster says.
-    fn hear(&self, answer: Result<Answer, Unanswered>, address: PeerAddress) -> Vec<PeerAddress> {
+    /// If the response is from a member of this cluster, records its address and returns the addresses that it knows.
+    fn record_response(
+        &self,
+        response: Result<ProbeResponse, ProbeError>,
+        address: PeerAddress,
+    ) -> Vec<PeerAddress> {
         let mine = self.control.identity().member;
-        let Ok(Answer { who, stage, known }) = answer else {
+        let Ok(ProbeResponse { who, stage, known }) = response else {
             return Vec::new();
         };
         if mine.is_none_or(|mine| stage != Stage::Member(mine.cluster)) {
             return Vec::new();
         }
         if let Some(id) = who.wanted {
-            self.links.book().hear(id, address, &self.control.view());
+            self.links
+                .book()
+                .add_hint(id, address, &self.control.view());
         }
         known
     }
 }
 
-/// The answer of a member of this cluster.
-fn member_of(mine: ClusterId, answer: &Result<Answer, Unanswered>) -> Option<&Answer> {
-    let answer = answer.as_ref().ok();
-    answer.filter(|answer| answer.stage == Stage::Member(mine))
+/// Returns the response if it came from a member of cluster `mine`.
+fn member_of(
+    mine: ClusterId,
+    response: &Result<ProbeResponse, ProbeError>,
+) -> Option<&ProbeResponse> {
+    let response = response.as_ref().ok();
+    response.filter(|response| response.stage == Stage::Member(mine))
 }

@@ -22,8 +22,8 @@ mod transport;
 
 pub use error::StartError;
 use http_api::PeerAddress;
-pub use join::Entry;
+pub use join::JoinOutcome;
 pub use listen::{ListenAddress, local_url};
 pub use node::{Event, Node};
 pub use plan::{AccessPlan, ClusterPlan, NodePlan};
-pub use ports::{Own, bind_peer_port};
+pub use ports::{NodeAddresses, bind_peer_port};

@@ -11,7 +11,6 @@ use tokio::net::{TcpListener, TcpSocket};
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
 
-/// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
 /// Attempts to find a port that is free on all addresses of a name.
 const FREE_PORT_ATTEMPTS: usize = 32;
@@ -20,7 +19,6 @@ const FREE_PORT_ATTEMPTS: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum ListenAddress {
-    /// An IP address and a port.
     Ip(SocketAddr),
     /// A host name in lower case, which is resolved once, and a port.
     Name(String, u16),
@@ -49,7 +47,7 @@ pub struct BoundPort {
 }
 
 impl ListenAddress {
-    /// Returns the host name, unless the host is an IP address.
+    /// Returns the host name, or `None` for an IP address.
     pub fn name(&self) -> Option<&str> {
         match self {
             Self::Ip(_) => None,
@@ -87,7 +85,7 @@ impl ListenAddress {
         matches!(self, Self::Ip(address) if address.ip().is_unspecified())
     }
 
-    /// Returns its addresses, at least one, IPv4 first. `option` names the setting in messages.
+    /// Resolves the host to at least one address, IPv4 first. `option` names the setting in messages.
     pub async fn resolve(&self, option: &'static str) -> Result<Vec<SocketAddr>> {
         let name = match self {
             Self::Ip(address) => return Ok(vec![*address]),
@@ -186,7 +184,7 @@ impl fmt::Display for ListenAddress {
     }
 }
 
-/// The URL under which a program on this machine reaches a listener.
+/// Returns the URL at which a program on this machine reaches a listener.
 pub fn local_url(address: SocketAddr, has_tls: bool) -> String {
     let ip = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -201,7 +199,7 @@ fn parse_name(text: &str) -> Option<ListenAddress> {
     let (name, port) = text.split_once(':')?;
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let port = port.parse().ok().filter(|_| is_number(port))?;
-    // The resolver would take "0" for 0.0.0.0, and "10.1" for 10.0.0.1.
+    // Reject numeric names: the resolver would read "0" as 0.0.0.0, and "10.1" as 10.0.0.1.
     let last_label = name.trim_end_matches('.').rsplit('.').next()?;
     let is_name = PeerAddress::new(name, port).is_some() && !is_number(last_label);
     is_name.then(|| ListenAddress::Name(name.to_ascii_lowercase(), port))
@@ -235,7 +233,7 @@ impl BoundPort {
     }
 }
 
-/// Binds the addresses that this machine has, all to the port of the first. Returns that address and the sockets.
+/// Binds all local addresses among `addresses` to one port. Returns the first bound address and the sockets.
 pub fn bind_all(addresses: &[SocketAddr]) -> io::Result<(SocketAddr, Vec<TcpSocket>)> {
     let (mut first, mut sockets) = (None::<SocketAddr>, Vec::new());
     for mut address in addresses.iter().copied() {
@@ -257,7 +255,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    // Without it a node could not restart while connections of its last run are closing.
+    // Lets a node restart while connections of its previous process are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)

@@ -1,27 +1,26 @@
-//! Whether a majority of the voters answers: without one, nothing can be agreed on.
+//! Decides whether a majority of the Raft voters is reachable. Without one, the catalog cannot change.
 
 use std::collections::BTreeSet;
 
 use control::Status;
 use model::NodeId;
 
-/// The voters, as one node sees them.
+/// The reachability of the voters, as this node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Majority {
-    /// Voters that do not answer.
     pub silent: Vec<NodeId>,
-    /// Whether the others are a majority.
+    /// True if a majority of the voters is reachable.
     pub answers: bool,
 }
 
 impl Majority {
-    /// As `status` names the voters, of which those do not answer that `is_silent` says. Where no controller is heard
-    /// (`is_led`), a majority does not answer either, whatever is believed of each.
+    /// Evaluates the voters in `status`. `is_led` says that this node hears from a controller; without one there is no
+    /// majority, whatever `is_silent` says.
     pub(crate) fn of(status: &Status, is_led: bool, is_silent: impl Fn(NodeId) -> bool) -> Self {
         let voters: BTreeSet<NodeId> = status.voters.iter().map(|voter| voter.node()).collect();
         let all = voters.len();
         let silent: Vec<NodeId> = voters.into_iter().filter(|id| is_silent(*id)).collect();
-        // A controller knows it from the voters themselves.
+        // A controller has a majority: the voters acknowledge it directly.
         let decides = status.controller.is_some() && status.controller == status.me;
         Self {
             answers: decides || all == 0 || (is_led && 2 * silent.len() < all),
@@ -30,7 +29,7 @@ impl Majority {
     }
 }
 
-/// Which voters are down, what still works without them, and what to do when they are lost.
+/// Describes a lost majority: the silent voters, the operations that still work, and how to recover.
 pub fn lost(silent: &[NodeId]) -> String {
     let down = match silent {
         [] => "this node hears too few of them".to_owned(),
@@ -77,7 +76,7 @@ mod tests {
 
     #[test]
     fn more_than_half_must_answer() {
-        // Voters, the controller, who is silent; whether a majority answers.
+        // Voters, controller, silent voters, expected majority.
         let cases: [(&[u16], _, &[u16], _); 8] = [
             (&[], None, &[], true),
             (&[0], Some(0), &[], true),
@@ -103,16 +102,16 @@ mod tests {
     }
 
     #[test]
-    fn it_names_those_that_are_down() {
+    fn the_message_names_the_silent_voters() {
         let cases: [(&[u16], &str); 4] = [
             (&[], "this node hears too few of them."),
             (&[7], "node 7 is down."),
             (&[1, 2], "nodes 1 and 2 are down."),
             (&[1, 2, 5], "nodes 1, 2 and 5 are down."),
         ];
-        for (silent, told) in cases {
+        for (silent, expected) in cases {
             let silent: Vec<NodeId> = silent.iter().copied().map(NodeId).collect();
-            assert!(lost(&silent).contains(told), "{}", lost(&silent));
+            assert!(lost(&silent).contains(expected), "{}", lost(&silent));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Starts the gossip that says who is alive, and keeps its roster equal to the catalog.
+//! Starts the failure detector (gossip), and keeps its member list equal to the catalog.
 //!
-//! Other nodes look up the advertised name of this node themselves. What it means here may mean nothing to them: Debian
-//! gives a machine's own name the address 127.0.1.1. So the node starts without an answer, and only warns.
+//! Peers resolve this node's advertised name themselves. The local result may be useless to them: Debian maps a
+//! machine's own name to 127.0.1.1. So a failed local lookup only causes a warning.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -20,28 +20,28 @@ use tokio::time::{sleep, timeout};
 
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
-use crate::ports::Own;
+use crate::ports::NodeAddresses;
 use crate::transport::Links;
 
-/// How long the start waits for the own address.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// Between two look-ups of a name that is not known.
-const AGAIN: Duration = Duration::from_secs(5);
+/// Time that startup waits for the advertised name to resolve.
+const STARTUP_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of later lookups of the advertised name, and the delay between them.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What gossip needs besides a registration.
+/// The resources that gossip needs once the node is registered.
 #[derive(Debug)]
 pub(crate) struct Membership {
     pub inbox: GossipInbox,
     pub socket: UdpSocket,
     pub keys: Option<ClusterKeys>,
-    pub own: Own,
+    pub own: NodeAddresses,
     pub clock: SystemClock,
 }
 
 impl Membership {
-    /// From here on others see that this node is alive, and it sees them.
+    /// Starts gossip. The node must be registered.
     pub(crate) async fn start(self, control: &Control, links: &Links) -> Result {
-        let address = address(&self.own.peer, self.own.listens, links.peers().own_ip()).await;
+        let address = address(&self.own.peer, self.own.peer_bind, links.peers().own_ip()).await;
         let identity = control.identity();
         let registered = identity.member.zip(identity.confirmed);
         let (member, confirmed) = registered.ok_or(StartError::NotRegistered)?;
@@ -59,7 +59,7 @@ impl Membership {
             seed: OsEntropy.u64(),
         };
 
-        set_roster(&control.view(), links);
+        update_member_list(&control.view(), links);
         let (gossip, exchange) = (links.gossip(), Arc::new(links.clone()));
         gossip.run(
             self.inbox,
@@ -85,16 +85,16 @@ impl control::Liveness for Links {
     }
 }
 
-/// Tells gossip who is in the cluster, whenever that changes.
-pub(crate) async fn follow_roster(control: Control, links: Links) {
+/// Updates gossip's member list whenever the catalog changes.
+pub(crate) async fn follow_member_list(control: Control, links: Links) {
     let mut catalogs = control.watch();
     catalogs.mark_changed();
     while catalogs.changed().await.is_ok() {
-        set_roster(&catalogs.borrow_and_update(), &links);
+        update_member_list(&catalogs.borrow_and_update(), &links);
     }
 }
 
-fn set_roster(catalog: &Catalog, links: &Links) {
+fn update_member_list(catalog: &Catalog, links: &Links) {
     let (book, gossip) = (links.book(), links.gossip());
     let listed = |node: &Arc<Node>| {
         Some(Registered {
@@ -106,49 +106,51 @@ fn set_roster(catalog: &Catalog, links: &Links) {
     gossip.set_roster(catalog.nodes().filter_map(listed).collect());
 }
 
-/// Where datagrams for this node go: its identity in the gossip, and where nodes of earlier releases send them.
-/// `seen` is the address by which it has reached another machine.
-async fn address(own: &PeerAddress, listens: SocketAddr, seen: Option<IpAddr>) -> SocketAddr {
+/// Returns this node's UDP address. It is part of the node's gossip identity, and earlier releases send datagrams to
+/// it. `seen` is the local IP address of a connection to another machine.
+async fn address(own: &PeerAddress, peer_bind: SocketAddr, seen: Option<IpAddr>) -> SocketAddr {
     if let Some(address) = own.literal() {
         return address;
     }
-    let found = timeout(PATIENCE, names::look_up(&own.to_string())).await;
+    let found = timeout(STARTUP_LOOKUP_TIMEOUT, names::look_up(&own.to_string())).await;
     let found = found.ok().and_then(Result::ok).unwrap_or_default();
-    choose(&found, listens, seen)
+    choose(&found, peer_bind, seen)
 }
 
-fn choose(found: &[SocketAddr], listens: SocketAddr, seen: Option<IpAddr>) -> SocketAddr {
-    let is_here_only = listens.ip().is_loopback();
-    let means_this = |address: &&SocketAddr| address.ip().is_loopback() == is_here_only;
-    let fitting = || found.iter().filter(means_this);
+fn choose(found: &[SocketAddr], peer_bind: SocketAddr, seen: Option<IpAddr>) -> SocketAddr {
+    let is_loopback_only = peer_bind.ip().is_loopback();
+    let is_same_scope = |address: &&SocketAddr| address.ip().is_loopback() == is_loopback_only;
+    let fitting = || found.iter().filter(is_same_scope);
     let ipv4 = fitting().find(|address| address.is_ipv4());
     let known = ipv4.or_else(|| fitting().next()).copied();
-    let seen = seen.filter(|_| listens.ip().is_unspecified());
-    known.unwrap_or_else(|| SocketAddr::new(seen.unwrap_or_else(|| listens.ip()), listens.port()))
+    let seen = seen.filter(|_| peer_bind.ip().is_unspecified());
+    known.unwrap_or_else(|| {
+        SocketAddr::new(seen.unwrap_or_else(|| peer_bind.ip()), peer_bind.port())
+    })
 }
 
-/// Whether the name is known; a name server that does not answer soon is named, too.
-async fn in_time(name: &str) -> Result<(), String> {
-    match timeout(AGAIN, names::look_up(name)).await {
+/// Resolves the name, treating a timeout as a failure.
+async fn resolve_with_timeout(name: &str) -> Result<(), String> {
+    match timeout(LOOKUP_INTERVAL, names::look_up(name)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("no name server answers".to_owned()),
     }
 }
 
-/// Logs that the advertised name cannot be looked up, and when it can again.
+/// Warns once if the advertised name does not resolve, and logs when it does.
 pub(crate) async fn watch_name(own: PeerAddress) {
     let name = own.to_string();
-    let mut is_told = false;
-    while let Err(error) = in_time(&name).await {
-        if !is_told {
+    let mut has_warned = false;
+    while let Err(error) = resolve_with_timeout(&name).await {
+        if !has_warned {
             tracing::warn!(name = own.host(), %error, "the name of --advertise cannot be looked up here; the node \
                 runs on and asks again. Other nodes must be able to look it up");
         }
-        is_told = true;
-        sleep(AGAIN).await;
+        has_warned = true;
+        sleep(LOOKUP_INTERVAL).await;
     }
-    if is_told {
+    if has_warned {
         tracing::info!(name = own.host(), "the name of --advertise is known now");
     }
 }
@@ -158,9 +160,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_are_told_no_address_that_leads_back_to_them() {
+    fn the_gossip_address_is_not_loopback_for_remote_peers() {
         let seen = Some("10.0.0.7".parse().unwrap());
-        // What the own name means here, where the node listens, and by which address it has reached others.
+        // Addresses of the advertised name, bound address, local IP of an outgoing connection, expected result.
         let cases: [(&[&str], &str, _, &str); 8] = [
             (&["127.0.1.1:1"], "0.0.0.0:1", seen, "10.0.0.7:1"),
             (&["127.0.1.1:1"], "0.0.0.0:1", None, "0.0.0.0:1"),
@@ -181,10 +183,14 @@ mod tests {
             (&["10.0.0.4:1"], "127.0.0.1:1", None, "127.0.0.1:1"),
             (&[], "0.0.0.0:1", seen, "10.0.0.7:1"),
         ];
-        for (found, listens, seen, expected) in cases {
+        for (found, peer_bind, seen, expected) in cases {
             let found: Vec<SocketAddr> = found.iter().map(|it| it.parse().unwrap()).collect();
-            let chosen = choose(&found, listens.parse().unwrap(), seen);
-            assert_eq!(chosen.to_string(), expected, "{found:?} {listens} {seen:?}");
+            let chosen = choose(&found, peer_bind.parse().unwrap(), seen);
+            assert_eq!(
+                chosen.to_string(),
+                expected,
+                "{found:?} {peer_bind} {seen:?}"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The parts of a node. Each one is made from those before it, and they close in reverse order.
+//! Starts the parts of a node in dependency order, and closes them in reverse order.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -22,20 +22,20 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::{NodeCluster, notices};
 use crate::error::{Result, StartError};
-use crate::join::{Entry, Join};
+use crate::join::{Join, JoinOutcome};
 use crate::membership::{self, Membership};
-use crate::open_files::Shares;
+use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
-use crate::ports::{Own, Ports};
+use crate::ports::{NodeAddresses, Ports};
 use crate::storage;
 use crate::transport::{Links, services};
 
-/// How long another node may take to become the controller instead of this one.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// After this time the node prints what it waits for.
-const TELL_AFTER: Duration = Duration::from_secs(2);
-/// Between two checks for failures that send no notification.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Time allowed for transferring Raft leadership at shutdown.
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay before a pending registration is reported as [`Event::Waiting`].
+const REPORT_DELAY: Duration = Duration::from_secs(2);
+/// Polling interval for fatal failures that send no notification.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Progress that a running node reports to its owner.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub enum Event {
     Waiting(String),
     /// The cluster has registered this boot. This is the last event.
     Registered {
-        entry: Entry,
+        entry: JoinOutcome,
         /// The number of nodes in the local catalog.
         nodes: usize,
         /// `off`, `optional` or `required`.
@@ -59,13 +59,13 @@ type OnEvent<'a> = &'a mut dyn FnMut(Event) -> ControlFlow<()>;
 /// The task that registers this boot and then starts gossip. Without a Raft majority it is still running when the doors
 /// open. Dropping it aborts the task.
 struct Registration {
-    task: JoinSet<Result<Entry>>,
-    entry: Option<Entry>,
+    task: JoinSet<Result<JoinOutcome>>,
+    entry: Option<JoinOutcome>,
 }
 
-/// A node that is ready to answer clients.
+/// A node that is ready to serve clients.
 pub struct Node {
-    pub own: Own,
+    pub own: NodeAddresses,
     pub member: Member,
     links: Links,
     control: Control,
@@ -79,8 +79,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Returns when clients may be answered: once this start is registered or, on a node that was a member before, once it
-    /// has asked its peers.
+    /// Starts all parts, and returns once clients can be served. A new node must be registered first. A restarted member
+    /// only has to probe its peers.
     ///
     /// `on_wait` receives a description of what the registration is waiting for, whenever that changes.
     pub fn start(plan: &mut NodePlan, on_wait: fn(&str)) -> LocalBoxFuture<'_, Result<Self>> {
@@ -88,12 +88,12 @@ impl Node {
     }
 
     async fn start_parts(plan: &mut NodePlan, on_wait: fn(&str)) -> Result<Self> {
-        // Ports first: a second node that was started by mistake fails before it touches anything.
+        // Bind the ports first, so that a second node started by mistake fails before it touches the data directory.
         let ports = Ports::bind(plan).await?;
         let disk = storage::lock(&plan.data)?;
         let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
 
-        // Identity, outgoing connections, consensus.
+        // Identity, outgoing connections and Raft.
         let loaded = storage::load_control(&plan.data).await?;
         let state = loaded.observer();
         let id = state.member().map(|member| member.raft_id.node());
@@ -101,18 +101,12 @@ impl Node {
         let (gossip, inbox) = Gossip::new();
         let links = Links::new(security.clone(), state, gossip);
         let control = start_control(loaded, &links, clock).await?;
-        storage::record_start(plan, &control).await?;
+        storage::record_boot(plan, &control).await?;
 
         // The store recovers while the node joins its cluster.
         let store = storage::recover(plan, disk);
-        let join = Arc::new(Join::new(
-            &plan.cluster,
-            &own,
-            &control,
-            &links,
-            clock,
-            on_wait,
-        ));
+        let join = Join::new(&plan.cluster, &own, &control, &links, clock, on_wait);
+        let join = Arc::new(join);
         let opened = services::serve(ports.peer, &join)?;
         let membership = Membership {
             inbox,
@@ -123,12 +117,11 @@ impl Node {
         };
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(membership::watch_name(own.peer.clone()));
-        let readable = registration.unless_failed(join.progress.may_be_read());
+        let readable = registration.unless_failed(join.progress.wait_until_readable());
         let waiting = ports.http.until(plan, join.waits_for(), readable);
         let (readable, http) = waiting.await?;
         readable?;
 
-        // The broker.
         let member = control.identity().member.ok_or(StartError::NotRegistered)?;
         let cluster = Arc::new(NodeCluster {
             me: member.raft_id.node(),
@@ -141,22 +134,25 @@ impl Node {
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send(broker.rpc()));
 
-        // The door, and what runs in the background.
+        // The doors and the background tasks.
         let door = door(plan, own.http, &broker).with_node_certificates(security.report());
-        let hear = hearing(&control, &links);
+        let on_map = map_listener(&control, &links);
         let listeners = http.listen()?;
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
-            tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, hear.clone()));
+            tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map.clone()));
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
         tasks.spawn(notices::run(cluster));
-        tasks.spawn(membership::follow_roster(control.clone(), links.clone()));
-        tasks.spawn(async move { join.look_for_others().await });
+        tasks.spawn(membership::follow_member_list(
+            control.clone(),
+            links.clone(),
+        ));
+        tasks.spawn(async move { join.announce_to_fenced().await });
         Ok(Self {
             own,
             member,
-            handler: handler(plan, &door, hear),
+            handler: handler(plan, &door, on_map),
             door,
             links,
             control,
@@ -167,13 +163,10 @@ impl Node {
         })
     }
 
-    /// Serves until `stop`, then answers the open requests and closes everything.
+    /// Serves until `stop` completes, then finishes open requests and closes all parts. If `on_event` breaks, the node
+    /// shuts down without transferring partition leadership first.
     ///
-    /// If `on_event` breaks, the node shuts down without transferring leadership first.
-    ///
-    /// # Errors
-    /// When the node must not continue: another process has taken its place, it was removed from the cluster, or the
-    /// control database fails.
+    /// Fails if another process has replaced this one, the node was removed from the cluster, or `control.db` fails.
     pub fn run_until<'a>(
         self,
         stop: LocalBoxFuture<'a, ()>,
@@ -197,7 +190,7 @@ impl Node {
             }
         };
         serve_clients(self.door, self.listeners, self.handler, until).await;
-        control.hand_over(HAND_OVER_TIMEOUT).await;
+        control.hand_over(LEADER_TRANSFER_TIMEOUT).await;
         broker.close().await;
         links.close().await;
         control.close().await;
@@ -214,7 +207,7 @@ impl fmt::Debug for Node {
     }
 }
 
-/// Serves all listeners through one door, so that they share its limits and its shutdown.
+/// Serves all listeners through one `Door`, so that they share its limits and its shutdown.
 async fn serve_clients(
     door: Door,
     mut listeners: Vec<TcpListener>,
@@ -256,7 +249,7 @@ impl Registration {
     }
 
     /// Waits for the task. Cancel-safe, and may be called again after a success.
-    async fn wait(&mut self) -> Result<Entry> {
+    async fn wait(&mut self) -> Result<JoinOutcome> {
         if let Some(result) = self.task.join_next().await {
             self.entry = Some(result.map_err(StartError::during("join the cluster"))??);
         }
@@ -279,7 +272,7 @@ impl Registration {
         door: Door,
         on_event: OnEvent<'_>,
     ) -> ControlFlow<Result> {
-        let early = timeout(TELL_AFTER, self.wait()).await;
+        let early = timeout(REPORT_DELAY, self.wait()).await;
         if early.is_err()
             && let Some(waits_for) = broker.monitor().status().waits_for
         {
@@ -305,7 +298,7 @@ impl Registration {
 fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
     let memory = plan.broker.memory;
     let limits = Limits {
-        connections_max: Shares::now().clients.min(memory.connections),
+        connections_max: FileBudget::now().clients.min(memory.connections),
         memory,
         ..Limits::default()
     };
@@ -315,14 +308,14 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
     Door::behind(proxies, plan.name.clone(), address, client, listener)
 }
 
-/// gRPC in front of HTTP.
+/// Returns the request handler: gRPC, with HTTP as the fallback.
 fn handler(
     plan: &NodePlan,
     door: &Door,
-    hear: impl Fn(BrokerMap) + Send + Sync + 'static,
+    on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
 ) -> Arc<dyn Handler> {
     let options = ServerOptions {
-        on_broker_map: Some(BrokerMapListener::new(hear)),
+        on_broker_map: Some(BrokerMapListener::new(on_map)),
         hosts: plan.hosts.clone(),
         origins: plan.origins.clone(),
         cluster_dir: plan
@@ -335,19 +328,22 @@ fn handler(
     door_grpc::handler(door.clone(), door_http::handler(door.clone(), options))
 }
 
-/// Takes a map of the discovery service, which says where nodes may be.
-fn hearing(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone + use<> {
+/// Returns a callback that adds the addresses in a discovery map to the address book.
+fn map_listener(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone + use<> {
     let (catalogs, links) = (control.watch(), links.clone());
     move |map| {
         for broker in map.brokers {
             if let (Some(id), Ok(address)) = (broker.id, broker.peer.parse()) {
-                links.book().hear(NodeId(id), address, &catalogs.borrow());
+                links
+                    .book()
+                    .add_hint(NodeId(id), address, &catalogs.borrow());
             }
         }
     }
 }
 
-/// Returns when this process must end. The catalog decides that, or a member that refuses its calls; gossip does not.
+/// Waits for a failure that forces this process to stop: a Raft failure, or a rejection by the catalog or by a member.
+/// Being suspected in gossip is not fatal.
 async fn fatal_failure(control: &Control, links: &Links) -> StartError {
     let mut catalogs = control.watch();
     let failure = loop {
@@ -362,7 +358,7 @@ async fn fatal_failure(control: &Control, links: &Links) -> StartError {
         }
         tokio::select! {
             _ = catalogs.changed() => {}
-            () = sleep(CHECK_EVERY) => {}
+            () = sleep(CHECK_INTERVAL) => {}
         }
     };
     tracing::error!(%failure, "this node must stop");
@@ -399,7 +395,7 @@ mod tests {
                 discovery: None,
                 bootstrap: false,
                 bind: any_port,
-                takes_any_port: false,
+                may_change_port: false,
                 advertise: None,
                 rack: None,
                 directory: None,
@@ -419,13 +415,16 @@ mod tests {
             },
         };
         let mut node = Node::start(&mut plan, |_| {}).await.unwrap();
-        assert_eq!(node.registration.wait().await.unwrap(), Entry::Founded);
+        assert_eq!(
+            node.registration.wait().await.unwrap(),
+            JoinOutcome::Founded
+        );
         let (links, catalogs) = (node.links.clone(), node.control.watch());
         node.run_until(Box::pin(async {}), &mut |_| ControlFlow::Continue(()))
             .await
             .unwrap();
         eventually("the links are unused", deadline, || links.is_last());
-        // Control holds the sender.
+        // `Control` owns the sender of this channel.
         eventually("control is gone", deadline, || {
             catalogs.has_changed().is_err()
         });

@@ -16,32 +16,27 @@ use crate::error::{Result, StartError};
 use crate::storage::Engine;
 use crate::{ListenAddress, PeerAddress, discovery};
 
-/// Everything that is decided before anything is opened.
+/// The complete configuration of a node.
 #[derive(Debug)]
 pub struct NodePlan {
-    /// Where all its files are.
+    /// The data directory.
     pub data: PathBuf,
-    /// Where the HTTP door is.
+    /// The listen address for clients.
     pub http: ListenAddress,
-    /// Where clients are told that it is, unless that follows from where it listens.
+    /// The client address to advertise. By default it is derived from `http`.
     pub advertised_http: Option<PeerAddress>,
-    /// Names by which clients may call it.
+    /// The host names that clients may use in requests.
     pub hosts: Vec<HostName>,
-    /// Other sites whose pages may use it.
+    /// The web origins that may make cross-origin requests.
     pub origins: Vec<Origin>,
-    /// Proxies whose `X-Forwarded-For` it believes.
+    /// The proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<TrustedProxy>,
-    /// Its certificates, and who may come in.
     pub access: AccessPlan,
-    /// What keeps the records.
     pub engine: Engine,
-    /// Its name.
     pub name: String,
-    /// What encrypts records at rest; none when they lie in clear.
+    /// The keys for encryption at rest, if it is enabled.
     pub sealer: Option<Arc<Sealer>>,
-    /// Who it is among other nodes, and how it finds them.
     pub cluster: ClusterPlan,
-    /// How the broker behaves.
     pub broker: BrokerOptions,
 }
 
@@ -56,28 +51,27 @@ pub struct AccessPlan {
     pub first_user: Option<(String, Secret)>,
 }
 
-/// Who a node is to be among others, and how it finds them.
+/// The node's identity in the cluster, and the ways in which it finds its peers.
 #[derive(Debug)]
 pub struct ClusterPlan {
-    /// The id that it was told to have.
+    /// The configured node id.
     pub wanted: Option<NodeId>,
-    /// Where it may be given one.
+    /// The range from which the cluster may assign an id.
     pub site: Site,
-    /// Others, as written.
+    /// The configured peers, not yet resolved.
     pub peers: Vec<PeerAddress>,
-    /// The URL of a service that knows others.
     pub discovery: Option<discovery::Service>,
-    /// Whether it founds a cluster without waiting for silent peers.
+    /// Found a cluster without waiting for silent peers.
     pub bootstrap: bool,
-    /// Where it listens for others.
+    /// The listen address for peers.
     pub bind: ListenAddress,
-    /// Whether another port will do when that one is taken: nobody chose it.
-    pub takes_any_port: bool,
-    /// The host under which it is reached, unless that is where it listens.
+    /// True if `bind` is only the default, so that a free port may replace it when it is in use.
+    pub may_change_port: bool,
+    /// The host to advertise. By default it is the host in `bind`.
     pub advertise: Option<String>,
-    /// What breaks together with it.
+    /// The node's failure domain.
     pub rack: Option<String>,
-    /// Where its certificate and the cluster key are.
+    /// The directory with the node's certificate and the cluster key.
     pub directory: Option<PathBuf>,
 }
 

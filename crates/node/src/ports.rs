@@ -1,4 +1,4 @@
-//! Where a node listens, and where it says that it is.
+//! Binds a node's ports, and derives the addresses that it advertises.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -14,54 +14,47 @@ use crate::error::{Result, StartError};
 use crate::listen::{BoundPort, is_not_local};
 use crate::plan::{ClusterPlan, NodePlan};
 
-/// A node that finds its cluster within this time does not listen for clients before its broker is open.
-const QUIET: Duration = Duration::from_secs(3);
+/// Time for which a starting node refuses client connections. After that, it responds with what it is waiting for.
+const LISTEN_DELAY: Duration = Duration::from_secs(3);
 
-/// Open sockets, and the addresses to tell others.
 #[derive(Debug)]
 pub(crate) struct Ports {
-    /// For clients.
     pub http: HttpPort,
-    /// For calls of other nodes.
     pub peer: TcpListener,
-    /// For gossip.
     pub gossip: UdpSocket,
-    pub own: Own,
+    pub own: NodeAddresses,
 }
 
-/// The port for clients.
+/// The client port.
 #[derive(Debug)]
 pub(crate) enum HttpPort {
-    /// The system refuses connections, so that clients try another node instead of waiting.
+    /// Not listening yet. The kernel refuses connections, so clients try another node instead of waiting.
     Bound(BoundPort),
     Listening(Vec<TcpListener>),
 }
 
-/// Where others find this node.
+/// The bound and advertised addresses of this node.
 #[derive(Debug, Clone)]
-pub struct Own {
-    /// Where the HTTP door listens.
+pub struct NodeAddresses {
+    /// The bound address of the client port.
     pub http: SocketAddr,
-    /// For other nodes.
+    /// The advertised address of the peer port.
     pub peer: PeerAddress,
-    /// Where it listens for other nodes.
-    pub listens: SocketAddr,
-    /// As the catalog has it.
+    /// The bound address of the peer port.
+    pub peer_bind: SocketAddr,
+    /// Both advertised addresses, as they are registered in the catalog.
     pub addresses: Addresses,
 }
 
 impl Ports {
-    /// Opens them all.
-    ///
-    /// # Errors
-    /// When an address is in use or is none of this machine's, or a name cannot be resolved.
+    /// Binds all ports. Fails if an address is in use, is not local, or cannot be resolved.
     pub(crate) async fn bind(plan: &NodePlan) -> Result<Self> {
         let http = BoundPort::bind("http", &plan.http).await?;
         let (peer, gossip) = bind_peer(&plan.cluster).await?;
-        let listens = peer
+        let peer_bind = peer
             .local_addr()
             .map_err(StartError::during("read the address of the peer port"))?;
-        let own = Own::of(plan, http.local, listens)?;
+        let own = NodeAddresses::of(plan, http.local, peer_bind)?;
         Ok(Self {
             http: HttpPort::Bound(http),
             peer,
@@ -72,7 +65,7 @@ impl Ports {
 }
 
 impl HttpPort {
-    /// Waits for `ready`. When that takes long, clients are told what the node waits for.
+    /// Waits for `ready`. If that takes long, starts listening and responds to clients with `waits_for`.
     pub(crate) async fn until<T>(
         self,
         plan: &NodePlan,
@@ -80,7 +73,7 @@ impl HttpPort {
         ready: impl Future<Output = T>,
     ) -> Result<(T, Self)> {
         let mut ready = std::pin::pin!(ready);
-        if let Ok(done) = timeout(QUIET, &mut ready).await {
+        if let Ok(done) = timeout(LISTEN_DELAY, &mut ready).await {
             return Ok((done, self));
         }
         let listeners = self.listen()?;
@@ -95,7 +88,7 @@ impl HttpPort {
         Ok((done, Self::Listening(listeners)))
     }
 
-    /// Listens, if it does not yet. Fails when another process has bound the same address and listened first.
+    /// Starts listening unless it already does. Fails if another process bound the same address and listened first.
     pub(crate) fn listen(self) -> Result<Vec<TcpListener>> {
         match self {
             Self::Bound(port) => port.listen(),
@@ -107,7 +100,7 @@ impl HttpPort {
 async fn bind_peer(plan: &ClusterPlan) -> Result<(TcpListener, UdpSocket)> {
     let mut addresses = plan.bind.resolve("peer-address").await?;
     let bound = match bind_peer_port(&addresses).await {
-        Err(error) if plan.takes_any_port && error.kind() == ErrorKind::AddrInUse => {
+        Err(error) if plan.may_change_port && error.kind() == ErrorKind::AddrInUse => {
             addresses.iter_mut().for_each(|address| address.set_port(0));
             bind_peer_port(&addresses).await
         }
@@ -116,7 +109,8 @@ async fn bind_peer(plan: &ClusterPlan) -> Result<(TcpListener, UdpSocket)> {
     bound.map_err(|error| plan.bind.bind_error("peer-address", error))
 }
 
-/// Binds the first local address: gossip identifies a node by one. Other nodes prefer IPv4 for a name, so this does too.
+/// Binds TCP and UDP on the first local address, because gossip identifies a node by a single address. Prefers IPv4, as
+/// peers do when they resolve a name.
 pub async fn bind_peer_port(addresses: &[SocketAddr]) -> io::Result<(TcpListener, UdpSocket)> {
     let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
     for address in addresses.iter().filter(|it| it.is_ipv4() == has_ipv4) {
@@ -128,33 +122,33 @@ pub async fn bind_peer_port(addresses: &[SocketAddr]) -> io::Result<(TcpListener
     Err(ErrorKind::AddrNotAvailable.into())
 }
 
-impl Own {
-    fn of(plan: &NodePlan, http: SocketAddr, listens: SocketAddr) -> Result<Self> {
+impl NodeAddresses {
+    fn of(plan: &NodePlan, http: SocketAddr, peer_bind: SocketAddr) -> Result<Self> {
         let advertise = plan.cluster.advertise.as_deref();
         let host = advertise.or_else(|| plan.cluster.bind.name());
-        let host = host.map_or_else(|| listens.ip().to_string(), str::to_owned);
-        let own = PeerAddress::new(&host, listens.port());
+        let host = host.map_or_else(|| peer_bind.ip().to_string(), str::to_owned);
+        let own = PeerAddress::new(&host, peer_bind.port());
         let own = own.ok_or_else(|| StartError::InvalidAdvertisedHost(host.clone()))?;
         let addresses = Addresses {
             peer: own.to_string(),
             http: match &plan.advertised_http {
                 Some(advertised) => advertised.to_string(),
                 None if http.ip().is_unspecified() => http_for_others(http, None, &host),
-                // The name of the peer port may stand for another interface.
+                // Do not use the peer port's host name: it may belong to another interface.
                 None => http_for_others(http, plan.http.name(), advertise.unwrap_or_default()),
             },
         };
         Ok(Self {
             http,
             peer: own,
-            listens,
+            peer_bind,
             addresses,
         })
     }
 }
 
-/// Returns the address for clients. `name` is the host name in `--http`, and `advertised` the node's host, or empty.
-/// A port that is bound to one address is announced under the node's host only if that is a name.
+/// Returns the client address to advertise. `name` is the host name in `--http`, and `advertised` is the node's
+/// advertised host or empty. A port bound to a single IP address uses `advertised` only if that is a name.
 fn http_for_others(http: SocketAddr, name: Option<&str>, advertised: &str) -> String {
     let is_named = advertised.parse::<IpAddr>().is_err() && !http.ip().is_loopback();
     match (PeerAddress::new(advertised, http.port()), name) {
@@ -169,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_are_told_where_the_door_is() {
+    fn the_advertised_client_address_is_reachable() {
         let cases = [
             ("127.0.0.1:7070", "127.0.0.1", "127.0.0.1:7070"),
             ("127.0.0.1:7070", "10.0.0.3", "127.0.0.1:7070"),
@@ -180,12 +174,12 @@ mod tests {
             ("[::]:7070", "2001:db8::1", "[2001:db8::1]:7070"),
         ];
         for (http, host, expected) in cases {
-            let told = http_for_others(http.parse().unwrap(), None, host);
-            assert_eq!(told, expected, "{http} {host}");
+            let advertised = http_for_others(http.parse().unwrap(), None, host);
+            assert_eq!(advertised, expected, "{http} {host}");
         }
         for (host, expected) in [("", "own:1"), ("10.0.0.3", "own:1"), ("public", "public:1")] {
-            let told = http_for_others("10.0.0.3:1".parse().unwrap(), Some("own"), host);
-            assert_eq!(told, expected, "{host}");
+            let advertised = http_for_others("10.0.0.3:1".parse().unwrap(), Some("own"), host);
+            assert_eq!(advertised, expected, "{host}");
         }
     }
 }

@@ -17,10 +17,9 @@ use system::{OsEntropy, SystemClock};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::error::{Result, StartError};
-use crate::open_files::Shares;
+use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
 
-/// The storage engines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
     /// A shared journal and segment files (fast).
@@ -30,7 +29,7 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// The word for it.
+    /// Returns the name used in `--store` and in the marker file.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Log => "log",
@@ -39,15 +38,15 @@ impl Engine {
     }
 }
 
-/// The data directory, made when there is none, readable for its owner only.
+/// Opens the data directory, creating it with owner-only permissions if it is missing.
 pub fn directory(data: &Path) -> Result<Arc<RealDisk>> {
     RealDisk::open(data)
         .map(Arc::new)
         .map_err(StartError::DataDirectory)
 }
 
-/// The same, for this process alone. The store takes a lock of its own, but only when its
-/// recovery begins, and what agrees with other nodes must not wait for that.
+/// Opens and locks the data directory. The store has its own lock, but takes it only when recovery begins, and Raft
+/// starts before that.
 pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
     let disk = directory(data)?;
     match disk.lock(NODE_LOCK) {
@@ -61,7 +60,7 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
     }
 }
 
-/// Reads `control.db`: the identity of this node, and the catalog as it last knew it.
+/// Reads this node's identity and its last known catalog from `control.db`.
 pub(crate) async fn load_control(data: &Path) -> Result<Loaded> {
     let path = control::SqliteStore::path_in(data);
     let store = spawn_blocking(move || control::SqliteStore::open(&path)).await;
@@ -76,8 +75,8 @@ pub(crate) async fn load_control(data: &Path) -> Result<Loaded> {
     loaded.map_err(StartError::control)
 }
 
-/// Writes this start down, in `control.db` and then in `hark.db`, before anybody is asked to register it.
-pub(crate) async fn record_start(plan: &NodePlan, control: &Control) -> Result {
+/// Records this boot in `control.db` and then in `hark.db`. Must precede the registration request.
+pub(crate) async fn record_boot(plan: &NodePlan, control: &Control) -> Result {
     let claim = control.begin().await;
     let claim = claim.map_err(StartError::control)?;
     let data = plan.data.clone();
@@ -87,14 +86,13 @@ pub(crate) async fn record_start(plan: &NodePlan, control: &Control) -> Result {
         .map_err(StartError::BrokerDatabase)
 }
 
-/// Opens the store in a thread of its own: recovery reads for as long as it must.
+/// Opens the store on a blocking thread, because recovery may take long.
 pub(crate) fn recover(plan: &NodePlan, disk: Arc<RealDisk>) -> JoinHandle<Result<Arc<dyn Store>>> {
     let (data, engine) = (plan.data.clone(), plan.engine);
     let sealer = plan.sealer.clone();
     spawn_blocking(move || open(engine, &data, disk, sealer))
 }
 
-/// The broker on its store, in its cluster.
 pub(crate) async fn open_broker(
     plan: &NodePlan,
     store: Arc<dyn Store>,
@@ -108,7 +106,7 @@ pub(crate) async fn open_broker(
         .map_err(StartError::Broker)
 }
 
-/// A broker on its storage that belongs to no cluster, without doors: for measurements.
+/// Opens a broker without a cluster or doors, for benchmarks.
 pub fn standalone_broker(plan: &NodePlan) -> BoxFuture<'_, Result<Broker>> {
     Box::pin(async move {
         let clock = SystemClock::new();
@@ -121,7 +119,7 @@ pub fn standalone_broker(plan: &NodePlan) -> BoxFuture<'_, Result<Broker>> {
     })
 }
 
-/// Opens the store of a node that does not run, whichever engine it has.
+/// Opens the store of a stopped node, with the engine that its marker file names.
 pub fn open_stopped(
     data: &Path,
     disk: Arc<RealDisk>,
@@ -134,7 +132,6 @@ pub fn open_stopped(
     open(engine, data, disk, sealer)
 }
 
-/// Opens the store in a data directory.
 fn open(
     engine: Engine,
     data: &Path,
@@ -145,7 +142,7 @@ fn open(
     let store: Arc<dyn Store> = match engine {
         Engine::Log => {
             let options = LogOptions {
-                open_files_max: Shares::now().segments,
+                open_files_max: FileBudget::now().segments,
                 unflushed_bytes_max: Plan::now().unflushed,
                 ..LogOptions::default()
             };
@@ -157,7 +154,7 @@ fn open(
             Arc::new(store?)
         }
     };
-    // Written only now: a refused start leaves a directory as it was.
+    // Write the marker last, so that a failed start leaves the directory unchanged.
     write_marker(engine, data)?;
     Ok(store)
 }
@@ -165,7 +162,7 @@ fn open(
 /// Fails if the data directory was written by another storage engine.
 pub fn check_marker(engine: Engine, data: &Path) -> Result {
     match read_marker(data)?.as_deref().map(str::trim) {
-        // Each engine refuses the files of the other one, too.
+        // A missing marker is safe: each engine also rejects the files of the other.
         None => Ok(()),
         Some(found) if found == engine.name() => Ok(()),
         Some(found @ ("log" | "sqlite")) => Err(StartError::OtherEngine {
@@ -176,7 +173,7 @@ pub fn check_marker(engine: Engine, data: &Path) -> Result {
     }
 }
 
-/// What the marker says, if there is one. Releases before 0.2.0 left it empty on a full disk.
+/// Reads the engine marker. An empty file counts as missing: releases before 0.2.0 left one on a full disk.
 fn read_marker(data: &Path) -> Result<Option<String>> {
     let path = data.join(ENGINE_MARKER);
     let found = files::durable::read_unless_empty(&path)
@@ -184,7 +181,8 @@ fn read_marker(data: &Path) -> Result<Option<String>> {
     Ok(found.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// On a full disk a later start writes it: readers must not wait for that.
+/// Writes the engine marker if it is missing. On a full disk, leaves that to a later start so that readers can be
+/// served.
 fn write_marker(engine: Engine, data: &Path) -> Result {
     if read_marker(data)?.is_some() {
         return Ok(());
@@ -207,7 +205,7 @@ mod tests {
 
     #[test]
     fn a_marker_that_a_full_disk_left_empty_is_written_again() {
-        // What stands there, whether a start with the other engine is refused.
+        // The marker's content, and whether opening the log engine is refused.
         for (text, is_refused) in [
             ("", false),
             ("\0\0\0\0", false),

@@ -1,4 +1,4 @@
-//! Calls to other nodes by their id, for consensus, gossip and the broker. [`services`] answers their calls.
+//! Outgoing calls to other nodes by id, for Raft, gossip and the broker. [`services`] handles incoming calls.
 
 mod address_book;
 pub(crate) mod services;
@@ -25,11 +25,11 @@ use tokio::time::Instant;
 
 use self::address_book::AddressBook;
 
-/// Longest wait for an exchange of all that two nodes know of the members.
+/// Timeout for a full exchange of gossip state with one peer.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A node that comes back is noticed within this time: consensus may be waiting for it.
+/// Maximum reconnect delay. It is short because Raft may need a returning node for its majority.
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
-/// How long calls of other nodes may take to end.
+/// Time allowed at shutdown for calls in progress to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The connections to other nodes. Clones share them.
@@ -43,32 +43,32 @@ struct Inner {
     book: AddressBook,
     gossip: Gossip,
     routes: Routes,
-    /// Why a member no longer accepts this process as its node.
+    /// Set once a member has permanently rejected this process.
     final_rejection: OnceLock<Rejection>,
-    /// Logs that the cluster was recovered without this node.
+    /// Ensures that a recovery without this node is logged only once.
     missed_recovery: Once,
-    /// Why there is no connection to a node. A call during the backoff only sees a timeout.
-    obstacles: Mutex<BTreeMap<NodeId, CallError>>,
+    /// The last connection error for each node. A call during the reconnect backoff would otherwise see only a timeout.
+    last_errors: Mutex<BTreeMap<NodeId, CallError>>,
 }
 
-/// Admits the nodes that the catalog admits.
+/// Accepts connections from the nodes that the catalog admits.
 #[derive(Debug)]
-struct Gate(Observer);
+struct CatalogAdmission(Observer);
 
 impl Links {
-    /// Ready to call. Others can call after [`services::serve`].
+    /// Enables outgoing calls. Incoming calls need [`services::serve`].
     pub(crate) fn new(security: Security, state: Observer, gossip: Gossip) -> Self {
         let mut options = PeerOptions::new(security, OsEntropy.u64());
         options.timings.backoff_max = BACKOFF_MAX;
         Self(Arc::new(Inner {
-            peers: Peers::new(options, Arc::new(Gate(state.clone()))),
+            peers: Peers::new(options, Arc::new(CatalogAdmission(state.clone()))),
             state,
             book: AddressBook::default(),
             gossip,
             routes: Routes::default(),
             final_rejection: OnceLock::new(),
             missed_recovery: Once::new(),
-            obstacles: Mutex::default(),
+            last_errors: Mutex::default(),
         }))
     }
 
@@ -88,7 +88,7 @@ impl Links {
         &self.0.routes
     }
 
-    /// Calls a node, through another one if it cannot be reached directly.
+    /// Calls a node, through a relay if it cannot be reached directly.
     pub(crate) async fn call(
         &self,
         to: NodeId,
@@ -99,17 +99,17 @@ impl Links {
         self.0.routes.call(self, to, service, body, deadline).await
     }
 
-    /// How long a message to a node and back takes at least, as measured lately.
+    /// Returns the recently measured minimum round-trip time to a node.
     pub(crate) fn round_trip(&self, to: NodeId) -> Option<Duration> {
         match self.0.routes.relay_for(to) {
-            // How far it is from there is not known here. It is about as far again.
+            // The second hop is not measured here, so assume that it equals the first.
             Some(relay) => Some(self.direct_round_trip(relay)? * 2),
             None => self.direct_round_trip(to),
         }
     }
 
-    /// Why this process can no longer be its node, if a member has said so. A node that was removed or replaced
-    /// gets no catalog updates, and learns it only this way.
+    /// Returns a member's permanent rejection of this process. A removed or replaced node gets no catalog updates, so
+    /// this is the only way for it to find out.
     pub(crate) fn final_rejection(&self) -> Option<&Rejection> {
         self.0.final_rejection.get()
     }
@@ -136,7 +136,7 @@ impl Links {
         measured.or_else(|| self.0.gossip.view().get(to)?.row.round_trip)
     }
 
-    /// Calls a node, wherever it may be, but not through another one.
+    /// Calls a node without a relay, trying each of its known addresses.
     async fn call_directly(
         &self,
         to: NodeId,
@@ -147,50 +147,54 @@ impl Links {
     ) -> Result<Bytes, CallError> {
         let until = Instant::now() + deadline;
         let addresses = self.addresses(to);
-        let mut answer = Err(nowhere(to));
+        let mut response = Err(unknown_address(to));
         let mut untried = addresses.len();
         for address in addresses {
             let target = Target::node(to, address);
-            // A dead address must not use up the time for the next one.
+            // Split the remaining time, so that a dead address does not starve the next one.
             let left = until.saturating_duration_since(Instant::now());
             let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
             untried -= 1;
-            answer = self
+            response = self
                 .0
                 .peers
                 .call_on(&target, on, body.clone(), share, dispatch)
                 .await;
-            match &answer {
+            match &response {
                 Err(error) if error.delivery() == Delivery::NotSent => {}
                 _ => break,
             }
         }
-        self.report(to, &answer);
-        self.note_rejection(&answer);
-        self.explained(to, answer)
+        self.report(to, &response);
+        self.note_rejection(&response);
+        self.with_last_error(to, response)
     }
 
-    /// The same answer, or why there is no connection, if that is known from before.
-    fn explained(&self, to: NodeId, answer: Result<Bytes, CallError>) -> Result<Bytes, CallError> {
-        let mut obstacles = self.0.obstacles.lock();
-        match &answer {
+    /// Remembers connection errors, and replaces the timeout of an unsent call with the last such error.
+    fn with_last_error(
+        &self,
+        to: NodeId,
+        response: Result<Bytes, CallError>,
+    ) -> Result<Bytes, CallError> {
+        let mut last_errors = self.0.last_errors.lock();
+        match &response {
             Err(CallError::TimedOut {
                 delivery: Delivery::NotSent,
             }) => {
-                if let Some(obstacle) = obstacles.get(&to) {
-                    return Err(obstacle.clone());
+                if let Some(last_error) = last_errors.get(&to) {
+                    return Err(last_error.clone());
                 }
             }
             Err(error @ (CallError::Refused(_) | CallError::Unreachable { .. })) => {
-                obstacles.insert(to, error.clone());
+                last_errors.insert(to, error.clone());
             }
-            _ => drop(obstacles.remove(&to)),
+            _ => drop(last_errors.remove(&to)),
         }
-        answer
+        response
     }
 
-    fn note_rejection(&self, answer: &Result<Bytes, CallError>) {
-        let Err(CallError::Refused(rejection)) = answer else {
+    fn note_rejection(&self, response: &Result<Bytes, CallError>) {
+        let Err(CallError::Refused(rejection)) = response else {
             return;
         };
         if is_final(rejection) {
@@ -200,19 +204,19 @@ impl Links {
                 ..*rejection
             });
         }
-        // It goes on: the recovery may have been a mistake, and the others may still agree.
+        // Keep running: the recovery may have been a mistake, and the remaining nodes may still have a majority.
         if rejection.code == RejectionCode::Recovered && rejection.by == Side::Us {
             let log = || tracing::error!(reason = %rejection.reason, "a node was recovered without this one");
             self.0.missed_recovery.call_once(log);
         }
     }
 
-    /// Gossip hears of connections that fail, so that it looks for another way.
-    fn report(&self, to: NodeId, answer: &Result<Bytes, CallError>) {
-        let works = match answer {
+    /// Reports the state of the link to gossip, which looks for another route if the link has failed.
+    fn report(&self, to: NodeId, response: &Result<Bytes, CallError>) {
+        let works = match response {
             Ok(_) => true,
             Err(CallError::Unreachable { .. } | CallError::Lost { .. }) => false,
-            // A node that is busy, slow or unwilling is there.
+            // A timeout or a rejection does not show that the link is broken.
             Err(_) => return,
         };
         self.0.gossip.report_link(to, works);
@@ -231,7 +235,7 @@ impl Direct for Links {
         Box::pin(self.call_directly(to, on, body, deadline, dispatch))
     }
 
-    /// Those that are believed to be alive, the nearest first.
+    /// Returns the relay candidates for `to`: the other live nodes, unfenced and nearest first.
     fn others(&self, to: NodeId) -> Vec<NodeId> {
         let me = self.0.state.member().map(|me| me.raft_id.node());
         let (view, catalog) = (self.0.gossip.view(), self.0.state.view());
@@ -275,7 +279,7 @@ impl Exchange for Links {
     }
 }
 
-impl Admission for Gate {
+impl Admission for CatalogAdmission {
     fn claim(&self) -> Claim {
         self.0.claim()
     }
@@ -285,14 +289,14 @@ impl Admission for Gate {
     }
 }
 
-/// Whether the other side says that this process can never be its node again. One member's word is enough: what a
-/// catalog refuses for these reasons, every later one refuses too.
+/// Returns true if the peer has permanently rejected this process. One member's rejection is enough, because every
+/// later catalog revision rejects the process too.
 pub(crate) fn is_final(rejection: &Rejection) -> bool {
     use RejectionCode::{OldCopy, OtherDisk, Removed};
     matches!(rejection.code, OldCopy | Removed | OtherDisk) && rejection.by == Side::Them
 }
 
-fn nowhere(to: NodeId) -> CallError {
+fn unknown_address(to: NodeId) -> CallError {
     CallError::Unreachable {
         address: format!("node {to}"),
         reason: "its address is not known".to_owned(),

@@ -1,4 +1,4 @@
-//! `host:port`, as people write it.
+//! The `host:port` of a node's peer port, as written in settings, peers files and broker maps.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -6,12 +6,11 @@ use std::str::FromStr;
 
 use serde::Deserialize;
 
-/// Longest name of a host (RFC 1035, section 2.3.4).
+/// Maximum length of a host name (RFC 1035, section 2.3.4).
 const HOST_BYTES_MAX: usize = 253;
-/// The port of peers, where an address names none.
 pub const PEER_PORT_DEFAULT: u16 = 7946;
 
-/// Where a node may be reached by other nodes.
+/// The address at which other nodes reach a node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub struct PeerAddress {
@@ -20,7 +19,7 @@ pub struct PeerAddress {
 }
 
 impl PeerAddress {
-    /// From its parts; none when the host is neither a name nor an IP address.
+    /// Returns `None` if `host` is neither a host name nor an IP address.
     pub fn new(host: &str, port: u16) -> Option<Self> {
         is_host(host).then(|| Self {
             host: host.to_owned(),
@@ -28,23 +27,21 @@ impl PeerAddress {
         })
     }
 
-    /// Its host, without brackets.
+    /// Returns the host, without brackets around an IPv6 address.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// Its port.
     pub const fn port(&self) -> u16 {
         self.port
     }
 
-    /// Whether it leads back to the machine that uses it.
     pub fn is_loopback(&self) -> bool {
         let literal = self.literal();
         literal.is_some_and(|it| it.ip().is_loopback()) || self.host == "localhost"
     }
 
-    /// The address itself, unless the host is a name, which must be looked up.
+    /// Returns the socket address, or `None` if the host is a name.
     pub fn literal(&self) -> Option<SocketAddr> {
         let ip: IpAddr = self.host.parse().ok()?;
         Some(SocketAddr::new(ip, self.port))
@@ -70,7 +67,7 @@ impl fmt::Display for PeerAddress {
     }
 }
 
-/// `host:port` or `host` alone, for port 7946; IPv6 with a port stands in brackets.
+/// Parses `host:port`, or `host` with the default port. An IPv6 address with a port needs brackets.
 impl FromStr for PeerAddress {
     type Err = String;
 

@@ -32,11 +32,11 @@ pub struct FleetArgs {
     #[arg(help_heading = HEADING, global = true, long, short = 'o', env = "HARK_FLEET_SSH_OPTION",
           value_name = "NAME=VALUE")]
     pub(crate) ssh_option: Vec<String>,
-    /// Machines that are worked on at once.
+    /// Number of machines to work on in parallel.
     #[arg(help_heading = HEADING, global = true, long, env = "HARK_FLEET_PARALLEL", value_name = "N",
           default_value_t = 32, value_parser = value_parser!(u16).range(1..=256))]
     pub(crate) parallel: u16,
-    /// How long a node has to become ready and catch up.
+    /// Time allowed for a node to become ready and catch up.
     #[arg(help_heading = HEADING, global = true, long, short, env = "HARK_FLEET_TIMEOUT",
           value_name = "DURATION", default_value = "2m")]
     pub(crate) timeout: Span,
@@ -54,7 +54,7 @@ pub(crate) enum FleetCommand {
     Stop,
     /// Stop and start the nodes.
     Restart {
-        /// One after the other, each when all copies are in sync, so that clients go on.
+        /// Restart one node at a time, each when all copies are in sync, so that clients keep working.
         #[arg(long, env = "HARK_FLEET_ROLLING", value_parser = BoolishValueParser::new())]
         rolling: bool,
     },
@@ -64,7 +64,7 @@ pub(crate) enum FleetCommand {
         #[arg(value_name = "FILE")]
         program: PathBuf,
     },
-    /// Show or save what the nodes have logged.
+    /// Show or save the logs of the nodes.
     Logs(LogsArgs),
     /// Stop the nodes, and delete all their messages, topics and users.
     Clean {
@@ -77,7 +77,7 @@ pub(crate) enum FleetCommand {
         /// Give each command this file as its standard input.
         #[arg(long, env = "HARK_FLEET_INPUT", value_name = "FILE")]
         input: Option<PathBuf>,
-        /// A text for the shell, in quotes if it has several words.
+        /// A shell command, in quotes if it has several words.
         #[arg(required_unless_present = "words", conflicts_with = "words")]
         command: Option<String>,
         /// Or a program and its arguments.
@@ -91,7 +91,7 @@ pub(crate) struct LogsArgs {
     /// The last N lines of each [default: 20; with --to, all].
     #[arg(long, short = 'n', env = "HARK_FLEET_LINES", value_name = "N")]
     pub lines: Option<u32>,
-    /// Go on with new lines until Ctrl-C.
+    /// Keep printing new lines until Ctrl-C.
     #[arg(long, env = "HARK_FLEET_FOLLOW", value_parser = BoolishValueParser::new())]
     pub follow: bool,
     /// Save them as NAME.log in this directory.

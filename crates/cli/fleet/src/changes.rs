@@ -1,4 +1,4 @@
-//! The commands that change a fleet, as orders of steps.
+//! The commands that change a fleet: `start`, `restart`, `upgrade` and `clean`.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Read as _, stderr, stdin};
@@ -11,14 +11,14 @@ use terminal::prompt::prompt;
 use terminal::text::counted;
 use terminal::units::Span;
 
-use crate::answer::{Answer, judge};
 use crate::file::{Host, names};
 use crate::session::Session;
 use crate::step::{DPKG_LOCKED, Step, Upload};
+use crate::step_result::{StepResult, check_results};
 
-/// The time that all nodes have to become ready before one is stopped.
+/// Timeout of the check that all nodes are ready, which precedes each rolling restart.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time that a running node's machine waits for dpkg's lock before all nodes are checked again.
+/// Time that a host waits for dpkg's lock during a rolling upgrade. After that, all nodes are checked again.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) fn start(session: &mut Session<'_>) -> Outcome {
@@ -29,22 +29,22 @@ pub(crate) fn restart(session: &mut Session<'_>) -> Outcome {
     bring_up(session, &Step::Restart)
 }
 
-/// No node is ready without others, so all start before any is waited for.
+/// Starts all nodes before waiting for any, because a node is not ready without a majority.
 fn bring_up(session: &mut Session<'_>, step: &Step) -> Outcome {
-    let hosts = session.chosen.clone();
-    let answers = session.visit(&hosts, step, |answer| !answer.is_ok())?;
-    let started = answers.iter().filter(|answer| answer.is_ok());
+    let hosts = session.selected.clone();
+    let results = session.run_step(&hosts, step, |result| !result.is_ok())?;
+    let started = results.iter().filter(|result| result.is_ok());
     let started = match session.is_dry {
         true => hosts,
-        false => Vec::from_iter(started.map(|answer| answer.host)),
+        false => Vec::from_iter(started.map(|result| result.host)),
     };
-    let waited = session.tell(&started, &Step::Wait(session.timeout));
-    judge(&answers).and(waited)
+    let waited = session.run_and_print(&started, &Step::Wait(session.timeout));
+    check_results(&results).and(waited)
 }
 
-/// Takes one host after the other through a step that restarts its node. The first failure ends it.
+/// Runs a step that restarts a node on one host at a time. Stops at the first failure.
 pub(crate) fn roll(session: &mut Session<'_>, step: &Step) -> Outcome {
-    let hosts = session.chosen.clone();
+    let hosts = session.selected.clone();
     for (at, host) in hosts.iter().enumerate() {
         let untouched = |from: usize| match hosts.get(from..).unwrap_or_default() {
             [] => String::new(),
@@ -53,23 +53,23 @@ pub(crate) fn roll(session: &mut Session<'_>, step: &Step) -> Outcome {
         let stopped_at = |from, it: Failure| Failure::new(it.exit, it.message + &untouched(from));
         let begun = Instant::now();
         let mut is_first_attempt = true;
-        let answers = loop {
+        let results = loop {
             if at == 0 || !session.is_dry {
                 require_all_ready(session).map_err(|failure| stopped_at(at, failure))?;
             }
             let has_time = begun.elapsed() < session.timeout.0;
-            let is_retried = |answer: &Answer<'_>| answer.code == DPKG_LOCKED && has_time;
-            let answers = session.visit(&[host], step, |it| !it.is_ok() && !is_retried(it))?;
-            if !answers.iter().any(is_retried) {
-                break answers;
+            let is_retried = |result: &StepResult<'_>| result.code == DPKG_LOCKED && has_time;
+            let results = session.run_step(&[host], step, |it| !it.is_ok() && !is_retried(it))?;
+            if !results.iter().any(is_retried) {
+                break results;
             }
             if std::mem::take(&mut is_first_attempt) {
                 let (label, timeout) = (session.label(host), session.timeout);
                 note(&format!("{label}dpkg is locked; waiting up to {timeout}"));
             }
         };
-        let done =
-            judge(&answers).and_then(|()| session.tell(&[host], &Step::Wait(session.timeout)));
+        let done = check_results(&results)
+            .and_then(|()| session.run_and_print(&[host], &Step::Wait(session.timeout)));
         done.map_err(|failure| stopped_at(at + 1, failure))?;
     }
     Ok(())
@@ -84,9 +84,9 @@ fn require_all_ready(session: &mut Session<'_>) -> Outcome {
     })
 }
 
-/// All machines have and can run the program before any is changed.
+/// Uploads and tests the program on all hosts before installing it on any.
 pub(crate) fn upgrade(session: &mut Session<'_>, program: &Path) -> Outcome {
-    let hosts = session.chosen.clone();
+    let hosts = session.selected.clone();
     let timeout = session.timeout;
     let install = |lock_wait: Duration| Step::Install {
         lock_wait: Span(lock_wait.min(timeout.0)),
@@ -97,13 +97,13 @@ pub(crate) fn upgrade(session: &mut Session<'_>, program: &Path) -> Outcome {
             it.exit,
             format!("the upload {it}; nothing was changed"),
         )),
-        Ok(answers) if !session.is_dry && answers.iter().all(|it| it.summary() == "stopped") => {
-            session.tell(&hosts, &install(timeout.0))
+        Ok(results) if !session.is_dry && results.iter().all(|it| it.summary() == "stopped") => {
+            session.run_and_print(&hosts, &install(timeout.0))
         }
         Ok(_) => roll(session, &install(LOCK_WAIT)),
     };
     if installed.is_err() {
-        session.visit(&hosts, &Step::Discard, |_| false)?;
+        session.run_step(&hosts, &Step::Discard, |_| false)?;
     }
     installed
 }
@@ -132,9 +132,9 @@ fn upload(file: &Path) -> Outcome<Upload> {
 
 pub(crate) fn clean(session: &mut Session<'_>, is_confirmed: bool) -> Outcome {
     if !is_confirmed && !session.is_dry {
-        confirm(&session.chosen)?;
+        confirm(&session.selected)?;
     }
-    session.tell_chosen(&Step::Clean)
+    session.run_on_selected(&Step::Clean)
 }
 
 fn confirm(hosts: &[&Host]) -> Outcome {
@@ -142,13 +142,13 @@ fn confirm(hosts: &[&Host]) -> Outcome {
         counted(hosts.len() as u64, "node"),
         names(hosts.iter().copied()),
     );
-    let told = format!(
+    let warning = format!(
         "This stops {count} ({names}), and permanently deletes all messages, topics and users there."
     );
     if !(stdin().is_terminal() && stderr().is_terminal()) {
-        return Err(Failure::usage(format!("{told} To confirm, add --yes.")));
+        return Err(Failure::usage(format!("{warning} To confirm, add --yes.")));
     }
-    match prompt(&format!("{told} Type 'delete' to confirm:"))?.trim() {
+    match prompt(&format!("{warning} Type 'delete' to confirm:"))?.trim() {
         "delete" => Ok(()),
         _ => Err(Failure::new(Exit::Refused, "nothing was deleted")),
     }

@@ -13,25 +13,25 @@ use crate::FleetArgs;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Host {
     pub name: String,
-    /// What `ssh` connects to.
+    /// The destination argument of `ssh`.
     pub destination: String,
-    /// Each as `NAME=VALUE`. Of two with the same name, `ssh` takes the first.
+    /// Options as `NAME=VALUE`. For a repeated name, `ssh` uses the first.
     pub ssh_options: Vec<String>,
-    /// Where it runs as a plain process; without it, it is a service.
+    /// The directory in which the node runs as a plain process. `None` for a systemd service.
     pub dir: Option<String>,
-    /// For that process, and for commands.
+    /// Variables for a plain process and for `hark fleet run`.
     pub env: BTreeMap<String, String>,
-    /// The peers file that the process is started with, if the fleet is made of one.
+    /// The text of the peers file to start the process with, if the fleet was read from one.
     pub peers: Option<String>,
 }
 
-/// The keys at the top hold for all hosts that do not set them.
+/// A fleet file. Top-level keys are defaults for all hosts.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 struct FleetFile {
     ssh_options: Vec<String>,
     dir: Option<String>,
-    env: BTreeMap<String, Text>,
+    env: BTreeMap<String, EnvValue>,
     hosts: BTreeMap<String, Entry>,
 }
 
@@ -41,18 +41,18 @@ struct Entry {
     ssh: Option<String>,
     ssh_options: Vec<String>,
     dir: Option<String>,
-    env: BTreeMap<String, Text>,
+    env: BTreeMap<String, EnvValue>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(untagged, expecting = "write a text, a whole number, true or false")]
-enum Text {
+enum EnvValue {
     Words(String),
     Number(i64),
     Switch(bool),
 }
 
-/// The hosts in the order of their names.
+/// Reads the hosts, sorted by name.
 pub(crate) fn read(args: &FleetArgs) -> Outcome<Vec<Host>> {
     let wrong = |why| Failure::config(format!("fleet file {}: {why}", args.file.display()));
     let (file, peers) = hand_written::read(&args.file, parse).map_err(wrong)?;
@@ -102,11 +102,11 @@ impl FleetFile {
             .or(entry.dir.as_ref())
             .or(self.dir.as_ref());
         let options = [&args.ssh_option, &entry.ssh_options, &self.ssh_options];
-        let variable = |(name, value): (&String, &Text)| {
+        let variable = |(name, value): (&String, &EnvValue)| {
             let value = match value {
-                Text::Words(words) => filled(words),
-                Text::Number(number) => number.to_string(),
-                Text::Switch(switch) => switch.to_string(),
+                EnvValue::Words(words) => filled(words),
+                EnvValue::Number(number) => number.to_string(),
+                EnvValue::Switch(switch) => switch.to_string(),
             };
             (name.clone(), value)
         };
@@ -114,7 +114,7 @@ impl FleetFile {
             name: name.to_owned(),
             destination: entry.ssh.clone().unwrap_or_else(|| name.to_owned()),
             ssh_options: options.into_iter().flatten().cloned().collect(),
-            // A command begins in the home directory.
+            // Remote commands start in the home directory, so `~` becomes `.`.
             dir: dir.map(filled).map(|dir| match dir.strip_prefix('~') {
                 Some(rest) if rest.is_empty() || rest.starts_with('/') => format!(".{rest}"),
                 _ => dir,

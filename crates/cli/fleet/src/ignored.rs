@@ -1,4 +1,4 @@
-//! Warnings about settings of `hark serve` that do not reach the nodes which a command starts.
+//! Warns about settings of `hark serve` that do not reach the nodes of a fleet.
 
 use terminal::context::Settings;
 use terminal::output::note;
@@ -6,7 +6,7 @@ use terminal::serve_variables;
 
 use crate::file::{Host, names};
 
-/// Names the settings of this machine, and those in the `env` of services.
+/// Warns about local settings, and about `env` entries of hosts that run a systemd service.
 pub(crate) fn warn(hosts: &[&Host], settings: &Settings) {
     let mut local = serve_variables::in_environment();
     local.extend(

@@ -1,21 +1,21 @@
 //! `hark fleet`: starts, stops, upgrades and inspects the nodes on many machines, through the system's `ssh`.
 //!
 //! ```text
-//! file ─► hosts ─► a step: a shell script for each host ─► ssh, many at once ─► a line for each host
+//! file ─► hosts ─► a step: a shell script for each host ─► ssh, in parallel ─► a line for each host
 //! ```
 //!
-//! A machine needs only a shell. It asks its own node whether that is ready, so no port of a node and no login is needed
-//! here.
+//! A machine needs only a shell. Readiness is checked on the machine itself, so this command needs neither access to
+//! the nodes' ports nor a Hark login.
 
-mod answer;
 mod args;
 mod changes;
 mod file;
 mod ignored;
-mod looking;
+mod inspect;
 mod session;
 mod ssh;
 mod step;
+mod step_result;
 
 use terminal::context::Settings;
 use terminal::exit::Outcome;
@@ -33,22 +33,22 @@ pub fn run(args: &FleetArgs, settings: &Settings) -> Outcome {
         args.command,
         FleetCommand::Start | FleetCommand::Restart { .. } | FleetCommand::Upgrade { .. }
     ) {
-        ignored::warn(&session.chosen, settings);
+        ignored::warn(&session.selected, settings);
     }
     let outcome = match &args.command {
-        FleetCommand::Status => looking::status(&mut session),
+        FleetCommand::Status => inspect::status(&mut session),
         FleetCommand::Start => changes::start(&mut session),
-        FleetCommand::Stop => session.tell_chosen(&Step::Stop),
+        FleetCommand::Stop => session.run_on_selected(&Step::Stop),
         FleetCommand::Restart { rolling: true } => changes::roll(&mut session, &Step::Restart),
         FleetCommand::Restart { rolling: false } => changes::restart(&mut session),
         FleetCommand::Upgrade { program } => changes::upgrade(&mut session, program),
-        FleetCommand::Logs(logs) => looking::logs(&mut session, logs),
+        FleetCommand::Logs(logs) => inspect::logs(&mut session, logs),
         FleetCommand::Clean { yes } => changes::clean(&mut session, *yes),
         FleetCommand::Run {
             input,
             command,
             words,
-        } => looking::run(&mut session, command.as_deref(), words, input.as_deref()),
+        } => inspect::run(&mut session, command.as_deref(), words, input.as_deref()),
     };
     let finished = session.finish();
     outcome.and(finished)

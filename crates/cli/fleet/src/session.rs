@@ -1,4 +1,4 @@
-//! One command on a fleet: which hosts it is for, and what is said of each.
+//! Runs the steps of one fleet command, and prints the result for each host.
 
 use serde_json::{Value, json};
 use terminal::exit::{Failure, Outcome};
@@ -6,22 +6,21 @@ use terminal::output::{Format, Out};
 use terminal::units::Span;
 
 use crate::FleetArgs;
-use crate::answer::{Answer, judge};
 use crate::file::{Host, names};
 use crate::ssh::{self, Event};
 use crate::step::Step;
+use crate::step_result::{StepResult, check_results};
 
-/// The hosts, and the output.
 #[derive(Debug)]
 pub(crate) struct Session<'a> {
     pub all: Vec<&'a Host>,
-    /// Those that the command is for.
-    pub chosen: Vec<&'a Host>,
+    /// The hosts selected with `--only`, or all hosts.
+    pub selected: Vec<&'a Host>,
     pub is_dry: bool,
     pub timeout: Span,
-    pub at_once: usize,
+    pub parallelism: usize,
     pub out: Out,
-    /// For JSON, which is printed at the end.
+    /// Results collected for JSON output, which is printed at the end.
     pub rows: Vec<Value>,
 }
 
@@ -35,41 +34,46 @@ impl<'a> Session<'a> {
             );
             return Err(Failure::usage(why));
         }
-        let is_chosen = |host: &&Host| args.only.is_empty() || args.only.contains(&host.name);
+        let is_selected = |host: &&Host| args.only.is_empty() || args.only.contains(&host.name);
         Ok(Self {
             all: hosts.iter().collect(),
-            chosen: hosts.iter().filter(is_chosen).collect(),
+            selected: hosts.iter().filter(is_selected).collect(),
             is_dry: args.dry_run,
             timeout: args.timeout,
-            at_once: args.parallel.into(),
+            parallelism: args.parallel.into(),
             out: Out::new(format)?,
             rows: Vec::new(),
         })
     }
 
-    /// Runs a step on the chosen hosts, with a line for each.
-    pub(crate) fn tell_chosen(&mut self, step: &Step) -> Outcome {
-        self.tell(&self.chosen.clone(), step)
+    /// Runs a step on the selected hosts, and prints a line for each.
+    pub(crate) fn run_on_selected(&mut self, step: &Step) -> Outcome {
+        self.run_and_print(&self.selected.clone(), step)
     }
 
     /// Runs a step, and prints a line for each host when it is done.
-    pub(crate) fn tell(&mut self, hosts: &[&'a Host], step: &Step) -> Outcome {
-        judge(&self.visit(hosts, step, |_| true)?)
+    pub(crate) fn run_and_print(&mut self, hosts: &[&'a Host], step: &Step) -> Outcome {
+        check_results(&self.run_step(hosts, step, |_| true)?)
     }
 
     /// Runs a step, and prints a line only for hosts where it fails.
-    pub(crate) fn require(&mut self, hosts: &[&'a Host], step: &Step) -> Outcome<Vec<Answer<'a>>> {
-        let answers = self.visit(hosts, step, |answer| !answer.is_ok())?;
-        judge(&answers).map(|()| answers)
-    }
-
-    /// Runs a step, and prints the answers that `is_shown` chooses. A dry run prints the step, and has no answers.
-    pub(crate) fn visit(
+    pub(crate) fn require(
         &mut self,
         hosts: &[&'a Host],
         step: &Step,
-        is_shown: impl Fn(&Answer<'_>) -> bool,
-    ) -> Outcome<Vec<Answer<'a>>> {
+    ) -> Outcome<Vec<StepResult<'a>>> {
+        let results = self.run_step(hosts, step, |result| !result.is_ok())?;
+        check_results(&results).map(|()| results)
+    }
+
+    /// Runs a step, and prints the results for which `is_shown` is true. A dry run only describes the step, and returns
+    /// no results.
+    pub(crate) fn run_step(
+        &mut self,
+        hosts: &[&'a Host],
+        step: &Step,
+        is_shown: impl Fn(&StepResult<'_>) -> bool,
+    ) -> Outcome<Vec<StepResult<'a>>> {
         if self.is_dry {
             for host in hosts {
                 self.line(
@@ -80,12 +84,12 @@ impl<'a> Session<'a> {
             }
             return Ok(Vec::new());
         }
-        ssh::visit(hosts, step, self.at_once, |event| {
-            if let Event::Ended(answer) = event
-                && is_shown(answer)
+        ssh::run_step(hosts, step, self.parallelism, |event| {
+            if let Event::Ended(result) = event
+                && is_shown(result)
             {
-                // A change continues when its output is closed.
-                let _ = self.line(answer.host, answer.is_ok(), &answer.summary());
+                // Ignore write errors: a closed standard output must not abort a change.
+                let _ = self.line(result.host, result.is_ok(), &result.summary());
             }
             Ok(())
         })
@@ -103,7 +107,7 @@ impl<'a> Session<'a> {
         self.out.flush()
     }
 
-    /// What stands before each line of a host.
+    /// Returns the padded host name that prefixes each output line.
     pub(crate) fn label(&self, host: &Host) -> String {
         let width = self
             .all

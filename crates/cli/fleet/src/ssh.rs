@@ -1,4 +1,4 @@
-//! Runs a step on many machines at once, and collects their answers.
+//! Runs a step on many hosts in parallel, and collects the results.
 
 mod connection;
 mod logins;
@@ -9,13 +9,13 @@ use std::thread;
 
 use terminal::exit::Outcome;
 
-use self::connection::Ending;
-use self::logins::Logins;
-use crate::answer::Answer;
+use self::connection::StepEnd;
+use self::logins::LoginLimiter;
 use crate::file::Host;
 use crate::step::Step;
+use crate::step_result::StepResult;
 
-/// One of the two outputs of a step.
+/// Standard output or standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stream {
     Out,
@@ -25,30 +25,30 @@ pub(crate) enum Stream {
 /// Progress on one machine.
 #[derive(Debug)]
 pub(crate) enum Event<'a> {
-    /// A line with its line end. It becomes part of the answer unless the observer takes it.
+    /// An output line, with its newline. It is added to the result unless the observer empties it.
     Line(&'a Host, Stream, &'a mut Vec<u8>),
     /// The last event of a host.
-    Ended(&'a Answer<'a>),
+    Ended(&'a StepResult<'a>),
 }
 
 enum Message {
     Line(Stream, Vec<u8>),
-    Ended(Ending),
+    Ended(StepEnd),
 }
 
-/// Runs the step on these hosts, `at_once` at a time, and returns their answers in the same order. An error of `observe`
-/// ends each step at its next line, and starts no other.
-pub(crate) fn visit<'a>(
+/// Runs the step on up to `parallelism` hosts at a time, and returns the results in the order of `hosts`. If `observe`
+/// fails, running steps end at their next output line, and no more are started.
+pub(crate) fn run_step<'a>(
     hosts: &[&'a Host],
     step: &Step,
-    at_once: usize,
+    parallelism: usize,
     mut observe: impl FnMut(Event<'_>) -> Outcome,
-) -> Outcome<Vec<Answer<'a>>> {
-    let mut answers = Vec::from_iter(hosts.iter().map(|host| Answer::new(host)));
-    let (next, logins) = (AtomicUsize::new(0), Logins::default());
+) -> Outcome<Vec<StepResult<'a>>> {
+    let mut results = Vec::from_iter(hosts.iter().map(|host| StepResult::new(host)));
+    let (next, logins) = (AtomicUsize::new(0), LoginLimiter::default());
     thread::scope(|scope| {
         let (sender, messages) = sync_channel(256);
-        for _ in 0..at_once.min(hosts.len()) {
+        for _ in 0..parallelism.min(hosts.len()) {
             let (sender, next, logins) = (sender.clone(), &next, &logins);
             scope.spawn(move || {
                 loop {
@@ -65,26 +65,26 @@ pub(crate) fn visit<'a>(
         }
         drop(sender);
         messages.into_iter().try_for_each(|(at, message)| {
-            let answer = answers.get_mut(at);
-            answer.map_or(Ok(()), |answer| collect(answer, message, &mut observe))
+            let result = results.get_mut(at);
+            result.map_or(Ok(()), |result| collect(result, message, &mut observe))
         })
     })?;
-    Ok(answers)
+    Ok(results)
 }
 
 fn collect(
-    answer: &mut Answer<'_>,
+    result: &mut StepResult<'_>,
     message: Message,
     observe: &mut impl FnMut(Event<'_>) -> Outcome,
 ) -> Outcome {
     match message {
         Message::Line(stream, mut line) => {
-            observe(Event::Line(answer.host, stream, &mut line))?;
-            answer.append(stream, &line);
+            observe(Event::Line(result.host, stream, &mut line))?;
+            result.append(stream, &line);
             return Ok(());
         }
-        Message::Ended(Ending::Exited(code)) => answer.code = code,
-        Message::Ended(Ending::Unreachable(why)) => answer.err = why,
+        Message::Ended(StepEnd::Exited(code)) => result.code = code,
+        Message::Ended(StepEnd::Unreachable(why)) => result.err = why,
     }
-    observe(Event::Ended(answer))
+    observe(Event::Ended(result))
 }

@@ -1,7 +1,7 @@
-//! What is done on a machine, as a shell script and in words.
+//! The steps that run on a host, as shell scripts and as descriptions for `--dry-run`.
 //!
-//! A script is some variables, the functions of `scripts/service.sh` or `scripts/process.sh`, those of `scripts/steps.sh`,
-//! and one call. Text from a user gets into it only quoted.
+//! A script consists of variables, the functions of `scripts/service.sh` or `scripts/process.sh`, the functions of
+//! `scripts/steps.sh`, and one call. Text from the user is always quoted.
 
 use std::path::{Path, PathBuf};
 
@@ -17,24 +17,24 @@ const SERVICE: &str = include_str!("scripts/service.sh");
 const PROCESS: &str = include_str!("scripts/process.sh");
 const STEPS: &str = include_str!("scripts/steps.sh");
 
-/// One visit to a machine.
+/// One action on a host, run in a single SSH session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     Status,
     Start,
-    /// Waits until its node is ready and in sync.
+    /// Waits until the node is ready and in sync.
     Wait(Span),
     Stop,
     Restart,
-    /// Copies a program there, and tries it.
+    /// Copies a program to the host, and checks that it runs.
     Upload(Upload),
-    /// Puts that program in place, and restarts a node that runs. If the node exits before it is ready, the previous
-    /// program is started again.
+    /// Installs the uploaded program, and restarts the node if it is running. If the node exits before it is ready,
+    /// rolls back to the previous program.
     Install {
         lock_wait: Span,
         timeout: Span,
     },
-    /// Removes it instead.
+    /// Deletes the uploaded program.
     Discard,
     Logs {
         lines: Option<u32>,
@@ -57,7 +57,7 @@ pub(crate) struct Upload {
 impl Step {
     pub(crate) fn script(&self, host: &Host) -> String {
         let mut script = String::new();
-        // A service does not get them, so they must not change what is asked about it.
+        // A systemd service does not see `env`, so the commands that inspect it must not see it either.
         let has_env = host.dir.is_some() || matches!(self, Self::Run { .. });
         for (name, value) in host.env.iter().filter(|_| has_env) {
             script += &format!("export {name}={}\n", quoted(value));
@@ -77,7 +77,7 @@ impl Step {
             }
             None => SERVICE.to_owned(),
         };
-        // The shell runs nothing of a group that a lost connection has cut short.
+        // The braces ensure that the shell runs nothing if a lost connection truncates the script.
         format!("{{\n{script}{STEPS}{}\n}}", self.call())
     }
 
@@ -122,7 +122,7 @@ impl Step {
         }
     }
 
-    /// What it would do there, for `--dry-run`.
+    /// Describes the step for `--dry-run`.
     pub(crate) fn described(&self, host: &Host) -> String {
         let node = match &host.dir {
             Some(dir) => format!("the node in {dir}"),

@@ -1,11 +1,10 @@
 //! `hark local`: a cluster of real nodes on this machine, for trying things out.
 //!
-//! Everything is in one directory: a file that says which nodes there are and which processes run them,
-//! and a data directory for each. A process is only ever signalled after it was recognised as the one
-//! that was started here; a number alone may belong to somebody else by now.
+//! One directory holds a data directory for each node, and a file that lists the nodes and their processes. Process ids
+//! are reused, so a process is signalled only if its start time also matches.
 
+mod cluster;
 pub mod forming;
-mod roster;
 mod show;
 mod variables;
 
@@ -20,20 +19,18 @@ use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Out, note};
 use terminal::units::Span;
 
-pub use roster::{LocalNode, Roster};
+pub use cluster::{LocalCluster, LocalNode};
 pub use show::try_out;
 
-/// How long a node has to end after it was asked to, before it is killed.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// What to do when a port of a node is in use.
+/// Time allowed for a node to start responding, or to exit after a signal.
+const NODE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Advice for a port that is in use.
 const OTHER_PORTS: &str = "start another cluster with --dir and --base-port";
 
-/// Where the local cluster is, unless a person says otherwise.
 pub const DIR_DEFAULT: &str = "hark-local";
-/// The variable with which they say so.
 pub const DIR_VARIABLE: &str = "HARK_LOCAL_DIR";
 
-/// What to do with the local cluster.
+/// Subcommands of `hark local`.
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]
 pub enum LocalCommand {
@@ -53,7 +50,7 @@ pub enum LocalCommand {
     Logs(NodeArgs),
 }
 
-/// Where the local cluster is.
+/// The option that selects the local cluster.
 #[derive(Debug, Args)]
 pub struct DirArgs {
     /// Directory of the local cluster.
@@ -71,14 +68,14 @@ pub struct DirArgs {
 pub struct UpArgs {
     #[command(flatten)]
     cluster: DirArgs,
-    /// How many nodes [default: 3, or as many as there are].
+    /// Number of nodes [default: 3, or as many as there are].
     #[arg(long, env = "HARK_LOCAL_NODES", value_name = "N")]
     nodes: Option<u16>,
     /// First HTTP port. HTTP ports count up from here, peer ports from 876 above it [default:
     /// 7070].
     #[arg(long, env = "HARK_LOCAL_BASE_PORT", value_name = "PORT")]
     base_port: Option<u16>,
-    /// How long to wait until all nodes see each other and the voters are chosen.
+    /// Time to wait until all nodes see each other and the voters are chosen.
     #[arg(
         long,
         env = "HARK_LOCAL_TIMEOUT",
@@ -108,38 +105,37 @@ pub struct DownArgs {
 /// One node of the local cluster.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// Its id.
+    /// Id of the node.
     #[arg(value_name = "NODE")]
     node: NodeId,
     #[command(flatten)]
     cluster: DirArgs,
 }
 
-/// Runs the command.
 pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
     let mut out = Out::new(settings.format)?;
     match command {
         LocalCommand::Up(args) => up(args, settings, &mut out),
         LocalCommand::Down(args) => down(&args, &mut out),
-        LocalCommand::Status(cluster) => show::status(&Roster::open(&cluster.dir)?, &mut out),
+        LocalCommand::Status(cluster) => show::status(&LocalCluster::open(&cluster.dir)?, &mut out),
         LocalCommand::Kill(args) => end(&args, Signal::KILL, &mut out),
         LocalCommand::Stop(args) => end(&args, Signal::TERM, &mut out),
         LocalCommand::Start(args) => start_one(&args, settings, &mut out),
         LocalCommand::Logs(args) => {
-            let roster = Roster::open(&args.cluster.dir)?;
-            show::logs(&roster, roster.node(args.node)?, &mut out)
+            let cluster = LocalCluster::open(&args.cluster.dir)?;
+            show::logs(&cluster, cluster.node(args.node)?, &mut out)
         }
     }?;
     out.flush()
 }
 
-/// Starts what does not run, and waits until the cluster bears the loss of a node.
+/// Starts all stopped nodes, and waits until the cluster has formed.
 fn up(args: UpArgs, settings: &Settings, out: &mut Out) -> Outcome {
     variables::check(&args.serve, settings)?;
     let has_settings = !args.serve.is_empty() || !variables::inherited().is_empty();
-    let mut roster =
-        Roster::open_or_make(&args.cluster.dir, args.nodes, args.base_port, args.serve)?;
-    let idle: Vec<NodeId> = roster
+    let mut cluster =
+        LocalCluster::open_or_create(&args.cluster.dir, args.nodes, args.base_port, args.serve)?;
+    let idle: Vec<NodeId> = cluster
         .nodes()
         .filter(|node| !node.is_running())
         .map(|node| node.id())
@@ -150,57 +146,57 @@ fn up(args: UpArgs, settings: &Settings, out: &mut Out) -> Outcome {
             format!(
                 "the cluster in {} runs already; look with `{}`, or stop it with `{}`",
                 args.cluster.dir.display(),
-                roster.command("status"),
-                roster.command("down")
+                cluster.command("status"),
+                cluster.command("down")
             ),
         ));
     }
     for id in &idle {
-        let node = roster.node(*id)?;
+        let node = cluster.node(*id)?;
         node.check_ports(OTHER_PORTS)?;
     }
-    if has_settings && idle.len() < roster.nodes().count() {
+    if has_settings && idle.len() < cluster.nodes().count() {
         note("hark: the nodes that are running keep the settings that they were started with");
     }
     for id in idle {
-        roster.start(id)?;
+        cluster.start(id)?;
     }
-    show::formed(&mut roster, args.timeout.0, out)
+    show::formed(&mut cluster, args.timeout.0, out)
 }
 
-/// Asks all nodes to stop, and kills those that do not.
+/// Sends SIGTERM to all nodes, and kills those that do not exit in time.
 fn down(args: &DownArgs, out: &mut Out) -> Outcome {
     if args.wipe && !args.yes {
         return Err(Failure::usage(
             "--wipe removes all records of the local cluster permanently; repeat it with --yes",
         ));
     }
-    let mut roster = Roster::open(&args.cluster.dir)?;
-    let running: Vec<NodeId> = roster
+    let mut cluster = LocalCluster::open(&args.cluster.dir)?;
+    let running: Vec<NodeId> = cluster
         .nodes()
         .filter(|node| node.is_running())
         .map(LocalNode::id)
         .collect();
     for id in &running {
-        roster.node(*id)?.signal(Signal::TERM)?;
+        cluster.node(*id)?.signal(Signal::TERM)?;
     }
     for id in &running {
-        let node = roster.node(*id)?;
-        if !node.ended_within(PATIENCE) {
+        let node = cluster.node(*id)?;
+        if !node.wait_for_exit(NODE_TIMEOUT) {
             node.signal(Signal::KILL)?;
-            node.ended_within(PATIENCE);
+            node.wait_for_exit(NODE_TIMEOUT);
         }
-        roster.forget_process(*id)?;
+        cluster.forget_process(*id)?;
     }
     if args.wipe {
-        roster.wipe()?;
+        cluster.wipe()?;
     }
-    show::ended_by("stopped", &running, args.wipe, out)
+    show::print_stopped("stopped", &running, args.wipe, out)
 }
 
 fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
-    let mut roster = Roster::open(&args.cluster.dir)?;
-    let node = roster.node(args.node)?;
+    let mut cluster = LocalCluster::open(&args.cluster.dir)?;
+    let node = cluster.node(args.node)?;
     if !node.is_running() {
         return Err(Failure::new(
             Exit::Refused,
@@ -208,37 +204,36 @@ fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
         ));
     }
     node.signal(signal)?;
-    if !node.ended_within(PATIENCE) {
+    if !node.wait_for_exit(NODE_TIMEOUT) {
         return Err(Failure::new(
             Exit::Timeout,
             format!("node {} has not ended yet", args.node),
         ));
     }
-    roster.forget_process(args.node)?;
+    cluster.forget_process(args.node)?;
     let how = match signal {
         Signal::KILL => "killed",
         _ => "stopped",
     };
-    show::ended_by(how, &[args.node], false, out)
+    show::print_stopped(how, &[args.node], false, out)
 }
 
 fn start_one(args: &NodeArgs, settings: &Settings, out: &mut Out) -> Outcome {
     variables::check(&[], settings)?;
-    let mut roster = Roster::open(&args.cluster.dir)?;
-    if roster.node(args.node)?.is_running() {
+    let mut cluster = LocalCluster::open(&args.cluster.dir)?;
+    if cluster.node(args.node)?.is_running() {
         return Err(Failure::new(
             Exit::Refused,
             format!("node {} is already running", args.node),
         ));
     }
-    // Another program on its port would answer in its cluster.
-    let free = roster.node(args.node)?.check_ports(OTHER_PORTS);
+    // Otherwise another program on this port could be mistaken for the node.
+    let free = cluster.node(args.node)?.check_ports(OTHER_PORTS);
     free.map_err(|failure| Failure::failed(failure.message))?;
-    roster.start(args.node)?;
-    show::answers(&roster, args.node, PATIENCE, out)
+    cluster.start(args.node)?;
+    show::print_started(&cluster, args.node, NODE_TIMEOUT, out)
 }
 
-/// Runs the few calls that need a runtime.
 fn block_on<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

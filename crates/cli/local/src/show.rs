@@ -1,4 +1,4 @@
-//! What a person, or a program, is told of the local cluster.
+//! Queries the nodes of a local cluster, and prints the output of `hark local`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,22 +14,19 @@ use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Format, Out, Table};
 use terminal::text::counted;
 
-use super::roster::{LocalNode, Roster};
+use super::cluster::{LocalCluster, LocalNode};
 use super::{block_on, forming};
 
-/// How often it is looked whether the cluster has formed.
-pub(crate) const LOOK: Duration = Duration::from_millis(50);
-/// How long one node has to tell how it is.
-const ANSWER: Duration = Duration::from_secs(2);
-/// How long a node that answers is given to be registered.
-const REGISTRATION: Duration = Duration::from_secs(5);
-/// Lines of a log that are shown.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time that `hark local start` waits for a responding node to be registered.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of log lines to show.
 const LOG_LINES: usize = 40;
 
-/// The local cluster, for a program.
+/// The JSON output of `hark local status`.
 #[derive(Debug, Serialize)]
 struct LocalAnswer {
-    /// The node that decides, if those asked know of one.
     controller: Option<u16>,
     nodes: Vec<LocalNodeAnswer>,
 }
@@ -43,24 +40,29 @@ struct LocalNodeAnswer {
     peer: String,
     data: String,
     controller: bool,
-    /// What the cluster says of it, if anybody could be asked.
+    /// The cluster's view of the node, if any node responded.
     cluster: Option<NodeAnswer>,
 }
 
-/// Waits until the cluster has formed, and tells what to try.
-pub(crate) fn formed(roster: &mut Roster, patience: Duration, out: &mut Out) -> Outcome {
+/// Waits until the cluster has formed, and prints commands to try.
+pub(crate) fn formed(cluster: &mut LocalCluster, timeout: Duration, out: &mut Out) -> Outcome {
     let begun = Instant::now();
-    block_on(forming::wait(roster, patience))?;
+    block_on(forming::wait(cluster, timeout))?;
     if out.format == Format::Json {
-        return status(roster, out);
+        return status(cluster, out);
     }
-    out.line(&try_out(roster, begun.elapsed()))
+    out.line(&try_out(cluster, begun.elapsed()))
 }
 
-/// Waits until one node answers, and a while for its cluster to register it.
-pub(crate) fn answers(roster: &Roster, id: NodeId, patience: Duration, out: &mut Out) -> Outcome {
-    let node = roster.node(id)?;
-    let waits_for = block_on(registered(roster, node, patience))?;
+/// Waits until a node responds, and briefly for its registration. Then reports the start.
+pub(crate) fn print_started(
+    cluster: &LocalCluster,
+    id: NodeId,
+    timeout: Duration,
+    out: &mut Out,
+) -> Outcome {
+    let node = cluster.node(id)?;
+    let waits_for = block_on(registered(cluster, node, timeout))?;
     let started = [node.id().0];
     if out.format == Format::Json {
         return out.json(&BTreeMap::from([("started", started)]));
@@ -75,38 +77,38 @@ pub(crate) fn answers(roster: &Roster, id: NodeId, patience: Duration, out: &mut
     ))
 }
 
-/// For what a node that answers still waits.
+/// Waits for a node to respond and be registered. Returns what it is still waiting for, if anything.
 async fn registered(
-    roster: &Roster,
+    cluster: &LocalCluster,
     node: &LocalNode,
-    patience: Duration,
+    timeout: Duration,
 ) -> Outcome<Option<String>> {
     let begun = Instant::now();
     loop {
-        match ask(roster, node).await {
+        match ask(cluster, node).await {
             Some(status) if status.waits_for.is_none() => return Ok(None),
-            Some(status) if begun.elapsed() >= REGISTRATION => return Ok(status.waits_for),
-            None if !node.is_running() => return Err(ended(roster, node)),
-            None if begun.elapsed() >= patience => {
+            Some(status) if begun.elapsed() >= REGISTRATION_TIMEOUT => return Ok(status.waits_for),
+            None if !node.is_running() => return Err(ended(cluster, node)),
+            None if begun.elapsed() >= timeout => {
                 let id = node.id();
-                let logs = roster.command(&format!("logs {}", id.argument()));
-                let why = format!("node {id} has not answered within {patience:?}; see `{logs}`");
+                let logs = cluster.command(&format!("logs {}", id.argument()));
+                let why = format!("node {id} has not answered within {timeout:?}; see `{logs}`");
                 return Err(Failure::failed(why));
             }
-            _ => tokio::time::sleep(LOOK).await,
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
 
-/// Every node: whether it runs, and what the cluster says of it.
-pub(crate) fn status(roster: &Roster, out: &mut Out) -> Outcome {
-    let statuses = block_on(async { Ok(ask_all(roster).await) })?;
-    // Who knows of a controller knows more than who does not.
+/// Prints each node's process state and the cluster's view of it.
+pub(crate) fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
+    let statuses = block_on(async { Ok(fetch_statuses(cluster).await) })?;
+    // Use the most current view: one with a controller, then the highest revision.
     let known = statuses
         .values()
         .max_by_key(|status| (status.cluster.controller.is_some(), status.cluster.revision));
     let controller = known.and_then(|status| status.cluster.controller);
-    let told = |id: NodeId| {
+    let view = |id: NodeId| {
         let nodes = known.map(|status| status.cluster.nodes.iter());
         nodes
             .into_iter()
@@ -114,15 +116,15 @@ pub(crate) fn status(roster: &Roster, out: &mut Out) -> Outcome {
             .find(|node| node.id == id.0)
             .cloned()
     };
-    let nodes = roster.nodes().map(|node| LocalNodeAnswer {
+    let nodes = cluster.nodes().map(|node| LocalNodeAnswer {
         id: node.id().0,
         running: node.is_running(),
         pid: node.pid(),
         http: format!("http://{}", node.http),
         peer: node.peer.to_string(),
-        data: roster.data(node).display().to_string(),
+        data: cluster.data(node).display().to_string(),
         controller: controller == Some(node.id().0),
-        cluster: told(node.id()),
+        cluster: view(node.id()),
     });
     let answer = LocalAnswer {
         controller,
@@ -131,8 +133,8 @@ pub(crate) fn status(roster: &Roster, out: &mut Out) -> Outcome {
     out.show(&answer, || table(&answer))
 }
 
-/// Which nodes were `stopped` or `killed`.
-pub(crate) fn ended_by(how: &str, ids: &[NodeId], wiped: bool, out: &mut Out) -> Outcome {
+/// Reports that these nodes were stopped. `how` is `stopped` or `killed`.
+pub(crate) fn print_stopped(how: &str, ids: &[NodeId], wiped: bool, out: &mut Out) -> Outcome {
     let ids: Vec<u16> = ids.iter().map(|id| id.0).collect();
     if out.format == Format::Json {
         return out.json(&BTreeMap::from([("stopped", ids)]));
@@ -147,11 +149,11 @@ pub(crate) fn ended_by(how: &str, ids: &[NodeId], wiped: bool, out: &mut Out) ->
     out.line(&format!("{what}{data}"))
 }
 
-/// The end of a node's log, and what it said before it had one.
-pub(crate) fn logs(roster: &Roster, node: &LocalNode, out: &mut Out) -> Outcome {
-    let said = std::fs::read_to_string(roster.says(node)).unwrap_or_default();
-    said.lines().try_for_each(|line| out.line(line))?;
-    let Some(log) = newest_log(roster, node)? else {
+/// Prints a node's standard output and error, and then the end of its log file.
+pub(crate) fn logs(cluster: &LocalCluster, node: &LocalNode, out: &mut Out) -> Outcome {
+    let output = std::fs::read_to_string(cluster.output_file(node)).unwrap_or_default();
+    output.lines().try_for_each(|line| out.line(line))?;
+    let Some(log) = newest_log(cluster, node)? else {
         return Ok(());
     };
     let text = std::fs::read(&log).while_doing(format_args!("read {}", log.display()))?;
@@ -161,8 +163,8 @@ pub(crate) fn logs(roster: &Roster, node: &LocalNode, out: &mut Out) -> Outcome 
     last.copied().try_for_each(|line| out.line(line))
 }
 
-fn newest_log(roster: &Roster, node: &LocalNode) -> Outcome<Option<std::path::PathBuf>> {
-    let dir = roster.data(node).join("logs");
+fn newest_log(cluster: &LocalCluster, node: &LocalNode) -> Outcome<Option<std::path::PathBuf>> {
+    let dir = cluster.data(node).join("logs");
     let Ok(entries) = std::fs::read_dir(&dir) else {
         return Ok(None);
     };
@@ -175,41 +177,41 @@ fn newest_log(roster: &Roster, node: &LocalNode) -> Outcome<Option<std::path::Pa
     Ok(logs.into_iter().max().map(|(_, path)| path))
 }
 
-/// What all that run and answer say, by id.
-pub(crate) async fn ask_all(roster: &Roster) -> BTreeMap<u16, StatusAnswer> {
-    let asked = roster.nodes().filter(|node| node.is_running());
-    let asked = asked.map(async |node| Some((node.id().0, ask(roster, node).await?)));
-    let answers = futures_util::future::join_all(asked).await;
-    answers.into_iter().flatten().collect()
+/// Returns the status of every running node that responds, by id.
+pub(crate) async fn fetch_statuses(cluster: &LocalCluster) -> BTreeMap<u16, StatusAnswer> {
+    let asked = cluster.nodes().filter(|node| node.is_running());
+    let asked = asked.map(async |node| Some((node.id().0, ask(cluster, node).await?)));
+    let print_started = futures_util::future::join_all(asked).await;
+    print_started.into_iter().flatten().collect()
 }
 
-/// With the node's own token, so that it works whatever users there are.
-async fn ask(roster: &Roster, node: &LocalNode) -> Option<StatusAnswer> {
-    let token = read_secret(&roster.data(node).join(ADMIN_TOKEN));
+/// Requests a node's status with its admin token, which works whether or not login is required.
+async fn ask(cluster: &LocalCluster, node: &LocalNode) -> Option<StatusAnswer> {
+    let token = read_secret(&cluster.data(node).join(ADMIN_TOKEN));
     let access = Access {
         login: token.ok().map(Login::Token),
         ..Access::default()
     };
     let client = Client::with_access(&format!("http://{}", node.http).into(), access).ok()?;
     let request = Request::get(&["status"]);
-    let answer = tokio::time::timeout(ANSWER, client.ask(&request)).await;
+    let answer = tokio::time::timeout(STATUS_TIMEOUT, client.ask(&request)).await;
     answer.ok()?.ok()
 }
 
-/// Why a node that was just started is not there.
-pub(crate) fn ended(roster: &Roster, node: &LocalNode) -> Failure {
-    let said = std::fs::read_to_string(roster.says(node)).unwrap_or_default();
+/// Returns the error for a node that exited during startup, with its output.
+pub(crate) fn ended(cluster: &LocalCluster, node: &LocalNode) -> Failure {
+    let output = std::fs::read_to_string(cluster.output_file(node)).unwrap_or_default();
     Failure::failed(format!(
         "node {} has ended; its data is in {}, and it said:\n{}",
         node.id(),
-        roster.data(node).display(),
-        said.trim()
+        cluster.data(node).display(),
+        output.trim()
     ))
 }
 
-/// Commands to try on a cluster that has just formed.
-pub fn try_out(roster: &Roster, took: Duration) -> String {
-    let mut servers = roster.nodes().map(|node| node.http.to_string());
+/// Lists the nodes of a newly formed cluster, and commands to try on it.
+pub fn try_out(cluster: &LocalCluster, took: Duration) -> String {
+    let mut servers = cluster.nodes().map(|node| node.http.to_string());
     let first = servers.next().unwrap_or_default();
     let others: Vec<String> = servers.collect();
     let mut text = format!(
@@ -217,12 +219,12 @@ pub fn try_out(roster: &Roster, took: Duration) -> String {
         counted(others.len() as u64 + 1, "node"),
         took.as_secs_f64()
     );
-    for node in roster.nodes() {
+    for node in cluster.nodes() {
         // Writing to a string does not fail.
         let _ = writeln!(text, "  node {}  http://{}", node.id(), node.http);
     }
     let last = others.last().unwrap_or(&first);
-    let id = roster.nodes().next().map_or(NodeId(0), LocalNode::id);
+    let id = cluster.nodes().next().map_or(NodeId(0), LocalNode::id);
     let id = id.argument();
     let _ = write!(
         text,
@@ -232,10 +234,10 @@ pub fn try_out(roster: &Roster, took: Duration) -> String {
          hark --server {last} sub orders --from earliest --count 1\n  \
          {} && {} && {}\n  \
          {}",
-        roster.command(&format!("kill {id}")),
-        roster.command("status"),
-        roster.command(&format!("start {id}")),
-        roster.command("down")
+        cluster.command(&format!("kill {id}")),
+        cluster.command("status"),
+        cluster.command(&format!("start {id}")),
+        cluster.command("down")
     );
     text
 }
@@ -247,17 +249,17 @@ fn table(answer: &LocalAnswer) -> Table {
             Some(pid) => pid.to_string(),
             None => "not running".to_owned(),
         };
-        let told = |get: fn(&NodeAnswer) -> &str| node.cluster.as_ref().map_or("-", get).to_owned();
+        let view = |get: fn(&NodeAnswer) -> &str| node.cluster.as_ref().map_or("-", get).to_owned();
         let role = if node.controller {
             "controller".to_owned()
         } else {
-            told(|it| &it.role)
+            view(|it| &it.role)
         };
         table.row([
             node.id.to_string(),
             process,
             node.http.clone(),
-            told(|it| &it.liveness),
+            view(|it| &it.liveness),
             role,
             node.data.clone(),
         ]);

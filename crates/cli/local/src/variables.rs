@@ -1,4 +1,4 @@
-//! The settings of `hark serve` in a local cluster. Each one reaches the nodes, or is refused or named in a warning.
+//! Decides which settings of `hark serve` reach local nodes. Every other setting causes an error or a warning.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use terminal::serve_variables;
 
 const TLS_ONLY: &str = "HARK_TLS_ONLY";
 /// Variables that give one node its identity, addresses and peers. The local cluster sets these itself.
-const OF_ONE_NODE: [&str; 14] = [
+const PER_NODE: [&str; 14] = [
     "HARK_DATA",
     "HARK_HTTP",
     "HARK_NODE_NAME",
@@ -30,11 +30,11 @@ const OF_ONE_NODE: [&str; 14] = [
 /// Returns the variables of `hark serve` that are set and that the nodes inherit.
 pub(crate) fn inherited() -> Vec<String> {
     let mut names = serve_variables::in_environment();
-    names.retain(|name| name != TLS_ONLY && !OF_ONE_NODE.contains(&name.as_str()));
+    names.retain(|name| name != TLS_ONLY && !PER_NODE.contains(&name.as_str()));
     names
 }
 
-/// Refuses the settings that a local cluster cannot have, and warns of those that do not reach its nodes.
+/// Rejects settings that a local cluster does not support, and warns about those that it ignores.
 pub(crate) fn check(options: &[String], settings: &Settings) -> Outcome {
     if let Some(setting) = tls_only(options, settings) {
         let why = format!("`hark local` speaks plain HTTP to its nodes: leave out {setting}");
@@ -42,7 +42,7 @@ pub(crate) fn check(options: &[String], settings: &Settings) -> Outcome {
     }
     check_no_password(options)?;
     let mut ignored = serve_variables::in_environment();
-    ignored.retain(|name| OF_ONE_NODE.contains(&name.as_str()));
+    ignored.retain(|name| PER_NODE.contains(&name.as_str()));
     if !ignored.is_empty() {
         note(&format!(
             "hark: ignoring {}: a local cluster chooses the identities, directories and addresses of its nodes",
@@ -58,7 +58,7 @@ pub(crate) fn check(options: &[String], settings: &Settings) -> Outcome {
     Ok(())
 }
 
-/// Returns the setting that asks for TLS only.
+/// Returns the name of the setting that requires TLS, if one is set.
 fn tls_only(options: &[String], settings: &Settings) -> Option<&'static str> {
     let value = std::env::var_os(TLS_ONLY).filter(|value| !value.is_empty());
     let command = clap::Command::new("serve");
@@ -73,7 +73,7 @@ fn tls_only(options: &[String], settings: &Settings) -> Option<&'static str> {
     }
 }
 
-/// The options are stored in the cluster's file, and stay in the process list while the nodes run.
+/// Rejects secrets in the options, which are stored in the state file and visible in the process list.
 fn check_no_password(options: &[String]) -> Outcome {
     let words = Vec::from_iter(
         options
@@ -104,9 +104,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_variables_that_are_held_back_exist() {
+    fn the_withheld_variables_exist() {
         let known = serve_variables::all();
-        for name in OF_ONE_NODE.iter().chain(&[TLS_ONLY]) {
+        for name in PER_NODE.iter().chain(&[TLS_ONLY]) {
             assert!(known.iter().any(|known| known == name), "{name}");
         }
     }

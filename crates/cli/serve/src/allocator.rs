@@ -9,13 +9,14 @@ use std::process::Command;
 
 use memory::{Limit, Source};
 
-/// Publishing a small message takes dozens of small allocations, on whatever thread. Declared here because the
-/// program's own crate is not optimised.
+/// Publishing a small message makes dozens of small allocations across threads. The allocator is declared here because
+/// the crate `hark` is not optimised.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const ARENA_MAX: &str = "MALLOC_ARENA_MAX";
-/// Prevents a loop where the dynamic linker removes [`ARENA_MAX`], as for a program with file capabilities.
+/// Prevents an exec loop when the dynamic linker removes [`ARENA_MAX`], as it does for a program with file
+/// capabilities.
 const RESTARTED: &str = "_HARK_RESTARTED";
 /// With this much memory, the arenas do not matter.
 const AMPLE_BYTES: u64 = 4 << 30;
@@ -37,7 +38,7 @@ pub fn limit_malloc_arenas() {
     let (Ok(program), Some(name)) = (env::current_exe(), arguments.next()) else {
         return;
     };
-    // Started as `ld.so hark`, the executable is the dynamic linker, and its own arguments are lost.
+    // Under `ld.so hark` the executable is the dynamic linker, whose arguments cannot be recovered.
     if program
         .file_name()
         .is_none_or(|file| file.as_encoded_bytes().starts_with(b"ld-"))
@@ -46,6 +47,6 @@ pub fn limit_malloc_arenas() {
     }
     let mut restart = Command::new(program);
     restart.arg0(name).args(arguments);
-    // The node also runs with more arenas.
+    // If exec fails, continue with the default number of arenas.
     let _ = restart.env(ARENA_MAX, "1").env(RESTARTED, "1").exec();
 }

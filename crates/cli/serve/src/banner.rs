@@ -1,4 +1,4 @@
-//! What a node prints when it has started.
+//! The banner that `hark serve` prints once the node is registered.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use files::data_directory::ADMIN_TOKEN;
 use listener::Tls;
 use model::NodeId;
-use node::{Entry, Event, Node, NodePlan, local_url};
+use node::{Event, JoinOutcome, Node, NodePlan, local_url};
 use serde::Serialize;
 use terminal::advice;
 use terminal::exit::{Exit, Outcome};
@@ -15,56 +15,52 @@ use terminal::text::{ID_DIGITS_MIN, quoted};
 
 use crate::plan::NODE_NAME_DEFAULT;
 
-/// Enough of a cluster's identity to tell two apart.
+/// Number of leading digits of the cluster id to show.
 const CLUSTER_DIGITS: usize = 8;
 
-/// Where a node is, and what to type next.
+/// The node's addresses and state. The field names are the keys of the JSON output.
 #[derive(Debug, Serialize)]
 pub(crate) struct Banner {
-    /// Its name.
+    /// The node's name.
     node: String,
-    /// The version it runs.
     version: String,
-    /// The address it listens on.
+    /// The bound address of the client port.
     address: SocketAddr,
-    /// Where a program on this machine finds it.
+    /// The URL for clients on this machine.
     http: String,
-    /// Whether clients have to use TLS: `off`, `optional` or `required`.
+    /// `off`, `optional` or `required`.
     tls: String,
-    /// Whether they have to log in, in the same words.
+    /// `off`, `optional` or `required`.
     login: String,
-    /// Where its data is.
     data: PathBuf,
     /// `log` or `sqlite`.
     store: String,
-    /// Whether its records are encrypted at rest.
+    /// True if records are encrypted at rest.
     encrypted: bool,
-    /// Its number among the nodes.
     id: u16,
-    /// The cluster that it belongs to.
     cluster: String,
-    /// How it came to its cluster.
-    entry: Entry,
-    /// How many nodes the cluster has, as far as this one knows yet.
+    entry: JoinOutcome,
+    /// The number of nodes in the local catalog.
     nodes: usize,
-    /// Where other nodes reach it.
+    /// The advertised peer address.
     peer: String,
-    /// Whether connections between nodes are protected.
+    /// True if peer connections use TLS and the cluster key.
     protected: bool,
-    /// The file with which clients can verify the node's certificate, if it is known.
+    /// The CA file with which clients can verify the node's certificate, if it is known.
     #[serde(skip)]
     authority: Option<PathBuf>,
 }
 
 impl Banner {
-    /// The banner of a node whose start may not be registered yet: `entry`, `nodes` and `login` are only known afterwards.
+    /// Creates the banner. `entry`, `nodes` and `login` are placeholders until the node is registered.
     pub(crate) fn new(plan: &NodePlan, node: &Node) -> Self {
         let (own, member) = (&node.own, node.member);
         Self {
             node: plan.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             address: own.http,
-            // A certificate is valid for the name. Without TLS, logins are sent only to an IP address of this machine.
+            // With TLS, use the host name that the certificate covers. Without TLS, use an IP address, because clients
+            // send credentials in clear only to a local address.
             http: match plan.access.tls {
                 Some(_) => plan.http.with_port(own.http.port()).local_url(true),
                 None => local_url(own.http, false),
@@ -76,7 +72,7 @@ impl Banner {
             encrypted: plan.sealer.is_some(),
             id: member.raft_id.node().0,
             cluster: member.cluster.to_string(),
-            entry: Entry::Resumed,
+            entry: JoinOutcome::Resumed,
             nodes: 1,
             peer: own.addresses.peer.clone(),
             protected: plan.cluster.directory.is_some(),
@@ -117,7 +113,7 @@ impl Banner {
             output::note(&format!("warning: {warning}"));
         }
         match out.flush() {
-            // Standard output may be a file on the full disk on which the node is to serve.
+            // Standard output may be a file on a full disk, which must not stop the node.
             Err(failure) if failure.exit != Exit::Ok => {
                 tracing::warn!(target: "node::banner", "{}", failure.message);
                 Ok(())
@@ -126,14 +122,12 @@ impl Banner {
         }
     }
 
-    /// For a person.
     fn text(&self) -> String {
         let encrypted = if self.encrypted {
             "encrypted"
         } else {
             "not encrypted"
         };
-        // A name that nobody gave says nothing.
         let name = match self.node.as_str() {
             NODE_NAME_DEFAULT => String::new(),
             name => format!(", node {name}"),
@@ -179,7 +173,7 @@ Hark {version}{name}
         )
     }
 
-    /// How to get in, where that takes a login.
+    /// Explains how to add a user, if login is required.
     fn advice(&self) -> String {
         if self.login != "required" {
             return String::new();
@@ -221,9 +215,9 @@ Hark {version}{name}
             nodes => format!("{nodes} nodes"),
         };
         let entry = match self.entry {
-            Entry::Founded => "founded now",
-            Entry::Joined => "joined now",
-            Entry::Resumed => "as before",
+            JoinOutcome::Founded => "founded now",
+            JoinOutcome::Joined => "joined now",
+            JoinOutcome::Resumed => "as before",
         };
         format!("{entry}, {nodes}")
     }
@@ -249,7 +243,7 @@ mod tests {
             encrypted: false,
             id: 3,
             cluster: "0123456789abcdef0123456789abcdef".to_owned(),
-            entry: Entry::Founded,
+            entry: JoinOutcome::Founded,
             nodes: 1,
             peer: "127.0.0.1:7946".to_owned(),
             protected: false,
@@ -258,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn it_reads_well() {
+    fn the_text_shows_addresses_and_next_steps() {
         expect![[r#"
             Hark 1.2.3
               listens on  http://127.0.0.1:7070

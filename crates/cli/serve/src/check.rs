@@ -1,4 +1,4 @@
-//! `hark serve --check`: finds mistakes in the settings while the node still runs with its previous ones.
+//! `hark serve --check`: validates new settings, even while the node still runs with the old ones.
 
 use std::io::{self, ErrorKind};
 
@@ -14,18 +14,18 @@ use terminal::output::{Format, Out};
 use crate::ProcessPorts;
 use crate::exit_code::failure;
 
-/// Checks what planning has not: the data directory, the cluster's keys and the addresses. Writes nothing.
-/// `running` is the process id of the node that the new one would replace.
+/// Checks the data directory, the cluster's keys and the addresses, which planning does not cover. Writes nothing.
+/// `running` is the process id of the node that is to be replaced.
 pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Format) -> Outcome {
     check_directory(&plan)?;
-    // Without an id in the settings, only the data directory knows which certificate is the node's.
+    // Without a configured id, choosing among several certificates needs the id in the locked data directory.
     let directory = plan.cluster.directory.as_ref();
     let needs_id =
         directory.is_some_and(|it| !it.join("node.crt").exists() && it.join("ca.crt").exists());
     if plan.cluster.wanted.is_some() || !needs_id {
         plan.cluster.load_security(None).map_err(failure)?;
     }
-    // If the process cannot be inspected, any port may be its own.
+    // If the process cannot be inspected, assume that it owns any port that is in use.
     let ports = running.map(ProcessPorts::of);
     let is_released = |port| match &ports {
         Some(Ok(ports)) => ports.has_port(port),
@@ -35,7 +35,7 @@ pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Form
     let http = plan.http.resolve("http").await.map_err(failure)?;
     let bound = bind_all(&http).map(drop);
     check_bound("http", &plan.http, bound, is_released)?;
-    if !plan.cluster.takes_any_port {
+    if !plan.cluster.may_change_port {
         let bind = &plan.cluster.bind;
         let addresses = bind.resolve("peer-address").await.map_err(failure)?;
         let bound = bind_peer_port(&addresses).await.map(drop);
@@ -57,7 +57,7 @@ pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Form
     out.flush()
 }
 
-/// Checks the directory from outside: a running node has its lock.
+/// Checks the data directory without opening it, because a running node holds its lock.
 fn check_directory(plan: &NodePlan) -> Outcome {
     let data = std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone());
     let wrong = |why: String| Failure::config(format!("--data {}: {why}", data.display()));

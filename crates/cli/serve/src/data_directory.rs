@@ -13,9 +13,9 @@ use crate::ServeOptions;
 use crate::exit_code::failure;
 use crate::plan::plan;
 
-/// Creates the data directory early, for the log file. An existing one is closed to other users if it is empty;
-/// otherwise a warning says that they can read it.
-pub(crate) fn make_directory(data: &Path) -> Outcome {
+/// Creates the data directory early, for the log file. An existing directory is made private if it is empty; otherwise
+/// a warning says that other users can read it.
+pub(crate) fn create_directory(data: &Path) -> Outcome {
     storage::directory(data).map_err(failure)?;
     let closed = files::text::close_to_others(data);
     let data = data.display();

@@ -1,14 +1,14 @@
-//! The discovery service, and its client.
+//! `hark discovery`: a service through which new nodes find each other.
 //!
-//! A node registers when it starts without a cluster, and again and again as a member. The service keeps the map in a
-//! file and pushes it to every registered node whenever it changes. It does not watch the nodes, and they do not need
-//! it: without it a running cluster runs on, and so does a node that starts again.
+//! A node registers when it starts without a cluster, and periodically once it is a member. The service stores the map
+//! of nodes in a file, and pushes every change to all registered nodes. It does not monitor the nodes. Members keep
+//! running, and can restart, without the service.
 //!
-//! **A lost map founds no second cluster.** A service that starts with an empty map cannot know whether there was
-//! another one. The members of a cluster know, and register again within seconds. For so long the service says that its
-//! map may be incomplete, and nodes without a cluster wait.
+//! **Losing the map does not create a second cluster.** A service that starts with an empty map cannot know whether a
+//! cluster exists. Members register again within seconds. For that grace period the service marks its map as
+//! incomplete, and new nodes wait.
 
-mod book;
+mod node_map;
 mod push;
 mod registry;
 
@@ -71,7 +71,7 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
         let port = BoundPort::bind("listen", listen).await.map_err(refused)?;
         let (local, listeners) = (port.local, port.listen().map_err(failure)?);
         let registry = Arc::new(FileRegistry::open(args.file.clone())?);
-        say(args, local, registry.map().brokers.len(), format)?;
+        print_banner(args, local, registry.map().brokers.len(), format)?;
         let http = hark_client::plain_http()
             .redirect(reqwest::redirect::Policy::none())
             .build()
@@ -91,7 +91,7 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
     })
 }
 
-/// The command that starts a node. That the service listens on every address does not say where others find it.
+/// Returns the command that starts a node with this service. A wildcard address is shown as the placeholder `HOST`.
 pub fn start_command(listen: &ListenAddress, address: SocketAddr) -> String {
     let host = match (listen.name(), address.ip().is_unspecified()) {
         (Some(name), _) => format!("{name}:{}", address.port()),
@@ -101,7 +101,12 @@ pub fn start_command(listen: &ListenAddress, address: SocketAddr) -> String {
     format!("hark serve --discovery http://{host}")
 }
 
-fn say(args: &DiscoveryArgs, address: SocketAddr, brokers: usize, format: Format) -> Outcome {
+fn print_banner(
+    args: &DiscoveryArgs,
+    address: SocketAddr,
+    brokers: usize,
+    format: Format,
+) -> Outcome {
     let mut out = Out::new(format)?;
     match format {
         Format::Json => out.json(&json!({

@@ -62,10 +62,10 @@ pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
     let mut failure = failure(error);
     if is_at_risk {
-        let keys = key_file.map(|file| format!(" --encryption-key-file {}", named(file)));
+        let keys = key_file.map(|file| format!(" --encryption-key-file {}", shell_path(file)));
         let command = format!(
             "hark export --data {}{}",
-            named(data),
+            shell_path(data),
             keys.unwrap_or_default()
         );
         failure.message = format!(
@@ -91,8 +91,8 @@ fn invites_wipe(error: &StartError) -> bool {
     }
 }
 
-/// A path as a shell reads it, from any directory.
-fn named(path: &Path) -> String {
+/// Returns the absolute path, quoted for a shell.
+fn shell_path(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     quoted(&path.to_string_lossy())
 }

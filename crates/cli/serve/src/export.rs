@@ -1,6 +1,7 @@
-//! `hark export`: the messages in the data directory of a node that does not run.
+//! `hark export`: prints or republishes the messages in the data directory of a stopped node.
 //!
-//! For directories that no cluster takes any more: old copies, and those of nodes that were removed or replaced.
+//! It rescues data from directories that no cluster accepts any more: old copies, and those of removed or replaced
+//! nodes.
 
 mod present;
 
@@ -21,17 +22,16 @@ use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Out, note};
 use tokio::sync::mpsc;
 
-use self::present::Present;
+use self::present::ExistingMessages;
 use crate::exit_code::failure;
 use crate::plan::{KEY_VARIABLE, read_keys};
 use crate::{ServeOptions, lock_directory};
 
-/// Messages that are handed over together.
+/// The number of records per chunk sent to the publisher.
 const CHUNK_RECORDS: usize = 1000;
-/// Chunks read ahead of the publisher.
+/// The number of chunks to read ahead of the publisher.
 const CHUNKS_WAITING_MAX: usize = 8;
 
-/// What is handed over to a publisher.
 type Records = mpsc::Receiver<Outcome<Vec<model::Record>>>;
 
 /// Options of `hark export`.
@@ -52,12 +52,11 @@ pub struct ExportArgs {
     /// printing them.
     #[arg(long, env = "HARK_EXPORT_PUBLISH", value_parser = BoolishValueParser::new())]
     publish: bool,
-    /// Print only the messages, one a line, as `hark pub` takes them.
+    /// Print only the messages, one per line, as `hark pub` reads them.
     #[arg(long, env = "HARK_EXPORT_TEXT", value_parser = BoolishValueParser::new(), conflicts_with = "publish")]
     text: bool,
 }
 
-/// Runs the command.
 pub fn run(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> Outcome {
     block_on(Box::pin(export(args, settings, serve)))
 }
@@ -74,30 +73,30 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
     }
     let keys = args.encryption_key_file.clone();
     let keys = keys.or(serve.encryption_key_file);
-    // No node uses the directory while this is held.
+    // The lock keeps nodes out of the directory until the export ends.
     let disk = lock_directory(&data)?;
     let keys = read_keys(keys, std::env::var(KEY_VARIABLE).ok())?;
     let store = open_stopped(&data, disk, keys).map_err(failure)?;
     let topics = stored_topics(&data).map_err(|error| Failure::failed(error.to_string()))?;
-    let topics = chosen(topics, &args.topics)?;
+    let topics = select_topics(topics, &args.topics)?;
     let client = settings.client()?;
     let mut out = Out::new(settings.format)?;
     let mut is_any = false;
-    // Those of one name follow each other.
+    // Topics with the same name are adjacent in the list.
     for topics in topics.chunk_by(|a, b| a.name() == b.name()) {
         let Some(name) = topics.first().map(|topic| topic.name().clone()) else {
             continue;
         };
         let mut present = match args.missing {
-            true => Present::ask(&client, &name).await?,
-            false => Present::default(),
+            true => ExistingMessages::ask(&client, &name).await?,
+            false => ExistingMessages::default(),
         };
         if args.publish {
             let (sender, records) = mpsc::channel(CHUNKS_WAITING_MAX);
             let (store, topics) = (Arc::clone(&store), topics.to_vec());
-            // Not joined: it ends when nobody takes its records.
-            std::thread::spawn(move || give(&*store, &topics, &mut present, &sender));
-            if let Some(records) = if_any(records).await {
+            // Not joined: the thread exits when the receiver is dropped.
+            std::thread::spawn(move || send_chunks(&*store, &topics, &mut present, &sender));
+            if let Some(records) = unless_empty(records).await {
                 is_any = true;
                 let client = client.clone();
                 let context = Context {
@@ -120,8 +119,8 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
     Ok(())
 }
 
-/// The same records, unless there are none.
-async fn if_any(mut records: Records) -> Option<Records> {
+/// Waits for the first chunk. Returns a channel with all chunks, or `None` if there are none.
+async fn unless_empty(mut records: Records) -> Option<Records> {
     let mut next = Some(records.recv().await?);
     let (sender, same) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -135,7 +134,7 @@ async fn if_any(mut records: Records) -> Option<Records> {
     Some(same)
 }
 
-fn chosen(all: Vec<StoredTopic>, names: &[TopicName]) -> Outcome<Vec<StoredTopic>> {
+fn select_topics(all: Vec<StoredTopic>, names: &[TopicName]) -> Outcome<Vec<StoredTopic>> {
     let is_there = |name: &&TopicName| all.iter().any(|topic| topic.name() == *name);
     if let Some(unknown) = names.iter().find(|name| !is_there(name)) {
         let why = format!("the data directory has nothing of a topic '{unknown}'");
@@ -145,11 +144,11 @@ fn chosen(all: Vec<StoredTopic>, names: &[TopicName]) -> Outcome<Vec<StoredTopic
     Ok(all.into_iter().filter(is_chosen).collect())
 }
 
-/// Reads what is not present elsewhere, and tells the person what cannot be read.
+/// Passes each record that the cluster lacks to `take`, and warns about unreadable partitions.
 fn read(
     store: &dyn Store,
     topics: &[StoredTopic],
-    present: &mut Present,
+    present: &mut ExistingMessages,
     mut take: impl FnMut(Delivered) -> Outcome,
 ) -> Outcome {
     for topic in topics {
@@ -170,11 +169,11 @@ fn read(
     Ok(())
 }
 
-/// Hands the messages over to a publisher.
-fn give(
+/// Sends the records to the publisher in chunks.
+fn send_chunks(
     store: &dyn Store,
     topics: &[StoredTopic],
-    present: &mut Present,
+    present: &mut ExistingMessages,
     to: &mpsc::Sender<Outcome<Vec<model::Record>>>,
 ) {
     let mut chunk = Vec::new();
@@ -186,7 +185,7 @@ fn give(
         }
         match is_taken {
             true => Ok(()),
-            // The publisher reports why it has stopped.
+            // The publisher has stopped, and reports the cause itself.
             false => Err(Failure::new(Exit::Ok, "")),
         }
     });

@@ -1,4 +1,4 @@
-//! Where the node's log lines go: standard error for the person who watches, and a file per node.
+//! Sends log lines to standard error and to a rotating file in the data directory.
 
 mod fields;
 
@@ -16,26 +16,25 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer, fmt};
 
-use self::fields::Harmless;
+use self::fields::EscapedFields;
 
-/// A log file that grows past this is set aside.
+/// The size at which the log file is rotated.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// How many files set aside are kept.
+/// The number of rotated files to keep.
 const FILES_KEPT: u32 = 4;
-/// Lines that wait for the disk; what comes while that many wait is dropped, the node never waits.
-const LINES_WAITING_MAX: usize = 4096;
+/// Capacity of the queue to the log file. Further lines are dropped, so that logging never blocks on the disk.
+const QUEUED_LINES_MAX: usize = 4096;
 
-/// Sends log lines to standard error and to `logs/<node>.log` under `data`. The guard writes the
-/// last lines when it is dropped.
+/// Starts logging to standard error and to `logs/<node>.log` under `data`. Dropping the guard flushes the file.
 pub(crate) fn start(data: &Path, node: &str, level: &str) -> Outcome<WorkerGuard> {
     let filter = parse_level(level)?;
     let directory = data.join("logs");
-    fs::create_dir_all(&directory).while_doing(format_args!("make {}", directory.display()))?;
+    fs::create_dir_all(&directory).while_doing(format_args!("create {}", directory.display()))?;
     let path = directory.join(format!("{node}.log"));
     let file =
         RotatingFile::open(path.clone()).while_doing(format_args!("open {}", path.display()))?;
     let (file, guard) = NonBlockingBuilder::default()
-        .buffered_lines_limit(LINES_WAITING_MAX)
+        .buffered_lines_limit(QUEUED_LINES_MAX)
         .thread_name("log-file")
         .finish(file);
     tracing_subscriber::registry()
@@ -58,13 +57,13 @@ where
     W: for<'writer> MakeWriter<'writer> + 'static,
 {
     fmt::layer()
-        .fmt_fields(Harmless)
+        .fmt_fields(EscapedFields)
         .with_ansi(in_colour)
         .with_writer(to)
 }
 
-/// Parses `LEVEL` and `MODULE=LEVEL`, separated by commas. The consensus engine logs every step, so it shows only
-/// errors unless it is named.
+/// Parses `LEVEL` and `MODULE=LEVEL`, separated by commas. `openraft` is verbose, so it logs only errors unless it is
+/// named.
 fn filter(text: &str) -> Result<Targets, String> {
     let mut targets = Targets::new();
     if !text.contains("openraft") {
@@ -81,7 +80,7 @@ fn filter(text: &str) -> Result<Targets, String> {
         })?;
         targets = match module.split("::").next() {
             Some("") => targets.with_default(level),
-            // Release 0.2 had this crate's modules in `hark`.
+            // In release 0.2, the modules of `node` and `terminal` were in the crate `hark`.
             Some("hark") => targets
                 .with_target("node", level)
                 .with_target("terminal", level),
@@ -91,7 +90,7 @@ fn filter(text: &str) -> Result<Targets, String> {
     Ok(targets)
 }
 
-/// A file that is set aside as `NAME.1` (and `NAME.1` as `NAME.2`, …) when it grows too large.
+/// A file that is renamed to `NAME.1` (and `NAME.1` to `NAME.2`, …) when it grows too large.
 #[derive(Debug)]
 struct RotatingFile {
     path: PathBuf,
@@ -136,7 +135,7 @@ impl Write for RotatingFile {
     }
 }
 
-/// `NAME` for 0, `NAME.N` for the files set aside.
+/// Returns `NAME` for 0, and `NAME.N` otherwise.
 fn numbered(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     if number > 0 {
@@ -170,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_is_no_level_is_refused() {
+    fn an_unknown_level_is_refused() {
         for level in ["warn", "WARN", "off", "info,broker=debug", "openraft=debug"] {
             assert!(filter(level).is_ok(), "{level}");
         }
@@ -183,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_log_file_is_set_aside_and_the_oldest_goes() {
+    fn rotation_deletes_the_oldest_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.log");
         let mut log = RotatingFile::open(path.clone()).unwrap();

@@ -15,19 +15,16 @@ use serde::{Deserialize, Deserializer};
 use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
-/// Over the options that protect the port for clients.
+/// Headings in the help text.
 const SECURITY: &str = "TLS and users";
-/// Over the options for what clients make.
 const TOPICS: &str = "Topics and groups";
-/// Over the options that concern other nodes.
 const CLUSTER: &str = "Cluster";
 
 /// Options of `hark serve` and keys of the table `[serve]`.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct ServeOptions {
-    /// Directory for records, control data and log files; made when missing
-    /// [default: ./hark-data].
+    /// Directory for records, control data and log files; created if missing [default: ./hark-data].
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Address for clients (HTTP and gRPC); port 0 chooses a free port [default: 127.0.0.1:7070].
@@ -77,7 +74,7 @@ pub struct ServeOptions {
     /// when they change.
     #[arg(help_heading = SECURITY, long, env = "HARK_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
-    /// Its private key (PEM, not readable for other users).
+    /// Private key of --tls-cert (PEM, not readable for other users).
     #[arg(help_heading = SECURITY, long, env = "HARK_TLS_KEY", value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
     /// Let clients log in with certificates that the authorities in this file have signed; the common
@@ -93,7 +90,7 @@ pub struct ServeOptions {
     /// Add the administrator in this file (NAME:PASSWORD) if the cluster has no user.
     #[arg(help_heading = SECURITY, long, env = "HARK_FIRST_USER_FILE", value_name = "FILE")]
     pub first_user_file: Option<PathBuf>,
-    /// Refuse messages for topics that do not exist, instead of making them.
+    /// Refuse messages for topics that do not exist, instead of creating them.
     #[arg(help_heading = TOPICS, long, env = "HARK_NO_AUTO_CREATE_TOPICS", value_parser = BoolishValueParser::new())]
     pub no_auto_create_topics: bool,
     /// Partitions of a new topic, unless set [default: 1].
@@ -105,10 +102,10 @@ pub struct ServeOptions {
     /// Copies of each partition of a new topic, unless set; at most one on each node [default: 3].
     #[arg(help_heading = TOPICS, long, env = "HARK_DEFAULT_REPLICATION_FACTOR", value_name = "N")]
     pub default_replication_factor: Option<u16>,
-    /// How long records are kept, unless the topic sets it [default: forever].
+    /// Time to keep records, unless the topic sets it [default: forever].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION", value_name = "DURATION")]
     pub retention: Option<Span>,
-    /// How many bytes each partition keeps, unless the topic sets it [default: all].
+    /// Bytes to keep in each partition, unless the topic sets it [default: all].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION_BYTES", value_name = "SIZE")]
     pub retention_bytes: Option<Size>,
     /// Size of a segment file, unless the topic sets it [default: 256MiB].
@@ -118,13 +115,13 @@ pub struct ServeOptions {
     /// headers].
     #[arg(help_heading = TOPICS, long, env = "HARK_MAX_MESSAGE_BYTES", value_name = "SIZE")]
     pub max_message_bytes: Option<Size>,
-    /// How often old records are deleted [default: 30s].
+    /// Interval at which old records are deleted [default: 30s].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION_INTERVAL", value_name = "DURATION")]
     pub retention_interval: Option<Span>,
-    /// How long the commits of a group without members are kept [default: 7d].
+    /// Time to keep the commits of a group without members [default: 7d].
     #[arg(help_heading = TOPICS, long, env = "HARK_COMMIT_RETENTION", value_name = "DURATION")]
     pub commit_retention: Option<Span>,
-    /// How long a new group waits for more members [default: 200ms].
+    /// Time that a new group waits for more members [default: 200ms].
     #[arg(help_heading = TOPICS, long, env = "HARK_REBALANCE_DELAY", value_name = "DURATION")]
     pub rebalance_delay: Option<Span>,
     /// Id of this node: decimal (3), binary (011, 0b11), or its name in the peers file
@@ -164,7 +161,7 @@ pub struct ServeOptions {
     /// container, or a public address [default: the host of --advertise and the port of --http].
     #[arg(help_heading = CLUSTER, long, env = "HARK_ADVERTISE_HTTP", value_name = "HOST:PORT")]
     pub advertise_http: Option<String>,
-    /// What fails together with this node, such as a rack; copies are spread over different ones.
+    /// Failure domain of this node, such as a rack; copies are spread over different ones.
     #[arg(help_heading = CLUSTER, long, env = "HARK_RACK", value_name = "NAME")]
     #[serde(deserialize_with = "name")]
     pub rack: Option<String>,
@@ -202,48 +199,48 @@ impl EngineArg {
 }
 
 impl ServeOptions {
-    /// These options; where they say nothing, those.
-    pub fn over(self, below: Self) -> Self {
+    /// Merges two sets of options. Values in `self` take precedence.
+    pub fn over(self, fallback: Self) -> Self {
         Self {
-            data: self.data.or(below.data),
-            http: self.http.or(below.http),
-            allow_host: list_or(self.allow_host, below.allow_host),
-            allow_origin: list_or(self.allow_origin, below.allow_origin),
-            trusted_proxy: list_or(self.trusted_proxy, below.trusted_proxy),
-            store: self.store.or(below.store),
-            node_name: self.node_name.or(below.node_name),
-            encryption_key_file: self.encryption_key_file.or(below.encryption_key_file),
-            tls_cert: self.tls_cert.or(below.tls_cert),
-            tls_key: self.tls_key.or(below.tls_key),
-            tls_client_ca: self.tls_client_ca.or(below.tls_client_ca),
-            tls_only: self.tls_only || below.tls_only,
-            require_login: self.require_login || below.require_login,
-            first_user_file: self.first_user_file.or(below.first_user_file),
-            no_auto_create_topics: self.no_auto_create_topics || below.no_auto_create_topics,
-            default_partitions: self.default_partitions.or(below.default_partitions),
-            default_mode: self.default_mode.or(below.default_mode),
+            data: self.data.or(fallback.data),
+            http: self.http.or(fallback.http),
+            allow_host: list_or(self.allow_host, fallback.allow_host),
+            allow_origin: list_or(self.allow_origin, fallback.allow_origin),
+            trusted_proxy: list_or(self.trusted_proxy, fallback.trusted_proxy),
+            store: self.store.or(fallback.store),
+            node_name: self.node_name.or(fallback.node_name),
+            encryption_key_file: self.encryption_key_file.or(fallback.encryption_key_file),
+            tls_cert: self.tls_cert.or(fallback.tls_cert),
+            tls_key: self.tls_key.or(fallback.tls_key),
+            tls_client_ca: self.tls_client_ca.or(fallback.tls_client_ca),
+            tls_only: self.tls_only || fallback.tls_only,
+            require_login: self.require_login || fallback.require_login,
+            first_user_file: self.first_user_file.or(fallback.first_user_file),
+            no_auto_create_topics: self.no_auto_create_topics || fallback.no_auto_create_topics,
+            default_partitions: self.default_partitions.or(fallback.default_partitions),
+            default_mode: self.default_mode.or(fallback.default_mode),
             default_replication_factor: self
                 .default_replication_factor
-                .or(below.default_replication_factor),
-            retention: self.retention.or(below.retention),
-            retention_bytes: self.retention_bytes.or(below.retention_bytes),
-            segment_bytes: self.segment_bytes.or(below.segment_bytes),
-            max_message_bytes: self.max_message_bytes.or(below.max_message_bytes),
-            retention_interval: self.retention_interval.or(below.retention_interval),
-            commit_retention: self.commit_retention.or(below.commit_retention),
-            rebalance_delay: self.rebalance_delay.or(below.rebalance_delay),
-            id: self.id.or(below.id),
-            site: self.site.or(below.site),
-            peers: list_or(self.peers, below.peers),
-            peers_file: self.peers_file.or(below.peers_file),
-            discovery: self.discovery.or(below.discovery),
-            bootstrap: self.bootstrap || below.bootstrap,
-            peer_address: self.peer_address.or(below.peer_address),
-            advertise: self.advertise.or(below.advertise),
-            advertise_http: self.advertise_http.or(below.advertise_http),
-            rack: self.rack.or(below.rack),
-            cluster_dir: self.cluster_dir.or(below.cluster_dir),
-            log_level: self.log_level.or(below.log_level),
+                .or(fallback.default_replication_factor),
+            retention: self.retention.or(fallback.retention),
+            retention_bytes: self.retention_bytes.or(fallback.retention_bytes),
+            segment_bytes: self.segment_bytes.or(fallback.segment_bytes),
+            max_message_bytes: self.max_message_bytes.or(fallback.max_message_bytes),
+            retention_interval: self.retention_interval.or(fallback.retention_interval),
+            commit_retention: self.commit_retention.or(fallback.commit_retention),
+            rebalance_delay: self.rebalance_delay.or(fallback.rebalance_delay),
+            id: self.id.or(fallback.id),
+            site: self.site.or(fallback.site),
+            peers: list_or(self.peers, fallback.peers),
+            peers_file: self.peers_file.or(fallback.peers_file),
+            discovery: self.discovery.or(fallback.discovery),
+            bootstrap: self.bootstrap || fallback.bootstrap,
+            peer_address: self.peer_address.or(fallback.peer_address),
+            advertise: self.advertise.or(fallback.advertise),
+            advertise_http: self.advertise_http.or(fallback.advertise_http),
+            rack: self.rack.or(fallback.rack),
+            cluster_dir: self.cluster_dir.or(fallback.cluster_dir),
+            log_level: self.log_level.or(fallback.log_level),
             check: self.check,
         }
     }
@@ -253,7 +250,7 @@ fn list_or<T>(list: Vec<T>, fallback: Vec<T>) -> Vec<T> {
     if list.is_empty() { fallback } else { list }
 }
 
-/// In a file a name that is a number needs no quotes.
+/// A name in the settings file, where a numeric name needs no quotes.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "write a text, or a whole number")]
 enum Name {
@@ -269,7 +266,7 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D:
     }))
 }
 
-/// A number in a file is decimal, also where the same digits as a text would be binary.
+/// Reads an id. An unquoted number is always decimal, even if the same digits in quotes would be binary.
 fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     let name = Option::<Name>::deserialize(deserializer)?;
     Ok(name.map(|name| match name {
@@ -281,7 +278,7 @@ fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::E
     }))
 }
 
-/// A value as people write it, from a text.
+/// Deserializes a string or number through `FromStr`.
 fn parsed<'de, D: Deserializer<'de>, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     T: std::str::FromStr<Err: std::fmt::Display>,

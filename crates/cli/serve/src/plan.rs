@@ -1,4 +1,4 @@
-//! From options to a plan: defaults are filled in, and what makes no sense is refused.
+//! Turns options into a [`NodePlan`]: applies defaults, reads key files, and rejects invalid values.
 
 mod access;
 mod cluster;
@@ -23,28 +23,26 @@ use zeroize::Zeroizing;
 
 use crate::{EngineArg, ServeOptions};
 
-/// Copies of each partition, as far as there are nodes.
-const COPIES_DEFAULT: u16 = 3;
-/// How long the copies of a partition must be steady before its home leads it again.
-const HOME_PATIENCE: Duration = Duration::from_secs(10);
-/// The key itself may come from the environment, never from the command line, which every user of
-/// the machine can read.
+/// The default replication factor. A smaller cluster gets one replica per node.
+const REPLICATION_FACTOR_DEFAULT: u16 = 3;
+/// Time for which a partition's replicas must be stable before leadership returns to the preferred leader.
+const PREFERRED_LEADER_DELAY: Duration = Duration::from_secs(10);
+/// The variable that may hold the encryption key. There is no option for it, because every user can read a command
+/// line.
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
-/// The name of a node that was given none.
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
 
-/// Fills in the defaults and refuses what makes no sense.
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
     let topic_defaults = topic_defaults(&options)?;
     let cluster = cluster::plan(&options)?;
     let access = access::plan(&options)?;
-    // The mark of a decimal number is no part of a name.
+    // The prefix `0d` marks a decimal id, and is not part of the name.
     let id = options.id.map(|id| match id.strip_prefix("0d") {
         Some(digits) => digits.to_owned(),
         None => id,
     });
     let name = options.node_name.or(id);
-    // A node's own id in decimal says nothing new. In binary, as in a peers file of a hypercube, it is a name.
+    // The decimal id is redundant as a name. A binary id, as in the peers file of a hypercube, counts as a name.
     let is_own_id = |name: &String| cluster.wanted.is_some_and(|id| id.to_string() == *name);
     let node_name = name.clone().filter(|name| !is_own_id(name));
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
@@ -52,8 +50,10 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let sealer = read_keys(options.encryption_key_file, key_text)?;
     let partitions = options.default_partitions.unwrap_or(1);
     check_partitions(partitions)?;
-    let copies = options.default_replication_factor.unwrap_or(COPIES_DEFAULT);
-    check_copies(copies)?;
+    let copies = options
+        .default_replication_factor
+        .unwrap_or(REPLICATION_FACTOR_DEFAULT);
+    check_replication_factor(copies)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
     let default_http = ListenAddress::Ip(SocketAddr::from(([127, 0, 0, 1], 7070)));
@@ -83,7 +83,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
             default_partitions: partitions,
             default_copies: copies,
             default_mode: options.default_mode.map_or(Mode::Leader, ModeArg::mode),
-            home_patience: HOME_PATIENCE,
+            home_patience: PREFERRED_LEADER_DELAY,
             commit_retention: options
                 .commit_retention
                 .map_or(COMMIT_RETENTION_DEFAULT, |s| s.0),
@@ -97,7 +97,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     })
 }
 
-/// An address with its port: the default port of a peer would be wrong here.
+/// Parses `--advertise-http`. The port is required, because the default is the peer port.
 fn client_address(text: &str) -> Outcome<PeerAddress> {
     let has_port = |it: &PeerAddress| it.to_string().eq_ignore_ascii_case(text.trim());
     let address = text.parse().ok().filter(has_port);
@@ -108,8 +108,7 @@ fn client_address(text: &str) -> Outcome<PeerAddress> {
     })
 }
 
-/// Reads the keys, if there are any: before the node writes anything, so that a mistake leaves nothing
-/// behind.
+/// Reads the encryption keys, if any. Runs before the node writes anything, so that a bad key leaves no files behind.
 pub(crate) fn read_keys(
     file: Option<PathBuf>,
     text: Option<String>,
@@ -133,7 +132,7 @@ fn topic_defaults(options: &ServeOptions) -> Outcome<broker::TopicSettings> {
         retention: options.retention.map(|span| span.0),
         retention_bytes: options.retention_bytes.map(|size| size.0),
         segment_bytes: options.segment_bytes.map(|size| size.0),
-        // A size past the address space is past every limit too.
+        // Saturate on overflow; the check below rejects the value.
         max_message_bytes: options
             .max_message_bytes
             .map(|size| usize::try_from(size.0).unwrap_or(usize::MAX)),
@@ -144,7 +143,7 @@ fn topic_defaults(options: &ServeOptions) -> Outcome<broker::TopicSettings> {
     }
 }
 
-/// The name becomes part of a file name.
+/// Checks the node's name, which becomes part of a file name.
 fn check_name(name: &str) -> Outcome {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     let fits = (1..=64).contains(&name.len()) && name.bytes().all(allowed);
@@ -166,7 +165,7 @@ fn check_partitions(partitions: u32) -> Outcome {
     )))
 }
 
-fn check_copies(copies: u16) -> Outcome {
+fn check_replication_factor(copies: u16) -> Outcome {
     let most = model::limits::REPLICAS_MAX;
     if (1..=most).contains(&usize::from(copies)) {
         return Ok(());
@@ -176,7 +175,7 @@ fn check_copies(copies: u16) -> Outcome {
     )))
 }
 
-/// A period of less than 100 ms would keep the node busy with nothing else.
+/// Returns the interval or its default. Rejects less than 100 ms, which would be a busy loop.
 fn at_least(span: Option<Span>, key: &str, default_ms: u64) -> Outcome<Duration> {
     let period = span.map_or_else(|| Duration::from_millis(default_ms), |span| span.0);
     if period.as_millis() >= 100 {

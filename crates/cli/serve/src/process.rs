@@ -12,17 +12,14 @@ const UNCONNECTED: &str = "07";
 /// The addresses on which a node's process listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProcessPorts {
-    /// For clients; empty early in the start.
+    /// The client port's addresses. Empty early during startup.
     pub clients: Vec<SocketAddr>,
-    /// For other nodes.
     pub peer: SocketAddr,
 }
 
 impl ProcessPorts {
-    /// Reads the ports of a process of any release.
-    ///
-    /// # Errors
-    /// When the process does not exist, may not be inspected by this user, or has no port for other nodes.
+    /// Reads the ports of a node of any release. Fails if the process does not exist, cannot be inspected by this user,
+    /// or has no peer port.
     pub fn of(pid: u32) -> io::Result<Self> {
         let files = fs::read_dir(format!("/proc/{pid}/fd"))?;
         let targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
@@ -39,7 +36,7 @@ impl ProcessPorts {
             let own = rows.filter(|(_, inode)| inodes.contains(inode));
             Vec::from_iter(own.map(|(address, _)| address))
         };
-        // Only the port for other nodes is open for both protocols.
+        // Only the peer port is open for both TCP and UDP.
         let udp = sockets(["udp", "udp6"], UNCONNECTED);
         let tcp = sockets(["tcp", "tcp6"], LISTENING).into_iter();
         let (peer, clients): (Vec<_>, _) = tcp.partition(|address| udp.contains(address));

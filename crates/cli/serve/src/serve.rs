@@ -1,4 +1,4 @@
-//! `hark serve`: the process around a node, from its options to the signal that stops it.
+//! `hark serve`: sets up the process, and runs a node until a signal stops it.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -11,7 +11,7 @@ use terminal::output::{Format, note};
 use terminal::stop::StopSignal;
 
 use crate::banner::Banner;
-use crate::data_directory::make_directory;
+use crate::data_directory::create_directory;
 use crate::exit_code::with_export;
 use crate::plan::{KEY_VARIABLE, plan};
 use crate::{ServeOptions, logging};
@@ -21,13 +21,12 @@ const TARGET: &str = "node::serve";
 /// A node cannot finish starting with a lower limit on open files.
 const OPEN_FILES_MIN: u64 = 64;
 
-/// Threads for work that blocks. Reads from a slow disk may take their share for long; what remains
-/// is for the control database and for checks, without which nothing can be published.
+/// Size of the blocking pool. Slow disk reads may occupy `DISK_READS_MAX` threads; the rest serve the control database
+/// and the checks that publishing needs.
 const BLOCKING_THREADS_MAX: usize = DISK_READS_MAX + 16;
-/// How long an idle one of them is kept.
-const BLOCKING_THREADS_KEPT: Duration = Duration::from_secs(1);
+const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// Runs a node until it is told to stop.
+/// Runs a node until a signal stops it. With `--check`, only validates the settings.
 pub fn serve(options: ServeOptions, format: Format) -> Outcome {
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
     let key_text = std::env::var(KEY_VARIABLE).ok();
@@ -38,7 +37,7 @@ pub fn serve(options: ServeOptions, format: Format) -> Outcome {
         logging::parse_level(&level)?;
         return node_runtime()?.block_on(crate::check::check(plan, running, format));
     }
-    make_directory(&plan.data)?;
+    create_directory(&plan.data)?;
     raise_open_file_limit()?;
     let _last_lines = logging::start(&plan.data, &plan.name, &level)?;
     memory::watch(plan.broker.memory.limit);
@@ -46,13 +45,13 @@ pub fn serve(options: ServeOptions, format: Format) -> Outcome {
         tracing::warn!(target: TARGET, "{shortage}");
     }
     let runtime = node_runtime()?;
-    let outcome = runtime.block_on(live(plan, key_file.as_deref(), format));
-    // A recovery that was interrupted goes on in its thread; it is as safe to end as by a crash.
+    let outcome = runtime.block_on(run_node(plan, key_file.as_deref(), format));
+    // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
     runtime.shutdown_background();
     outcome
 }
 
-async fn live(mut plan: NodePlan, key_file: Option<&Path>, format: Format) -> Outcome {
+async fn run_node(mut plan: NodePlan, key_file: Option<&Path>, format: Format) -> Outcome {
     // Listen for signals before starting, because recovery may take long.
     let mut stop = StopSignal::new()?;
     let started = tokio::select! {
@@ -87,14 +86,14 @@ fn raise_open_file_limit() -> Outcome {
     }
 }
 
-/// One worker per core; few threads for what blocks, so that an idle node stays small.
+/// Builds a runtime with one worker per core and a small blocking pool, so that an idle node uses little memory.
 fn node_runtime() -> Outcome<tokio::runtime::Runtime> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores)
         .max_blocking_threads(BLOCKING_THREADS_MAX)
-        // Memory that they allocated and others have freed goes back to the system when they end.
-        .thread_keep_alive(BLOCKING_THREADS_KEPT)
+        // When a thread exits, memory that it allocated and other threads freed returns to the system.
+        .thread_keep_alive(BLOCKING_THREAD_KEEP_ALIVE)
         .thread_name("hark")
         .enable_all()
         .build()

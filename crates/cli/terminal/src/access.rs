@@ -1,5 +1,5 @@
-//! How a command logs in. Secrets come from files, the environment or the keyboard, never from the command line, which
-//! every user of the machine can read.
+//! Login options. Secrets come from files, the environment or a prompt, never from the command line, which every user
+//! of the machine can read.
 
 mod origin;
 mod secret;
@@ -28,8 +28,7 @@ const LOGIN: &str = "Login";
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct AccessOptions {
-    /// Log in as this user, with the password in HARK_PASSWORD or --user-password-file; a terminal is
-    /// asked.
+    /// Log in as this user, with the password in HARK_PASSWORD or --user-password-file, or typed at a prompt.
     #[arg(long, global = true, env = "HARK_USER", value_name = "NAME", help_heading = LOGIN)]
     pub user: Option<String>,
     /// File with the password of --user.
@@ -47,7 +46,7 @@ pub struct AccessOptions {
     /// The key of --client-cert [default: in the same file].
     #[arg(long, global = true, env = "HARK_CLIENT_KEY", value_name = "FILE", help_heading = LOGIN)]
     pub client_key: Option<PathBuf>,
-    /// Where these options were given.
+    /// The source of each option, which decides precedence.
     #[arg(skip)]
     #[serde(skip)]
     pub origins: Origins,
@@ -68,7 +67,7 @@ struct SecretFile {
 }
 
 impl AccessOptions {
-    /// Fills the options that are not set from those of the settings `file`.
+    /// Fills unset options from the settings `file`.
     #[must_use]
     pub fn over(self, file: Self) -> Self {
         Self {
@@ -82,12 +81,12 @@ impl AccessOptions {
         }
     }
 
-    /// Whether a server without a scheme is reached over TLS.
+    /// Returns true if a server URL without a scheme should use TLS.
     pub const fn prefers_tls(&self) -> bool {
         self.ca.is_some() || self.client_cert.is_some()
     }
 
-    /// Reads the secret, or asks for it.
+    /// Chooses the login method, and reads or prompts for its secret.
     pub fn resolve(&self) -> Outcome<Access> {
         if self.client_key.is_some() && self.client_cert.is_none() {
             return Err(Failure::config("--client-key needs --client-cert"));
@@ -113,7 +112,7 @@ impl AccessOptions {
             None => (None, None),
         };
         let from_file = file.as_ref().map(SecretFile::login).transpose()?;
-        // A pipe or standard input can be read only once.
+        // Only a regular file can be read again later; a pipe or standard input cannot.
         let file = file.filter(|file| file.path != Path::new("-") && file.path.is_file());
         Ok(Access {
             login: login.or(from_file),
@@ -125,8 +124,8 @@ impl AccessOptions {
         })
     }
 
-    /// Returns the token or password with the highest precedence. A user and a password count with the higher of their
-    /// origins. A certificate never overrides these, because it may be meant for a proxy.
+    /// Returns the login method with the highest precedence. A user and a password rank by the higher of their two
+    /// origins. A client certificate never overrides a token or password, because it may be meant for a proxy.
     fn choose(&self, variables: &Variables) -> Option<(Origin, Method)> {
         let Origins {
             user,
@@ -153,7 +152,7 @@ impl AccessOptions {
         let best = offered
             .filter_map(|(origin, method)| Some((origin?, method)))
             .max();
-        // A password without a user is reported if there is no other login.
+        // With no other login, choose a password that lacks a user, so that the mistake is reported.
         best.or_else(|| Some((password?, Method::Password)))
     }
 
@@ -186,7 +185,7 @@ impl AccessOptions {
             (Some(user), None, Some(password)) => {
                 return Ok((Some(Login::Password(user, password)), None));
             }
-            // The keyboard is found also when standard input has messages.
+            // Check standard error: the prompt works even when standard input is a pipe.
             (Some(user), None, None) if stderr().is_terminal() => {
                 let password = prompt_password(&format!("Password of {user}:"), false)?;
                 return Ok((Some(Login::Password(user, password)), None));
@@ -228,7 +227,7 @@ fn token(SecretText(text): SecretText) -> Outcome<Login> {
     }
 }
 
-/// An empty variable counts as unset.
+/// Reads a secret from the environment. An empty variable counts as unset.
 fn variable(name: &str) -> Outcome<Option<SecretText>> {
     let value = std::env::var_os(name).filter(|value| !value.is_empty());
     let not_text = |_| Failure::config(format!("{name} is not UTF-8"));

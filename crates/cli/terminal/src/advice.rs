@@ -28,7 +28,7 @@ const CLIENT_COMMANDS: [&str; 14] = [
 ];
 const MIB: usize = 1 << 20;
 
-/// Like the arguments that it comes from, this belongs to the whole process.
+/// `hark` and its connection options. Global, like the process arguments that it comes from.
 static INVOCATION: OnceLock<String> = OnceLock::new();
 
 /// Records the connection options of this process's command line, each as [`option`] formats it. Only the first call counts.
@@ -78,7 +78,7 @@ pub fn arguments(operands: &[&str], options: &str) -> String {
     }
 }
 
-/// Puts `program` in the place of `hark` in each client command between backticks. Nodes and libraries write such commands
+/// Replaces `hark` with `program` in each client command between backticks. Nodes and libraries suggest such commands
 /// without knowing how the user connects.
 pub fn adapt(text: &str, program: &str) -> String {
     let mut parts = text.split("`hark ");

@@ -1,4 +1,4 @@
-//! What a command that talks to a node runs with.
+//! The settings, client and output of a command that connects to a node.
 
 use futures_util::future::LocalBoxFuture;
 use hark_client::Client;
@@ -9,45 +9,39 @@ use crate::advice;
 use crate::exit::{Outcome, While as _};
 use crate::output::{Format, Out};
 
-/// The server that commands talk to when nobody names one.
 pub const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
-/// The same for a command that was given certificates.
+/// The default server when `--ca` or `--client-cert` is given.
 pub const SERVER_DEFAULT_WITH_TLS: &str = "https://127.0.0.1:7070";
 
-/// What the options, the environment and the file say together.
+/// The settings merged from options, the environment and the settings file.
 #[derive(Debug, Default)]
 pub struct Settings {
-    /// The servers to talk to, as one text.
+    /// The server URLs, separated by commas.
     pub server: UrlText,
-    /// The same, if they stand on the command line itself: for what must not be done to the server
-    /// that somebody named once for all commands.
+    /// Set only if `--server` was on the command line. Dangerous commands use this, so that they never hit a default
+    /// from the environment or settings file.
     pub server_on_command_line: Option<UrlText>,
-    /// The keys in `[serve]` of the settings file, so that commands that start nodes without it can name them.
+    /// The keys in `[serve]` of the settings file. Commands that start nodes without that file warn about them.
     pub serve_keys: Vec<String>,
-    /// How to log in.
     pub access: AccessOptions,
-    /// How to show.
     pub format: Format,
 }
 
-/// What a command that talks to a node works with.
+/// The client and output of a command that connects to a node.
 #[derive(Debug)]
 pub struct Context {
-    /// The node, or the nodes.
     pub client: Client,
-    /// Standard output.
     pub out: Out,
-    /// How this program is called for the same servers, as it is typed.
+    /// `hark` and its connection options, for suggested commands.
     pub program: String,
 }
 
 impl Settings {
-    /// A client of the servers. It may ask for a password.
+    /// Creates a client for the servers. May prompt for a password.
     pub fn client(&self) -> Outcome<Client> {
         Ok(Client::with_access(&self.server, self.access.resolve()?)?)
     }
 
-    /// A client of the servers, and standard output.
     pub fn context(&self) -> Outcome<Context> {
         Ok(Context {
             client: self.client()?,
@@ -57,7 +51,7 @@ impl Settings {
     }
 }
 
-/// Runs a command that talks to a node.
+/// Runs an async command with a new [`Context`].
 pub fn with_client<F: Future<Output = Outcome>>(
     settings: &Settings,
     command: impl FnOnce(Context) -> F,
@@ -65,7 +59,7 @@ pub fn with_client<F: Future<Output = Outcome>>(
     block_on(Box::pin(command(settings.context()?)))
 }
 
-/// The command that deletes a topic without asking. Names may begin like options.
+/// Returns the command that deletes a topic without confirmation, even if its name begins with `-`.
 pub fn delete_command(name: &str) -> String {
     format!("topic delete {}", advice::arguments(&[name], "--yes"))
 }
@@ -77,7 +71,7 @@ pub fn block_on(command: LocalBoxFuture<'_, Outcome>) -> Outcome {
         .build()
         .while_doing("start the runtime")?;
     let outcome = runtime.block_on(command);
-    // A thread that still waits for the keyboard must not hold the process.
+    // Do not wait for a thread that is blocked on keyboard input.
     runtime.shutdown_background();
     outcome
 }

@@ -1,4 +1,4 @@
-//! How a command ends: one code per kind of failure, stable, and a message for a person.
+//! Exit codes, and the error type that all commands return.
 
 use std::process::ExitCode;
 use std::{fmt, io};
@@ -10,29 +10,27 @@ use hark_client::{CallError, InvalidServer, ProxyError, ProxyErrorKind};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// Done.
     Ok = 0,
-    /// Failed for a reason that has no code of its own.
+    /// A failure without a more specific code.
     Failed = 1,
-    /// The command line cannot be understood.
+    /// The command line is invalid.
     Usage = 2,
     /// No server answered.
     Unreachable = 3,
     /// The topic, partition, group, node or user does not exist.
     NotFound = 4,
-    /// Refused: it clashes with what is there, or it can never be taken as it is.
+    /// The request conflicts with existing state, or is invalid. Retrying does not help.
     Refused = 5,
-    /// The server cannot now; the same command may succeed later.
+    /// A temporary failure. The same command may succeed later.
     Busy = 6,
-    /// The time given ran out first.
     Timeout = 7,
-    /// `hark status`: no majority of the voters answers the node.
+    /// `hark status`: the node reaches no majority of the voters.
     NoMajority = 8,
-    /// The login has failed, a right is lacking, or the connection cannot be trusted.
+    /// The login failed, a permission is missing, or the connection is not trusted.
     Denied = 77,
-    /// The configuration is wrong: file, key or setting.
+    /// A file, key or setting is invalid.
     Config = 78,
-    /// Ended by Ctrl-C before the work was done.
+    /// Ctrl-C stopped the command before it finished.
     Interrupted = 130,
 }
 
@@ -55,20 +53,17 @@ Exit codes:
 const LOGIN_ADVICE: &str = "\nLog in with HARK_USER and HARK_PASSWORD, or with HARK_TOKEN. On a node's machine, \
     --token-file with admin.token from its data directory gives all rights.";
 
-/// Why a command failed: what its process answers, and what it tells the person.
+/// The exit code and error message of a failed command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// The code.
     pub exit: Exit,
-    /// The message; empty when there is nobody left to tell.
+    /// Empty if nothing should be printed, for example after a broken pipe.
     pub message: String,
 }
 
-/// What every command returns.
 pub type Outcome<T = ()> = Result<T, Failure>;
 
 impl Failure {
-    /// A failure of this kind.
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self {
             exit,
@@ -76,17 +71,15 @@ impl Failure {
         }
     }
 
-    /// A failure without a code of its own.
     pub fn failed(message: impl Into<String>) -> Self {
         Self::new(Exit::Failed, message)
     }
 
-    /// A wrong command line that the parser could not see.
+    /// Creates a failure for a mistake on the command line that clap cannot detect.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)
     }
 
-    /// A wrong configuration.
     pub fn config(message: impl Into<String>) -> Self {
         Self::new(Exit::Config, message)
     }
@@ -100,7 +93,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Adds what was tried to an error of the system.
+/// Converts an error into a [`Failure`] that names the attempted action.
 pub trait While<T> {
     /// `what` is a verb phrase: `"read the config file"`.
     fn while_doing(self, what: impl fmt::Display) -> Outcome<T>;
@@ -112,7 +105,7 @@ impl<T, E: fmt::Display> While<T> for Result<T, E> {
     }
 }
 
-/// A failed write of our own output. A closed pipe (`hark … | head`) is no failure.
+/// Converts a failed write to standard output. A closed pipe (`hark … | head`) exits with 0.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
@@ -122,7 +115,6 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// The exit code follows from whose fault it is.
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
         let exit = match &error {
@@ -143,7 +135,8 @@ impl From<CallError> for Failure {
     }
 }
 
-/// A proxy's 404 is not [`Exit::NotFound`]: scripts would conclude that the topic does not exist.
+/// Maps a proxy's error to an exit code. Its 404 is not [`Exit::NotFound`], or scripts would conclude that the topic
+/// does not exist.
 const fn exit_of_proxy(error: &ProxyError) -> Exit {
     use ProxyErrorKind::*;
     match error.kind {
@@ -185,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_that_ends_for_now_is_taken_up_again() {
+    fn stream_errors_map_to_retries_and_exit_codes() {
         let ended = |code: &'static str| {
             CallError::ended(ErrorBody {
                 code: code.into(),

@@ -1,7 +1,7 @@
-//! Files that people write: settings, fleet files and maps of nodes.
+//! Reads files that users edit: settings, fleet files and maps of nodes.
 //!
-//! Such a file may hold secrets, or be the file of a secret that was named by mistake. So an error gives the position of
-//! the mistake, and never quotes its line.
+//! Such a file may contain secrets, or be a secret's file named by mistake. So errors give a position, and never quote
+//! the line.
 
 use std::fmt;
 use std::path::Path;
@@ -10,8 +10,7 @@ use redact::Registry;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-/// Such a file is small; whatever is larger is another file named by mistake. A map of a thousand nodes
-/// has 50 KB.
+/// A larger file was probably named by mistake: a map of a thousand nodes has 50 KB.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Reads a file in any common encoding, and parses its text. The caller adds the name of the file to an error.
@@ -23,7 +22,6 @@ pub fn read<T, E: fmt::Display>(
     parse(&text).map_err(described)
 }
 
-/// Reads a file of JSON.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
     read(path, |text| http_api::read_json(text.as_bytes()))
 }

@@ -1,4 +1,4 @@
-//! What all commands share: exit codes, output, units and signals.
+//! Code shared by all commands: exit codes, output, logins, settings files, units and signals.
 
 pub mod access;
 pub mod advice;

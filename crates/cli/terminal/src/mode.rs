@@ -5,7 +5,7 @@ use http_api::ModeName;
 use model::Mode;
 use serde::Deserialize;
 
-/// The word for a mode.
+/// A topic mode on the command line or in the settings file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ModeArg {
@@ -14,7 +14,6 @@ pub enum ModeArg {
 }
 
 impl ModeArg {
-    /// What it means.
     pub const fn mode(self) -> Mode {
         match self {
             Self::Leader => Mode::Leader,
@@ -22,7 +21,7 @@ impl ModeArg {
         }
     }
 
-    /// As servers read it.
+    /// Returns the mode as the HTTP API names it.
     pub const fn name(self) -> ModeName {
         match self {
             Self::Leader => ModeName::Leader,

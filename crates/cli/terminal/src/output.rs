@@ -1,4 +1,4 @@
-//! What a command shows: a table for a person, JSON for a program.
+//! Command output, as tables or JSON.
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal as _, Write as _};
@@ -12,10 +12,9 @@ use crate::advice;
 use crate::exit::{Outcome, While as _};
 use crate::text::{counted, escaped, escaped_json, harmless};
 
-/// So much is written at once. While a slow reader takes it, the command hears no signal.
+/// Small, because the command cannot handle signals while a write blocks on a slow reader.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// How to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
@@ -29,26 +28,24 @@ pub enum Format {
 /// Standard output, buffered.
 #[derive(Debug)]
 pub struct Out {
-    /// How to show.
     pub format: Format,
-    /// Whether a person is looking.
+    /// True if standard output is a terminal.
     pub terminal: bool,
     to: BufWriter<File>,
-    /// What waits here for somebody who passes it on.
+    /// If set, output is collected here instead of being written.
     kept: Option<Vec<u8>>,
 }
 
-/// Rows under a header. Cells are aligned to the left.
+/// A table with a header row and left-aligned cells.
 #[derive(Debug, Default)]
 pub struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Out {
-    /// Standard output in this format.
     pub fn new(format: Format) -> Outcome<Self> {
         let stdout = io::stdout();
-        // Past the standard library's own buffer, which looks for line ends.
+        // Bypass the line buffering of `io::Stdout`.
         let file = stdout
             .as_fd()
             .try_clone_to_owned()
@@ -61,17 +58,17 @@ impl Out {
         })
     }
 
-    /// Writes nothing from now on, but keeps it for [`kept`](Self::kept).
+    /// Collects all further output in [`kept`](Self::kept) instead of writing it.
     pub fn keep(&mut self) {
         self.kept = Some(Vec::new());
     }
 
-    /// What was shown since it was last taken out of here.
+    /// Returns the collected output, for the caller to drain.
     pub fn kept(&mut self) -> &mut Vec<u8> {
         self.kept.get_or_insert_default()
     }
 
-    /// Shows a value as the table or as JSON.
+    /// Prints a value as JSON or as a table, depending on the format.
     pub fn show(&mut self, value: &impl Serialize, table: impl FnOnce() -> Table) -> Outcome {
         match self.format {
             Format::Json => self.json(value),
@@ -79,11 +76,11 @@ impl Out {
         }
     }
 
-    /// One line of JSON.
+    /// Prints a value as one line of JSON.
     pub fn json(&mut self, value: &impl Serialize) -> Outcome {
         let text = serde_json::to_string(value).while_doing("write JSON")?;
         if self.terminal {
-            // JSON itself lets some characters stand that a terminal obeys.
+            // JSON leaves some characters unescaped that a terminal would interpret.
             self.bytes(escaped_json(&text).as_bytes())?;
         } else {
             self.bytes(text.as_bytes())?;
@@ -91,13 +88,13 @@ impl Out {
         self.bytes(b"\n")
     }
 
-    /// One line for a person, or several. What a node said may be part of it, so it is made harmless.
+    /// Prints text and a newline. The text may quote a server, so passwords are masked and control characters escaped.
     pub fn line(&mut self, text: &str) -> Outcome {
         self.bytes(harmless(text).as_bytes())?;
         self.bytes(b"\n")
     }
 
-    /// Text from outside: escaped when it goes to a terminal.
+    /// Prints untrusted text, escaped if the output is a terminal.
     pub fn foreign(&mut self, text: &str) -> Outcome {
         if self.terminal {
             self.bytes(escaped(text).as_bytes())
@@ -106,7 +103,7 @@ impl Out {
         }
     }
 
-    /// The contents of a message: escaped text on a terminal, their own bytes anywhere else.
+    /// Prints a message's bytes: as escaped text on a terminal, and unchanged otherwise.
     pub fn content(&mut self, bytes: &[u8]) -> Outcome {
         match self.terminal {
             true => self.foreign(&String::from_utf8_lossy(bytes)),
@@ -114,7 +111,7 @@ impl Out {
         }
     }
 
-    /// Bytes as they are.
+    /// Writes bytes unchanged.
     pub fn bytes(&mut self, bytes: &[u8]) -> Outcome {
         match &mut self.kept {
             Some(kept) => kept.extend_from_slice(bytes),
@@ -123,21 +120,18 @@ impl Out {
         Ok(())
     }
 
-    /// Hands everything to the system.
     pub fn flush(&mut self) -> Outcome {
         Ok(self.to.flush()?)
     }
 }
 
 impl Table {
-    /// A table with this header.
     pub fn new(header: &[&str]) -> Self {
         Self {
             rows: vec![header.iter().map(|&cell| cell.to_owned()).collect()],
         }
     }
 
-    /// Adds a row.
     pub fn row<C: ToString>(&mut self, cells: impl IntoIterator<Item = C>) {
         self.rows.push(
             cells
@@ -147,7 +141,7 @@ impl Table {
         );
     }
 
-    /// The aligned lines, without a line end after the last.
+    /// Returns the aligned rows, without a final newline.
     pub fn text(&self) -> String {
         let widths = self.widths();
         let lines: Vec<String> = self.rows.iter().map(|row| aligned(row, &widths)).collect();
@@ -179,11 +173,11 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
 /// Suggested commands get the user's connection options.
 pub fn note(text: &str) {
     let text = &advice::adapt(text, advice::program());
-    // There is nobody to tell that standard error is closed.
+    // A closed standard error cannot be reported anywhere.
     let _ = writeln!(io::stderr(), "{}", harmless(&redact::redacted(text)));
 }
 
-/// Shows the notice of a producer.
+/// Prints a producer's notice on standard error.
 pub fn note_producer(notice: Notice<'_>) {
     note(&match notice {
         Notice::Created(topic) => {

@@ -15,42 +15,39 @@ use serde_json::value::RawValue;
 use crate::exit::{Failure, Outcome};
 use crate::hand_written;
 
-/// Longest name of a node in the file.
 const NAME_BYTES_MAX: usize = 64;
-/// Longest text of a node's address, with the spaces and escapes that JSON allows.
+/// Maximum length of an entry's JSON text, with room for white space and escapes.
 const ENTRY_BYTES_MAX: usize = 8 * ADDRESS_BYTES_MAX;
 
-/// Where every node of the cluster is, by name.
+/// The peer address of every node, by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeersFile {
     nodes: BTreeMap<String, PeerAddress>,
 }
 
 impl PeersFile {
-    /// Reads a file.
     pub fn read(path: &Path) -> Outcome<Self> {
         hand_written::read_json(path)
             .map_err(|why| Failure::config(format!("peers file {}: {why}", path.display())))
     }
 
-    /// Parses the text of a file.
     pub fn parse(text: &str) -> Result<Self, String> {
         http_api::read_json(text.as_bytes())
     }
 
-    /// The addresses, in the order of the names.
+    /// Returns the addresses, sorted by node name.
     pub fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
         self.nodes.values()
     }
 
-    /// The name and the host of each node, in the order of the names.
+    /// Returns each node's name and host, sorted by name.
     pub fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
         let nodes = self.nodes.iter();
         nodes.map(|(name, address)| (name.as_str(), address.host()))
     }
 
-    /// The node of this name: its id and its address. Where every name in the file is itself an id,
-    /// that is the id; otherwise the id is the position of the name among the sorted names, from 0.
+    /// Returns the id and address of the named node. If all names in the file are ids, the name is the id. Otherwise
+    /// the id is the name's index in sorted order.
     pub fn node(&self, name: &str) -> Option<(NodeId, &PeerAddress)> {
         let address = self.nodes.get(name)?;
         let id = match name.parse() {
@@ -67,18 +64,17 @@ impl PeersFile {
         Some((id, address))
     }
 
-    /// The names, for a message.
+    /// Returns the names, separated by commas.
     pub fn names(&self) -> String {
         let names: Vec<&str> = self.nodes.keys().map(String::as_str).collect();
         names.join(", ")
     }
 
-    /// Ids may be written in two ways: `011` and `3` would be one node twice.
     fn names_are_ids(&self) -> bool {
         self.nodes.keys().all(|name| name.parse::<NodeId>().is_ok())
     }
 
-    fn twice(&self) -> Option<NodeId> {
+    fn duplicate_id(&self) -> Option<NodeId> {
         if !self.names_are_ids() {
             return None;
         }
@@ -119,7 +115,7 @@ impl<'de> Visitor<'de> for FileVisitor {
             }
         }
         let file = PeersFile { nodes };
-        match file.twice() {
+        match file.duplicate_id() {
             Some(id) => Err(A::Error::custom(format!("node {id} is listed twice"))),
             None if file.nodes.is_empty() => Err(A::Error::custom("it names no node")),
             None => Ok(file),
@@ -144,7 +140,7 @@ impl<'de> Deserialize<'de> for Entry {
     }
 }
 
-/// People and spreadsheets also write the port as a text, or with a fraction.
+/// Parses an entry. The port may also be a string or a number such as `2.0`, as spreadsheets export it.
 fn address(written: &Value) -> Option<PeerAddress> {
     let (host, port) = match written {
         Value::String(text) => return text.parse().ok().filter(|it: &PeerAddress| it.port() > 0),
@@ -158,12 +154,11 @@ fn address(written: &Value) -> Option<PeerAddress> {
         Value::String(text) => text.trim().parse().ok()?,
         port => port.as_f64().filter(|port| port.fract() == 0.0)?,
     };
-    // Numbers outside the range stay at its ends, which are no port of a peer's.
+    // The cast saturates, and both 0 and `u32::MAX` are rejected.
     let port = Some(port as u32).and_then(|port| u16::try_from(port).ok());
     PeerAddress::new(host, port.filter(|port| *port > 0)?)
 }
 
-/// Checks the name of a node.
 pub fn check_name(name: &str) -> Result<(), String> {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(allowed) {
@@ -220,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_file_is_refused_with_the_place() {
+    fn an_invalid_file_is_refused_with_a_position() {
         let wrong = [
             "[]",
             "{}",

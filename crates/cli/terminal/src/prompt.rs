@@ -1,4 +1,4 @@
-//! Questions at the terminal.
+//! Interactive prompts.
 
 use http_api::SecretText;
 use inquire::InquireError;
@@ -7,12 +7,12 @@ use model::TopicName;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::text::harmless;
 
-/// Asks the person at the terminal.
+/// Prompts for one line of text.
 pub fn prompt(question: &str) -> Outcome<String> {
     answered(inquire::Text::new(&harmless(question)).prompt())
 }
 
-/// Asks for a password, which is not shown. A new one is typed twice.
+/// Prompts for a password without echoing it. A new password is typed twice.
 pub fn prompt_password(question: &str, is_new: bool) -> Outcome<SecretText> {
     let question = harmless(question);
     let prompt = inquire::Password::new(&question);
@@ -23,7 +23,6 @@ pub fn prompt_password(question: &str, is_new: bool) -> Outcome<SecretText> {
     answered(prompt.prompt()).map(SecretText)
 }
 
-/// Asks for the name of a topic.
 pub fn prompt_topic() -> Outcome<TopicName> {
     let name = prompt("Topic:")?;
     name.trim()
@@ -31,7 +30,7 @@ pub fn prompt_topic() -> Outcome<TopicName> {
         .map_err(|error| Failure::usage(format!("'{name}': {error}")))
 }
 
-/// What a person answered at a prompt. Ctrl-C and Escape end the command, and are no fault.
+/// Converts the result of a prompt. Ctrl-C and Escape become [`Exit::Interrupted`].
 pub fn answered<T>(answer: Result<T, InquireError>) -> Outcome<T> {
     answer.map_err(|error| match error {
         InquireError::OperationInterrupted | InquireError::OperationCanceled => {
@@ -46,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prompt_that_is_left_ends_like_ctrl_c() {
+    fn a_cancelled_prompt_exits_like_ctrl_c() {
         let cases = [
             (InquireError::OperationInterrupted, Exit::Interrupted),
             (InquireError::OperationCanceled, Exit::Interrupted),

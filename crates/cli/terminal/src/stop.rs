@@ -1,4 +1,4 @@
-//! When to stop.
+//! Shutdown signals.
 
 use std::time::Duration;
 
@@ -9,27 +9,26 @@ use tokio::time::{Instant, timeout};
 
 use crate::exit::{Exit, Outcome, While as _};
 
-/// Signals this close together count as one: a terminal and a script may both pass on the same Ctrl-C.
-const TOGETHER: Duration = Duration::from_millis(500);
+/// Signals within this window count as one, because a terminal and a wrapper script may both deliver the same Ctrl-C.
+const DUPLICATE_WINDOW: Duration = Duration::from_millis(500);
 
-/// What a terminal sends that is closed.
 const HANGUP: &str = "SIGHUP";
 
-/// Ctrl-C, the polite signal of an init system, or the end of the terminal.
+/// Listens for SIGINT, SIGTERM and SIGHUP.
 #[derive(Debug)]
 pub struct StopSignal {
     interrupt: Signal,
     terminate: Signal,
-    /// None when the process was started to outlive its terminal, as `nohup` does.
+    /// `None` if the process was started with SIGHUP ignored, as under `nohup`.
     hangup: Option<Signal>,
 }
 
-/// How long a command has for its last words when somebody does not want to wait.
+/// Time allowed for a final request, such as leaving a group, when a command must exit quickly.
 pub const HURRY: Duration = Duration::from_millis(500);
 
-/// Ends the process this long after the first signal, or soon after the next one, even when the command cannot: nobody may
-/// be reading its complaints.
-pub fn end_in_any_case(patience: Duration) -> Outcome {
+/// Starts a watchdog thread that exits the process `grace_period` after the first signal, or shortly after a second.
+/// This works even if the command is stuck writing to a pipe that is never read.
+pub fn end_in_any_case(grace_period: Duration) -> Outcome {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.while_doing("listen for signals")?;
     std::thread::spawn(move || {
@@ -38,7 +37,7 @@ pub fn end_in_any_case(patience: Duration) -> Outcome {
                 return;
             };
             stop.next().await;
-            if timeout(patience, stop.again()).await.is_ok() {
+            if timeout(grace_period, stop.again()).await.is_ok() {
                 tokio::time::sleep(HURRY * 2).await;
             }
             std::process::exit(Exit::Interrupted as i32);
@@ -48,7 +47,7 @@ pub fn end_in_any_case(patience: Duration) -> Outcome {
 }
 
 impl StopSignal {
-    /// Starts to listen. Needs a runtime.
+    /// Installs the signal handlers. Must be called inside a tokio runtime.
     pub fn new() -> Outcome<Self> {
         let listen = |kind| signal(kind).while_doing("listen for signals");
         Ok(Self {
@@ -61,8 +60,8 @@ impl StopSignal {
         })
     }
 
-    /// Returns at the first signal. A second one ends the process at once, which loses nothing
-    /// that was acknowledged. Only a terminal that is closed may send its signal several times.
+    /// Waits for the first signal. A second one exits the process at once, which loses no acknowledged data. A repeated
+    /// SIGHUP is ignored, because a closing terminal may send several.
     pub async fn received(mut self) {
         let name = self.next().await;
         tracing::info!(signal = name, "stopping; a second signal stops at once");
@@ -72,20 +71,20 @@ impl StopSignal {
         });
     }
 
-    /// Returns when somebody does not want to wait: at a signal that comes some time after the first.
+    /// Waits for a second signal, ignoring duplicates of the first.
     pub async fn again(&mut self) {
         let first = Instant::now();
-        while first.elapsed() < TOGETHER {
+        while first.elapsed() < DUPLICATE_WINDOW {
             self.next().await;
         }
     }
 
-    /// Whether Ctrl-C was pressed and not heard yet.
+    /// Consumes a pending SIGINT, and returns true if there was one.
     pub fn is_interrupted(&mut self) -> bool {
         self.interrupt.recv().now_or_never().is_some()
     }
 
-    /// Returns at the next signal, with its name.
+    /// Waits for the next signal, and returns its name.
     pub async fn next(&mut self) -> &'static str {
         let hangup = async {
             match &mut self.hangup {

@@ -1,17 +1,17 @@
-//! Pieces of messages.
+//! Helpers for formatting messages.
 
 pub use redact::escape::{escaped, escaped_json, harmless};
 
 /// A node id is shown with at least this many binary digits.
 pub const ID_DIGITS_MIN: usize = 3;
 
-/// A count with its noun, as in `1 line` and `2 lines`.
+/// Formats a count with its noun, as in `1 line` and `2 lines`.
 pub fn counted(count: u64, name: &str) -> String {
     let ending = if count == 1 { "" } else { "s" };
     format!("{count} {name}{ending}")
 }
 
-/// A word as it is typed in a shell.
+/// Quotes a word for a POSIX shell, if necessary.
 pub fn quoted(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.,:/".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {

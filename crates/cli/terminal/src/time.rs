@@ -1,11 +1,11 @@
-//! Civil time for people.
+//! The current time, and formatting of times and durations.
 
 use std::time::{Duration, SystemTime};
 
 use model::Timestamp;
 pub use system::rfc3339;
 
-/// The two largest units of a length of time: `3d 4h`, `12m 5s`, `0s`.
+/// Formats a duration with its two largest units: `3d 4h`, `12m 5s`, `0s`.
 pub fn rough(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let units = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
@@ -21,13 +21,13 @@ pub fn rough(duration: Duration) -> String {
     parts.join(" ")
 }
 
-/// Milliseconds since 1970.
+/// Returns the milliseconds since 1970.
 pub fn now() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     i64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The current time, for a record.
+/// Returns the current time as a record timestamp.
 pub fn timestamp() -> Option<Timestamp> {
     Timestamp::from_millis(now())
 }

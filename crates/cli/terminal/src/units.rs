@@ -1,4 +1,4 @@
-//! Durations and sizes as people write them: `90s`, `7d`, `64MiB`.
+//! Parses and formats durations and sizes such as `90s`, `7d` and `64MiB`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,7 +16,7 @@ pub struct Span(pub Duration);
 #[serde(try_from = "Scalar")]
 pub struct Size(pub u64);
 
-/// In a file a plain number needs no quotes.
+/// A value in the settings file, where a plain number needs no quotes.
 #[derive(Deserialize)]
 #[serde(
     untagged,
@@ -34,7 +34,7 @@ const SPANS: [(&str, u64); 5] = [
     ("h", 3_600_000),
     ("d", 86_400_000),
 ];
-/// What a number without a unit means.
+/// A duration without a unit is in seconds.
 const SECONDS: [(&str, u64); 1] = [("", 1_000)];
 const SIZES: [(&str, u64); 9] = [
     ("", 1),
@@ -91,7 +91,7 @@ impl TryFrom<Scalar> for Size {
     }
 }
 
-/// The number in `text` times what its unit stands for.
+/// Parses a whole number and a unit, and returns the number times the unit's scale.
 fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let text = text.trim();
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -101,7 +101,7 @@ fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(*scale)
 }
 
-/// The largest unit that gives a whole number.
+/// Uses the largest unit that gives a whole number.
 impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let millis = self.0.as_millis();
@@ -111,7 +111,7 @@ impl fmt::Display for Span {
     }
 }
 
-/// Three digits and a binary unit: `512 B`, `1.50 KiB`, `12.3 GiB`.
+/// Uses three digits and a binary unit: `512 B`, `1.50 KiB`, `12.3 GiB`.
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 < 1024 {

@@ -1,5 +1,4 @@
-//! Says in the log, once each, what an operator must know of the cluster: which nodes are down, and whether there is a
-//! majority of the voters.
+//! Logs each change in cluster health once: a node goes down or returns, or the Raft majority is lost or regained.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,23 +10,19 @@ use tokio::time::sleep;
 use super::NodeCluster;
 use crate::majority;
 
-/// Between two looks.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long there must be no majority, or one again, before that is said: an election is no news.
-const STEADY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which a lost or regained majority must persist before it is logged. This hides ordinary elections.
+const DEBOUNCE: Duration = Duration::from_secs(2);
 
-/// What is wrong with the cluster, as one node sees it.
+/// The cluster's health as this node sees it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Troubles {
-    /// The nodes that there are.
+pub(super) struct ClusterHealth {
     pub nodes: BTreeSet<NodeId>,
-    /// Those of them that are down.
     pub down: BTreeSet<NodeId>,
-    /// The silent voters, when no majority answers.
+    /// The silent voters, if there is no majority.
     pub majority_lost: Option<Vec<NodeId>>,
 }
 
-/// Something that is said once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Notice {
     Down(NodeId),
@@ -36,44 +31,44 @@ enum Notice {
     MajorityBack,
 }
 
-/// What was said.
+/// The state that was last logged.
 #[derive(Debug, Default)]
-struct Notices {
+struct HealthLog {
     down: BTreeSet<NodeId>,
     is_majority_lost: bool,
-    /// Since when that has not been true.
-    otherwise_since: Option<Instant>,
+    /// The time since which the observed majority has differed from `is_majority_lost`.
+    differs_since: Option<Instant>,
 }
 
-/// Looks for as long as the node runs.
+/// Polls the cluster's health and logs changes. Never returns.
 pub(crate) async fn run(cluster: Arc<NodeCluster>) {
-    let mut notices = Notices::default();
+    let mut notices = HealthLog::default();
     let begun = tokio::time::Instant::now();
     loop {
-        if let Some(troubles) = cluster.troubles() {
+        if let Some(health) = cluster.health() {
             let now = Instant::ZERO.after(begun.elapsed());
-            notices.look(now, troubles).iter().for_each(Notice::log);
+            notices.observe(now, health).iter().for_each(Notice::log);
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-impl Notices {
-    fn look(&mut self, now: Instant, troubles: Troubles) -> Vec<Notice> {
-        // A node that was removed is not back.
-        self.down.retain(|node| troubles.nodes.contains(node));
-        let down = troubles.down.difference(&self.down).copied();
-        let back = self.down.difference(&troubles.down).copied();
+impl HealthLog {
+    fn observe(&mut self, now: Instant, health: ClusterHealth) -> Vec<Notice> {
+        // Forget removed nodes, so that they are not reported as back.
+        self.down.retain(|node| health.nodes.contains(node));
+        let down = health.down.difference(&self.down).copied();
+        let back = self.down.difference(&health.down).copied();
         let mut notices: Vec<Notice> = down.map(Notice::Down).collect();
         notices.extend(back.map(Notice::Back));
-        self.down = troubles.down;
+        self.down = health.down;
 
-        if troubles.majority_lost.is_some() == self.is_majority_lost {
-            self.otherwise_since = None;
-        } else if now.since(*self.otherwise_since.get_or_insert(now)) >= STEADY {
-            self.otherwise_since = None;
+        if health.majority_lost.is_some() == self.is_majority_lost {
+            self.differs_since = None;
+        } else if now.since(*self.differs_since.get_or_insert(now)) >= DEBOUNCE {
+            self.differs_since = None;
             self.is_majority_lost = !self.is_majority_lost;
-            notices.push(match troubles.majority_lost {
+            notices.push(match health.majority_lost {
                 Some(silent) => Notice::MajorityLost(silent),
                 None => Notice::MajorityBack,
             });
@@ -101,14 +96,14 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// Milliseconds, nodes, those that are down, whether there is no majority; what is said.
-    type Look<'a> = (u64, &'a [u16], &'a [u16], bool, Vec<Notice>);
+    /// Time in milliseconds, all nodes, down nodes, majority lost, expected notices.
+    type Observation<'a> = (u64, &'a [u16], &'a [u16], bool, Vec<Notice>);
 
     #[test]
-    fn everything_is_said_once() {
-        let mut notices = Notices::default();
+    fn each_change_is_logged_once() {
+        let mut notices = HealthLog::default();
         let (one, two) = (NodeId(1), NodeId(2));
-        let looks: [Look<'_>; 10] = [
+        let observations: [Observation<'_>; 10] = [
             (0, &[0, 1, 2], &[], false, vec![]),
             (500, &[0, 1, 2], &[1], false, vec![Notice::Down(one)]),
             (1000, &[0, 1, 2], &[1], false, vec![]),
@@ -126,14 +121,14 @@ mod tests {
             (11_500, &[0, 1, 2], &[1], false, vec![Notice::MajorityBack]),
             (12_000, &[0, 2], &[], false, vec![]),
         ];
-        for (millis, nodes, down, is_lost, said) in looks {
-            let troubles = Troubles {
+        for (millis, nodes, down, is_lost, expected) in observations {
+            let health = ClusterHealth {
                 nodes: ids(nodes),
                 down: ids(down),
                 majority_lost: is_lost.then(|| ids(down).into_iter().collect()),
             };
             let now = Instant::ZERO.after(Duration::from_millis(millis));
-            assert_eq!(notices.look(now, troubles), said, "after {millis} ms");
+            assert_eq!(notices.observe(now, health), expected, "after {millis} ms");
         }
     }
 }

@@ -1,37 +1,39 @@
-//! What a member that starts again learns from its peers: whether they want it back, and whether another process runs
-//! on its data directory or on a copy of it.
+//! Checks by a restarting member: does its cluster still accept it, and does another process run on its data directory
+//! or on a copy?
 //!
-//! The controller tells two such processes apart when one registers. That fails when the original is the controller: to
-//! the consensus both are the same node, so the copy would ask itself. And a single voter asks nobody. So a starting node
-//! looks for a duplicate itself.
+//! Normally the controller detects such a duplicate when it registers. That fails if the original is the controller:
+//! both processes have the same Raft id, so the copy would send its registration to itself. A single voter consults no
+//! other node either. Therefore a starting node looks for duplicates itself.
 
 use catalog::{Claim, Node};
 use model::{BootId, ClusterId, NodeId};
 use peer::{Rejection, RejectionCode, Side};
 
-use super::{Answer, Stage, Unanswered};
+use super::{ProbeError, ProbeResponse, Stage};
 use crate::error::{Result, StartError};
 use crate::transport::is_final;
 
-/// Who answers with the same data directory.
+/// A process that reports this node's storage id.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Duplicate {
-    /// This process, under another of its addresses.
+    /// This process, reached at another of its addresses.
     Myself,
-    /// One that is not known to be registered: it may be the copy.
+    /// Another process that is not known to be registered. Either it or this process may be the copy.
     Waiting,
-    /// The one that the cluster has registered.
+    /// Another process, which the cluster has registered as this node.
     Registered(NodeId),
 }
 
 impl Duplicate {
-    /// Who it is that claims this: `boot` is this start, `known` this node as the catalog here has it.
+    /// Classifies the process that sent `claim`. `boot` is this process's boot, and `known` is this node's entry in the
+    /// local catalog.
     pub(super) fn of(claim: &Claim, boot: BootId, known: Option<&Node>) -> Self {
         if claim.boot == boot {
             return Self::Myself;
         }
         match known {
-            // What is registered later than all that is known here is news of the cluster, not of this process.
+            // A higher incarnation means that the cluster registered that process after the local catalog was last
+            // updated.
             Some(node) if claim.boot == node.boot || claim.incarnation > node.incarnation => {
                 Self::Registered(node.id)
             }
@@ -40,28 +42,29 @@ impl Duplicate {
     }
 }
 
-/// A member that talks to nobody learns from a refusal alone that it must not go on: its cluster knows a
-/// newer copy of its directory, or has given it up, or the peers that it was told of are all of another
-/// cluster. With each answer comes whether it is of such a peer: where a member of its own cluster was,
-/// this node itself perhaps, anybody may be by now.
-pub(super) fn check_wanted<'a>(
+/// Fails if the probe results show that this member must stop: the cluster knows a newer copy of its data directory,
+/// has removed or replaced it, or the configured peers belong to another cluster.
+///
+/// Each result comes with a flag that is true for a configured peer. Only those count as evidence of another cluster,
+/// because an unrelated node may have taken over a member's old address.
+pub(super) fn check_accepted<'a>(
     mine: ClusterId,
-    answers: impl Iterator<Item = (&'a Result<Answer, Unanswered>, bool)>,
+    responses: impl Iterator<Item = (&'a Result<ProbeResponse, ProbeError>, bool)>,
 ) -> Result {
-    let (mut strangers, mut own, mut missed) = (false, false, None);
-    for (answer, is_told_of) in answers {
-        missed = missed.or_else(|| missed_recovery(answer));
-        let rejection = match answer {
-            Ok(answer) => {
-                own |= answer.stage == Stage::Member(mine);
+    let (mut other_cluster, mut own, mut missed) = (false, false, None);
+    for (response, is_configured) in responses {
+        missed = missed.or_else(|| missed_recovery(response));
+        let rejection = match response {
+            Ok(response) => {
+                own |= response.stage == Stage::Member(mine);
                 continue;
             }
             Err(unanswered) => unanswered.rejection.as_ref(),
         };
         match rejection {
             Some(it) if is_final(it) => return Err(StartError::Rejected(it.clone())),
-            Some(rejection) if is_told_of => {
-                strangers |= rejection.code == RejectionCode::OtherCluster;
+            Some(rejection) if is_configured => {
+                other_cluster |= rejection.code == RejectionCode::OtherCluster;
             }
             _ => {}
         }
@@ -69,16 +72,16 @@ pub(super) fn check_wanted<'a>(
     if let Some(rejection) = missed.filter(|_| !own) {
         return Err(StartError::Rejected(rejection.clone()));
     }
-    if strangers && !own {
+    if other_cluster && !own {
         return Err(StartError::PeersOfOtherCluster(mine));
     }
     Ok(())
 }
 
-/// What to do, when the one who was asked belongs to this node's cluster as it was recovered without it.
-pub(super) fn missed_recovery(answer: &Result<Answer, Unanswered>) -> Option<&Rejection> {
-    let rejection = answer.as_ref().err()?.rejection.as_ref()?;
-    // The one who dials compares the clusters first.
+/// Returns the rejection if it says that this node's cluster was recovered without this node.
+pub(super) fn missed_recovery(response: &Result<ProbeResponse, ProbeError>) -> Option<&Rejection> {
+    let rejection = response.as_ref().err()?.rejection.as_ref()?;
+    // The dialling side compares cluster ids first, so this rejection is always raised locally.
     let is_missed = rejection.code == RejectionCode::Recovered && rejection.by == Side::Us;
     is_missed.then_some(rejection)
 }
@@ -117,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_registered_one_is_told_from_one_that_waits() {
+    fn registered_and_waiting_duplicates_are_distinguished() {
         let catalog = catalog();
         let known: Option<&Node> = catalog.node(NodeId(3)).map(AsRef::as_ref);
         let at = known.unwrap().incarnation.0;
@@ -143,8 +146,8 @@ mod tests {
         }
     }
 
-    fn member_of(cluster: u8) -> Result<Answer, Unanswered> {
-        Ok(Answer {
+    fn member_of(cluster: u8) -> Result<ProbeResponse, ProbeError> {
+        Ok(ProbeResponse {
             who: Candidate {
                 wanted: None,
                 storage: StorageId::from_bytes([1; 16]),
@@ -154,19 +157,19 @@ mod tests {
         })
     }
 
-    fn rejected(code: RejectionCode, by: Side) -> Result<Answer, Unanswered> {
+    fn rejected(code: RejectionCode, by: Side) -> Result<ProbeResponse, ProbeError> {
         let rejection = Rejection {
             code,
             reason: format!("{code:?}"),
             by,
         };
-        Err(Unanswered::from(peer::CallError::Refused(rejection)))
+        Err(ProbeError::from(peer::CallError::Refused(rejection)))
     }
 
     #[test]
-    fn a_member_goes_on_unless_its_own_cluster_or_everybody_refuses_it() {
+    fn a_member_stops_only_if_its_cluster_or_all_peers_reject_it() {
         use RejectionCode::{OldCopy, OtherCluster, OtherNode, Recovered, Removed};
-        let silent = || Err(Unanswered::from(peer::CallError::Closed));
+        let silent = || Err(ProbeError::from(peer::CallError::Closed));
         let cases = [
             (vec![], None),
             (vec![silent(), member_of(7)], None),
@@ -192,11 +195,11 @@ mod tests {
             ),
             (vec![rejected(Recovered, Side::Them)], None),
         ];
-        for (answers, expected) in cases {
-            let told_of = answers.iter().map(|answer| (answer, true));
-            let checked = check_wanted(ClusterId::from_bytes([7; 16]), told_of);
+        for (responses, expected) in cases {
+            let configured_peers = responses.iter().map(|response| (response, true));
+            let checked = check_accepted(ClusterId::from_bytes([7; 16]), configured_peers);
             match expected {
-                None => assert!(checked.is_ok(), "{answers:?}"),
+                None => assert!(checked.is_ok(), "{responses:?}"),
                 Some(words) => {
                     let failure = checked.unwrap_err();
                     assert!(failure.to_string().contains(words), "{failure}");
@@ -210,11 +213,11 @@ mod tests {
     }
 
     #[test]
-    fn another_cluster_where_a_member_once_was_says_nothing() {
+    fn another_cluster_at_an_old_address_is_ignored() {
         let mine = ClusterId::from_bytes([7; 16]);
         let check = |code| {
-            let answer = rejected(code, Side::Them);
-            check_wanted(mine, [(&answer, false)].into_iter())
+            let response = rejected(code, Side::Them);
+            check_accepted(mine, [(&response, false)].into_iter())
         };
         assert!(check(RejectionCode::OtherCluster).is_ok());
         assert!(check(RejectionCode::Removed).is_err());

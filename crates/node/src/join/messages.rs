@@ -1,7 +1,7 @@
-//! What nodes that look for each other say: the bodies of the services Discover and Join.
+//! The request and response bodies of the peer services `Discover` (probes) and `Join`.
 //!
-//! Numbers are big-endian. A text is its length in bytes as `u16` and that many bytes of UTF-8; an
-//! optional id is a byte 0, or a byte 1 and the id as `u16`.
+//! Numbers are big-endian. A text is a `u16` byte length followed by UTF-8. An optional id is the byte 0, or the byte 1
+//! followed by a `u16`.
 
 use bytes::Bytes;
 use catalog::{Command, Registration};
@@ -13,59 +13,54 @@ use wire::codec::{self, Coded, DecodeError, Fault, Format};
 
 use crate::PeerAddress;
 
-/// The version of both services.
+/// The protocol version of both services.
 const VERSION: u8 = 1;
 
-/// A node that may found. The lowest does; those that want no certain id come last.
+/// A node that may found the cluster. The lowest candidate does so; candidates without a configured id sort last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Candidate {
-    /// The id that it was told to take.
+    /// The configured node id.
     pub wanted: Option<NodeId>,
-    /// Its data directory.
+    /// The id of the node's data directory.
     pub storage: StorageId,
 }
 
-/// Who are you? `version u8, storage [16], wanted id, address text`.
+/// Asks a peer for its identity and stage. Layout: `version u8, storage [16], wanted id, address text`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Question {
-    /// Who asks.
+pub(crate) struct ProbeRequest {
+    /// The sender.
     pub who: Candidate,
-    /// Where it can be asked itself.
+    /// The sender's advertised peer address.
     pub address: PeerAddress,
 }
 
-/// `version u8, storage [16], wanted id, stage, count u16, count × address text`. The stage is a
-/// byte: 0 fresh, 1 founding, 2 member, and then the cluster `[16]`.
+/// Layout: `version u8, storage [16], wanted id, stage, count u16, count × address text`. The stage is one byte: 0
+/// unjoined, 1 founding, or 2 member followed by `cluster [16]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Answer {
-    /// Who answers. A member gives its own id as the one that it wants.
+pub(crate) struct ProbeResponse {
+    /// The responder. A member puts its actual id in `wanted`.
     pub who: Candidate,
-    /// How far it is.
     pub stage: Stage,
-    /// Where it knows of others.
+    /// The peer addresses that the responder knows.
     pub known: Vec<PeerAddress>,
 }
 
-/// How far a node is on its way to a cluster.
+/// A node's progress towards cluster membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// It has no cluster.
-    Fresh,
-    /// It is about to found one.
+    Unjoined,
+    /// The node has decided to found a cluster.
     Founding,
-    /// It has one.
     Member(ClusterId),
 }
 
-/// Not a message of these.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum MessageError {
-    /// Of another version.
     #[error(
         "it speaks version {0} of the protocol for finding peers, and this node version {VERSION}"
     )]
     Version(u8),
-    /// Too short, too long, or nonsense.
+    /// The message is truncated, has trailing bytes, or holds an invalid value.
     #[error("the message is damaged")]
     Damaged,
 }
@@ -73,13 +68,13 @@ pub(crate) enum MessageError {
 impl From<DecodeError> for MessageError {
     fn from(error: DecodeError) -> Self {
         match error.fault {
-            Fault::Version(Finding::NAME, version) => Self::Version(version),
+            Fault::Version(JoinFormat::NAME, version) => Self::Version(version),
             _ => Self::Damaged,
         }
     }
 }
 
-impl Question {
+impl ProbeRequest {
     pub(crate) fn encode(&self) -> Bytes {
         Writer::default().u8(VERSION).put(self).finish().into()
     }
@@ -89,7 +84,7 @@ impl Question {
     }
 }
 
-impl Answer {
+impl ProbeResponse {
     pub(crate) fn encode(&self) -> Bytes {
         let known = self.known.iter().take(PEERS_SOUGHT_MAX);
         let mut to = Writer::default();
@@ -106,13 +101,12 @@ impl Answer {
     }
 }
 
-/// A request to join: `version u8`, then the command that registers, as the catalog writes it.
+/// Encodes a join request: `version u8`, then `Command::Register` in the catalog's encoding.
 pub(crate) fn encode_join(registration: Registration) -> Bytes {
     let command = Command::Register(registration).encode();
     [&[VERSION], &*command].concat().into()
 }
 
-/// See [`encode_join`].
 pub(crate) fn decode_join(bytes: &[u8]) -> Result<Registration, MessageError> {
     match Command::decode(Reader::new(bytes).version(VERSION)?.remaining())? {
         Command::Register(registration) => Ok(registration),
@@ -120,8 +114,8 @@ pub(crate) fn decode_join(bytes: &[u8]) -> Result<Registration, MessageError> {
     }
 }
 
-/// The answer to a request to join: a byte 0 and the catalog's result; or a byte 1, ask again, or 2, never,
-/// and a text that says why.
+/// Encodes a join response: the byte 0 and the catalog's result, or the byte 1 (retry) or 2 (permanent failure) and the
+/// reason as a text.
 pub(crate) fn encode_joined(joined: &Joined) -> Bytes {
     let mut to = Writer::default();
     match joined {
@@ -132,7 +126,6 @@ pub(crate) fn encode_joined(joined: &Joined) -> Bytes {
     to.finish().into()
 }
 
-/// See [`encode_joined`].
 pub(crate) fn decode_joined(bytes: &[u8]) -> Result<Joined, MessageError> {
     let mut from = Reader::new(bytes);
     let refusal = match from.u8()? {
@@ -145,24 +138,23 @@ pub(crate) fn decode_joined(bytes: &[u8]) -> Result<Joined, MessageError> {
     Ok(Err(refusal))
 }
 
-/// The format of these messages.
-struct Finding;
+struct JoinFormat;
 
-type Reader<'a> = codec::Reader<'a, Finding>;
-type Writer = codec::Writer<Finding>;
+type Reader<'a> = codec::Reader<'a, JoinFormat>;
+type Writer = codec::Writer<JoinFormat>;
 
-impl Format for Finding {
+impl Format for JoinFormat {
     const NAME: &str = "the protocol for finding peers";
     const LIST_MAX: usize = PEERS_SOUGHT_MAX;
 }
 
-wire::coded! { Finding:
+wire::coded! { JoinFormat:
     struct Candidate { storage, wanted }
-    struct Question { who, address }
-    enum Stage { 0 => Fresh, 1 => Founding, 2 => Member(cluster) }
+    struct ProbeRequest { who, address }
+    enum Stage { 0 => Unjoined, 1 => Founding, 2 => Member(cluster) }
 }
 
-impl Coded<Finding> for PeerAddress {
+impl Coded<JoinFormat> for PeerAddress {
     fn write(&self, to: &mut Writer) {
         write_text(to, &self.to_string());
     }
@@ -173,7 +165,7 @@ impl Coded<Finding> for PeerAddress {
     }
 }
 
-/// Cuts a text that is too long.
+/// Writes a text, truncated at a character boundary if it exceeds 65,535 bytes.
 fn write_text<'a>(to: &'a mut Writer, text: &str) -> &'a mut Writer {
     let (text, _) = text.split_at(text.floor_char_boundary(u16::MAX.into()));
     to.put(&(text.len() as u16)).raw(text.as_bytes())
@@ -197,13 +189,13 @@ mod tests {
         }
     }
 
-    fn answers() -> Vec<Answer> {
+    fn responses() -> Vec<ProbeResponse> {
         let cluster = ClusterId::from_bytes([9; 16]);
         let known = vec!["a:1".parse().unwrap(), "[::1]:2".parse().unwrap()];
-        [Stage::Fresh, Stage::Founding, Stage::Member(cluster)]
+        [Stage::Unjoined, Stage::Founding, Stage::Member(cluster)]
             .into_iter()
             .flat_map(|stage| {
-                [(None, vec![]), (Some(3), known.clone())].map(|(wanted, known)| Answer {
+                [(None, vec![]), (Some(3), known.clone())].map(|(wanted, known)| ProbeResponse {
                     who: candidate(wanted),
                     stage,
                     known,
@@ -213,19 +205,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
-        let question = Question {
+    fn messages_round_trip() {
+        let request = ProbeRequest {
             who: candidate(Some(5)),
             address: "node-a:7946".parse().unwrap(),
         };
-        assert_eq!(Question::decode(&question.encode()), Ok(question));
-        for answer in answers() {
-            assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+        assert_eq!(ProbeRequest::decode(&request.encode()), Ok(request));
+        for response in responses() {
+            assert_eq!(ProbeResponse::decode(&response.encode()), Ok(response));
         }
         for joined in [
             Ok(Ok(Outcome::Done)),
             Ok(Err(Refusal::Removed(NodeId(3)))),
-            Err(NotJoined::NotNow("nobody leads".to_owned())),
+            Err(NotJoined::NotNow("no controller".to_owned())),
             Err(NotJoined::Never("the certificate is another's".to_owned())),
         ] {
             assert_eq!(decode_joined(&encode_joined(&joined)), Ok(joined));
@@ -237,37 +229,40 @@ mod tests {
         let (who, address) = (candidate(Some(5)), "a:1".parse::<PeerAddress>().unwrap());
         let (stage, known) = (Stage::Founding, vec![address.clone()]);
         let with_head = |rest: &[u8]| [&[1][..], &[7; 16], &[1, 0, 5], rest].concat();
-        assert_eq!(Question { who, address }.encode(), with_head(b"\0\x03a:1"));
-        let answer = Answer { who, stage, known }.encode();
-        assert_eq!(answer, with_head(b"\x01\0\x01\0\x03a:1"));
+        assert_eq!(
+            ProbeRequest { who, address }.encode(),
+            with_head(b"\0\x03a:1")
+        );
+        let response = ProbeResponse { who, stage, known }.encode();
+        assert_eq!(response, with_head(b"\x01\0\x01\0\x03a:1"));
     }
 
     #[test]
-    fn damage_is_told_and_never_a_panic() {
-        for answer in answers() {
-            let bytes = answer.encode();
+    fn damaged_messages_fail_without_panicking() {
+        for response in responses() {
+            let bytes = response.encode();
             for length in 0..bytes.len() {
-                assert!(Answer::decode(&bytes[..length]).is_err());
+                assert!(ProbeResponse::decode(&bytes[..length]).is_err());
             }
             let longer = [&bytes[..], &[0]].concat();
-            assert_eq!(Answer::decode(&longer), Err(MessageError::Damaged));
+            assert_eq!(ProbeResponse::decode(&longer), Err(MessageError::Damaged));
             for index in 0..bytes.len() {
                 for bit in 0..8 {
                     let mut damaged = bytes.to_vec();
                     damaged[index] ^= 1 << bit;
-                    // It may still mean something; it must only not fail in another way.
-                    drop(Answer::decode(&damaged));
-                    drop(Question::decode(&damaged));
+                    // The damaged message may still decode. The only requirement is that decoding does not panic.
+                    drop(ProbeResponse::decode(&damaged));
+                    drop(ProbeRequest::decode(&damaged));
                     drop(decode_join(&damaged));
                     drop(decode_joined(&damaged));
                 }
             }
         }
-        assert_eq!(Answer::decode(&[2]), Err(MessageError::Version(2)));
+        assert_eq!(ProbeResponse::decode(&[2]), Err(MessageError::Version(2)));
     }
 
     #[test]
-    fn a_text_that_is_too_long_is_cut_between_characters() {
+    fn long_texts_are_truncated_at_a_character_boundary() {
         let joined: Joined = Err(NotJoined::Never("\u{fc}".repeat(40_000)));
         let Ok(Err(NotJoined::Never(read))) = decode_joined(&encode_joined(&joined)) else {
             panic!("it was an error");

@@ -1,4 +1,4 @@
-//! How far this process has come with its cluster, and whom it waits for.
+//! Tracks how far this boot has come with its registration, and what it is waiting for.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,108 +13,104 @@ use crate::PeerAddress;
 /// Node ids are shown in binary with at least this many digits, as in `hark node list`.
 const ID_DIGITS_MIN: usize = 3;
 
-/// How far this process has come with its cluster. Clones are the same.
+/// Clones share the same state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Progress(Arc<Inner>);
+pub(crate) struct JoinProgress(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     stage: watch::Sender<Stage>,
-    heard: Mutex<Heard>,
+    round: Mutex<ProbeRound>,
 }
 
-/// Who answered when all were last asked.
+/// The results of the latest round of probes.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
-    /// The members.
+pub(crate) struct ProbeRound {
+    /// The members that responded.
     pub members: BTreeSet<NodeId>,
-    /// Where another process answered that has the same data directory, and is not registered either, as
-    /// far as is known.
+    /// The address of another process with the same storage id that is not known to be registered.
     pub duplicate: Option<PeerAddress>,
-    /// What to do, when one answered whose cluster is this node's after a recovery.
+    /// Instructions for the operator, if the cluster was recovered without this node.
     pub missed_recovery: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 enum Stage {
-    /// It may be no member, or one that is not wanted.
+    /// Membership is unconfirmed: the node is new, or may still be rejected.
     #[default]
     Joining,
-    /// It was a member when it ended, and nobody who answers knows better.
+    /// The node was a member when it last stopped, and no responding peer disputes that. Readers may be served.
     Member,
-    /// The cluster has registered this start.
+    /// The cluster has registered this boot.
     Registered,
 }
 
-impl Heard {
-    /// Returns the voters that answered, including `me`, and the others.
+impl ProbeRound {
+    /// Splits the voters into those that responded, including `me`, and the silent ones.
     fn split(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> (Vec<NodeId>, Vec<NodeId>) {
         let voters: BTreeSet<NodeId> = voters.iter().map(|voter| voter.node()).collect();
-        let is_heard = |node: &NodeId| *node == me || self.members.contains(node);
-        voters.into_iter().partition(is_heard)
+        let has_responded = |node: &NodeId| *node == me || self.members.contains(node);
+        voters.into_iter().partition(has_responded)
     }
 }
 
-impl Progress {
-    /// Everybody was asked, and these answered.
-    pub(crate) fn set_heard(&self, heard: Heard) {
-        *self.0.heard.lock() = heard;
+impl JoinProgress {
+    pub(crate) fn set_round(&self, round: ProbeRound) {
+        *self.0.round.lock() = round;
     }
 
-    /// Whether another process that answered has the same data directory.
+    /// Returns true if another process reported this node's storage id.
     pub(crate) fn has_duplicate(&self) -> bool {
-        self.0.heard.lock().duplicate.is_some()
+        self.0.round.lock().duplicate.is_some()
     }
 
-    /// Whether a member answered when all were last asked; after the registration gossip knows better.
-    pub(crate) fn has_heard(&self, node: NodeId) -> bool {
-        *self.0.stage.borrow() == Stage::Registered || self.0.heard.lock().members.contains(&node)
+    /// Returns true if `node` responded in the latest round. Always true after registration, when gossip takes over.
+    pub(crate) fn has_responded(&self, node: NodeId) -> bool {
+        *self.0.stage.borrow() == Stage::Registered || self.0.round.lock().members.contains(&node)
     }
 
-    /// This node was a member, and nobody who answered knows better.
     pub(crate) fn set_member(&self) {
         self.reach(Stage::Member);
     }
 
-    /// The cluster has registered this start, and the data directory has it.
     pub(crate) fn set_registered(&self) {
         self.reach(Stage::Registered);
     }
 
-    /// Returns whether clients may already be answered.
+    /// Returns true if readers may be served.
     pub(crate) fn is_readable(&self) -> bool {
         *self.0.stage.borrow() >= Stage::Member
     }
 
-    /// Returns once clients may be answered with what is here.
-    pub(crate) async fn may_be_read(&self) {
+    /// Waits until readers may be served from local data.
+    pub(crate) async fn wait_until_readable(&self) {
         let mut stages = self.0.stage.subscribe();
-        // The sender lives as long as this.
+        // Cannot fail: `self` owns the sender.
         let _ = stages.wait_for(|stage| *stage >= Stage::Member).await;
     }
 
-    /// Returns whether most voters answered when all were last asked.
+    /// Returns true if a majority of the voters responded in the latest round.
     pub(crate) fn has_majority(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> bool {
-        let (alive, silent) = self.0.heard.lock().split(me, voters);
+        let (alive, silent) = self.0.round.lock().split(me, voters);
         alive.len() > silent.len()
     }
 
-    /// What has to come before this start is registered; none once it is.
+    /// Describes what the registration is waiting for, or returns `None` once it is done.
     pub(crate) fn waits_for(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> Option<String> {
         if *self.0.stage.borrow() == Stage::Registered {
             return None;
         }
-        let heard = self.0.heard.lock();
-        if let Some(duplicate) = &heard.duplicate {
+        let round = self.0.round.lock();
+        if let Some(duplicate) = &round.duplicate {
             return Some(format!(
                 "the process at {duplicate} to end, which has the same data directory or a copy of it"
             ));
         }
-        let (alive, silent) = heard.split(me, voters);
+        let (alive, silent) = round.split(me, voters);
         if alive.len() > silent.len() {
             return Some("its cluster to register this start".to_owned());
         }
-        if let Some(reason) = &heard.missed_recovery {
+        if let Some(reason) = &round.missed_recovery {
             return Some(format!("an operator: {reason}"));
         }
         let binary = |id: NodeId| id.binary(ID_DIGITS_MIN).to_string();
@@ -124,9 +120,9 @@ impl Progress {
 
     fn reach(&self, reached: Stage) {
         self.0.stage.send_if_modified(|stage| {
-            let is_news = *stage < reached;
+            let has_advanced = *stage < reached;
             *stage = reached.max(*stage);
-            is_news
+            has_advanced
         });
     }
 }
@@ -135,43 +131,43 @@ impl Progress {
 mod tests {
     use super::*;
 
-    fn heard(members: &[u16]) -> Heard {
-        Heard {
+    fn round(members: &[u16]) -> ProbeRound {
+        ProbeRound {
             members: members.iter().copied().map(NodeId).collect(),
-            ..Heard::default()
+            ..ProbeRound::default()
         }
     }
 
     #[tokio::test]
-    async fn it_says_whom_it_waits_for() {
+    async fn the_blocking_condition_is_described() {
         let voters: BTreeSet<RaftId> = [1, 3, 5].map(|id| RaftId::new(NodeId(id), 0)).into();
-        let progress = Progress::default();
+        let progress = JoinProgress::default();
         let waits = || progress.waits_for(NodeId(1), &voters);
         let alone = Some("a majority of the voters: 011, 101");
         assert_eq!(waits().as_deref(), alone);
-        progress.set_heard(heard(&[9]));
+        progress.set_round(round(&[9]));
         progress.set_member();
-        progress.may_be_read().await;
+        progress.wait_until_readable().await;
         assert_eq!(waits().as_deref(), alone);
-        progress.set_heard(heard(&[5]));
+        progress.set_round(round(&[5]));
         assert_eq!(
             waits().as_deref(),
             Some("its cluster to register this start")
         );
-        progress.set_heard(Heard {
+        progress.set_round(ProbeRound {
             missed_recovery: Some("rejoin".to_owned()),
-            ..heard(&[])
+            ..round(&[])
         });
         assert_eq!(waits().as_deref(), Some("an operator: rejoin"));
-        progress.set_heard(Heard {
+        progress.set_round(ProbeRound {
             duplicate: "10.0.0.1:7946".parse().ok(),
-            ..heard(&[3, 5])
+            ..round(&[3, 5])
         });
         let names_it = waits().is_some_and(|what| what.contains("the process at 10.0.0.1:7946"));
         assert!(progress.has_duplicate() && names_it);
         progress.set_registered();
         assert_eq!(waits(), None);
-        progress.set_heard(heard(&[]));
-        assert_eq!(waits(), None, "there is no way back");
+        progress.set_round(round(&[]));
+        assert_eq!(waits(), None, "registration is permanent");
     }
 }

@@ -1,9 +1,10 @@
-//! Drives the machine of [`super::seeking`]: asks, looks up, waits, and joins.
+//! Drives the [`super::formation`] state machine: resolves peers, sends probes, runs timers, and sends the join
+//! request.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::Outcome as Taken;
+use catalog::Outcome as RegistrationOutcome;
 use control::{Joined, NotJoined};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -13,96 +14,92 @@ use redact::escape::escaped;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::seeking::{Entry, Input, Output, Rules, Seeking};
-use super::sources::Sources;
-use super::{Answer, PeerAddress, Question};
+use super::formation::{Formation, FormationRules, Input, Output, SourceEntry};
+use super::sources::PeerSources;
+use super::{PeerAddress, ProbeRequest, ProbeResponse};
 use crate::error::{Result, StartError};
 
-/// Between two looks at the sources.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A person is told for whom the node waits after this time, and then whenever that changes, but not
-/// more often.
-const TELL_EVERY: Duration = Duration::from_secs(3);
+/// Interval between lookups of the configured peers.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval between reports of what the node is waiting for, and the delay before the first report.
+const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The way to peers.
-pub(crate) trait Asking: Send + Sync + 'static {
-    /// Asks a peer who it is.
-    fn ask(
+/// Sends probe and join requests. Tests replace it with an in-memory network.
+pub(crate) trait JoinTransport: Send + Sync + 'static {
+    fn probe(
         &self,
         peer: PeerAddress,
-        question: Question,
-    ) -> BoxFuture<'static, Result<Answer, NoAnswer>>;
+        request: ProbeRequest,
+    ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>>;
 
-    /// Asks a peer to let this node into its cluster.
+    /// Asks a member to register this node in its cluster.
     fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Joined>;
 }
 
-/// Why a peer did not say who it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum NoAnswer {
-    /// Nobody answers there, or not now.
+pub(crate) enum ProbeFailure {
+    /// The peer is unreachable or timed out.
     Silence(String),
-    /// A node is there, and one of the two does not want the other.
+    /// The handshake was rejected, for example because the cluster keys differ.
     Refusal(String),
 }
 
-/// How a node came to a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Found {
-    /// It is to found one.
+pub(crate) enum SearchOutcome {
+    /// This node must found the cluster.
     Founder,
-    /// It was let into one: what the registration brought.
-    Joined(Taken),
+    /// This node has joined a cluster, with this result of its registration.
+    Joined(RegistrationOutcome),
 }
 
-/// The machine, shared by the search and by the service that answers the questions of others.
+/// The state machine, shared between the [`Search`] and the service that responds to probes.
 #[derive(Debug)]
-pub(crate) struct Seeker {
-    seeking: Mutex<Seeking>,
-    question: Question,
-    asked: Notify,
+pub(crate) struct SharedFormation {
+    formation: Mutex<Formation>,
+    request: ProbeRequest,
+    probed: Notify,
     clock: Arc<dyn Clock>,
 }
 
-impl Seeker {
-    /// For a node that will ask this question.
-    pub(crate) fn new(question: Question, rules: Rules, clock: Arc<dyn Clock>) -> Self {
-        let seeking = Seeking::new(question.who, question.address.clone(), rules, clock.now());
+impl SharedFormation {
+    /// Creates the state machine for the node that `request` identifies.
+    pub(crate) fn new(request: ProbeRequest, rules: FormationRules, clock: Arc<dyn Clock>) -> Self {
+        let formation = Formation::new(request.who, request.address.clone(), rules, clock.now());
         Self {
-            seeking: Mutex::new(seeking),
-            question,
-            asked: Notify::new(),
+            formation: Mutex::new(formation),
+            request,
+            probed: Notify::new(),
             clock,
         }
     }
 
-    /// Answers the question of another node.
-    pub(crate) fn answer(&self, question: &Question) -> Option<Answer> {
-        let answer = {
-            let mut seeking = self.seeking.lock();
-            seeking.handle(self.clock.now(), Input::Asked(question.clone()));
-            seeking.answer(question)
+    /// Handles a probe from another node.
+    pub(crate) fn respond(&self, request: &ProbeRequest) -> Option<ProbeResponse> {
+        let response = {
+            let mut formation = self.formation.lock();
+            formation.handle(self.clock.now(), Input::Probed(request.clone()));
+            formation.respond(request)
         };
-        self.asked.notify_one();
-        answer
+        self.probed.notify_one();
+        response
     }
 
-    /// Whom it waits for.
+    /// Describes what the node is waiting for.
     pub(crate) fn waits_for(&self) -> String {
-        self.seeking.lock().waiting().to_string()
+        self.formation.lock().waiting().to_string()
     }
 
-    fn tell(&self, input: Input) {
-        self.seeking.lock().handle(self.clock.now(), input);
+    fn handle(&self, input: Input) {
+        self.formation.lock().handle(self.clock.now(), input);
     }
 
     fn next(&self) -> Option<Output> {
-        self.seeking.lock().poll()
+        self.formation.lock().poll()
     }
 
-    /// Until the machine has something to do by time.
+    /// Sleeps until the state machine's next deadline.
     async fn due(&self) {
-        let deadline = self.seeking.lock().deadline();
+        let deadline = self.formation.lock().deadline();
         match deadline {
             Some(deadline) => tokio::time::sleep(deadline.since(self.clock.now())).await,
             None => std::future::pending().await,
@@ -110,35 +107,36 @@ impl Seeker {
     }
 }
 
-/// A search under way.
+/// The search for a cluster to join or found.
 pub(crate) struct Search {
-    seeker: Arc<Seeker>,
-    asking: Arc<dyn Asking>,
-    sources: Sources,
-    asks: JoinSet<Input>,
-    told: String,
+    seeker: Arc<SharedFormation>,
+    transport: Arc<dyn JoinTransport>,
+    sources: PeerSources,
+    probes: JoinSet<Input>,
+    reported: String,
 }
 
 impl Search {
-    /// A search that has not begun.
-    pub(crate) fn new(seeker: Arc<Seeker>, asking: Arc<dyn Asking>, sources: Sources) -> Self {
+    pub(crate) fn new(
+        seeker: Arc<SharedFormation>,
+        transport: Arc<dyn JoinTransport>,
+        sources: PeerSources,
+    ) -> Self {
         Self {
             seeker,
-            asking,
+            transport,
             sources,
-            asks: JoinSet::new(),
-            told: String::new(),
+            probes: JoinSet::new(),
+            reported: String::new(),
         }
     }
 
-    /// Searches until there is a cluster, for as long as that takes.
-    ///
-    /// # Errors
-    /// When a cluster refuses this node, or the peers belong to several.
-    pub(crate) async fn run(mut self, on_wait: fn(&str)) -> Result<Found> {
-        let mut look = std::pin::pin!(looks(self.sources.clone()));
-        let mut tell = tokio::time::interval(TELL_EVERY);
-        tell.reset();
+    /// Runs, without a timeout, until the node has joined a cluster or must found one. Fails if a cluster rejects the
+    /// node, or if the peers belong to several clusters.
+    pub(crate) async fn run(mut self, on_wait: fn(&str)) -> Result<SearchOutcome> {
+        let mut lookup = std::pin::pin!(lookups(self.sources.clone()));
+        let mut report = tokio::time::interval(REPORT_INTERVAL);
+        report.reset();
         loop {
             while let Some(output) = self.seeker.next() {
                 if let Some(found) = self.act(output).await? {
@@ -146,47 +144,54 @@ impl Search {
                 }
             }
             let input = tokio::select! {
-                Some(entries) = look.next() => Input::Listed(entries),
-                // A question is not aborted and does not panic; if it did, the next one would tell.
-                Some(heard) = self.asks.join_next() => heard.unwrap_or(Input::Tick),
-                () = self.seeker.asked.notified() => Input::Tick,
+                Some(entries) = lookup.next() => Input::Listed(entries),
+                // Probe tasks are never aborted and should not panic. A failed task counts as a tick.
+                Some(heard) = self.probes.join_next() => heard.unwrap_or(Input::Tick),
+                () = self.seeker.probed.notified() => Input::Tick,
                 () = self.seeker.due() => Input::Tick,
-                _ = tell.tick() => {
+                _ = report.tick() => {
                     self.report_waiting(on_wait);
                     continue;
                 }
             };
-            self.seeker.tell(input);
+            self.seeker.handle(input);
         }
     }
 
-    async fn act(&mut self, output: Output) -> Result<Option<Found>> {
+    async fn act(&mut self, output: Output) -> Result<Option<SearchOutcome>> {
         match output {
-            Output::Ask(peer) => {
-                let answer = self.asking.ask(peer.clone(), self.seeker.question.clone());
-                self.asks.spawn(async move {
-                    match answer.await {
-                        Ok(answer) => Input::Answered(peer, answer),
-                        Err(NoAnswer::Silence(why)) => Input::Silent(peer, why),
-                        Err(NoAnswer::Refusal(why)) => Input::Refused(peer, why),
+            Output::Probe(peer) => {
+                let response = self
+                    .transport
+                    .probe(peer.clone(), self.seeker.request.clone());
+                self.probes.spawn(async move {
+                    match response.await {
+                        Ok(response) => Input::Responded(peer, response),
+                        Err(ProbeFailure::Silence(why)) => Input::Silent(peer, why),
+                        Err(ProbeFailure::Refusal(why)) => Input::Refused(peer, why),
                     }
                 });
                 Ok(None)
             }
-            Output::Found => Ok(Some(Found::Founder)),
+            Output::Found => Ok(Some(SearchOutcome::Founder)),
             Output::Join(cluster, through) => self.join(cluster, through).await,
-            Output::Torn(one, other) => Err(StartError::PeersOfSeveralClusters(one, other)),
+            Output::SeveralClusters(one, other) => {
+                Err(StartError::PeersOfSeveralClusters(one, other))
+            }
         }
     }
 
-    /// Asks one after the other to be let in. A peer that cannot is reported to the machine, which finds
-    /// another way, or the same once more.
-    async fn join(&self, cluster: ClusterId, through: Vec<PeerAddress>) -> Result<Option<Found>> {
+    /// Sends the join request to each member in turn. Temporary failures go back to the state machine, which retries.
+    async fn join(
+        &self,
+        cluster: ClusterId,
+        through: Vec<PeerAddress>,
+    ) -> Result<Option<SearchOutcome>> {
         for peer in through {
-            match self.asking.join(peer.clone()).await {
-                Ok(Ok(taken)) => {
+            match self.transport.join(peer.clone()).await {
+                Ok(Ok(outcome)) => {
                     tracing::info!(%cluster, through = %peer, "joined a cluster");
-                    return Ok(Some(Found::Joined(taken)));
+                    return Ok(Some(SearchOutcome::Joined(outcome)));
                 }
                 Ok(Err(refusal)) => {
                     return Err(refusal.into());
@@ -196,7 +201,7 @@ impl Search {
                 }
                 Err(NotJoined::NotNow(why)) => {
                     let why = escaped(&why).into_owned();
-                    self.seeker.tell(Input::Silent(peer, why));
+                    self.seeker.handle(Input::Silent(peer, why));
                 }
             }
         }
@@ -205,25 +210,25 @@ impl Search {
 
     fn report_waiting(&mut self, on_wait: fn(&str)) {
         let (waiting, advice) = {
-            let seeking = self.seeker.seeking.lock();
-            (seeking.waiting().to_string(), seeking.advice())
+            let formation = self.seeker.formation.lock();
+            (formation.waiting().to_string(), formation.advice())
         };
-        if waiting == self.told {
+        if waiting == self.reported {
             return;
         }
         tracing::info!(%waiting, "no cluster yet");
         on_wait(&format!("{waiting}{advice}"));
-        self.told = waiting;
+        self.reported = waiting;
     }
 }
 
-/// What the sources say, again and again.
-fn looks(sources: Sources) -> impl futures_util::Stream<Item = Vec<Entry>> {
-    futures_util::stream::unfold((sources, false), async |(sources, is_again)| {
-        if is_again {
-            tokio::time::sleep(LOOK_EVERY).await;
+/// Returns an endless stream of lookups of the peer sources.
+fn lookups(sources: PeerSources) -> impl futures_util::Stream<Item = Vec<SourceEntry>> {
+    futures_util::stream::unfold((sources, false), async |(sources, is_repeat)| {
+        if is_repeat {
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
         }
-        let entries = sources.look().await;
+        let entries = sources.lookup().await;
         Some((entries, (sources, true)))
     })
 }
@@ -239,38 +244,38 @@ mod tests {
     use super::super::{Candidate, Stage};
     use super::*;
 
-    /// Peers in this process.
+    /// An in-memory network of peers.
     #[derive(Default)]
     struct Network {
-        seekers: Mutex<BTreeMap<String, Arc<Seeker>>>,
+        seekers: Mutex<BTreeMap<String, Arc<SharedFormation>>>,
         members: Mutex<BTreeMap<String, ClusterId>>,
         refuses: Option<Refusal>,
     }
 
-    struct Way(Arc<Network>);
+    struct MemoryTransport(Arc<Network>);
 
-    impl Asking for Way {
-        fn ask(
+    impl JoinTransport for MemoryTransport {
+        fn probe(
             &self,
             peer: PeerAddress,
-            question: Question,
-        ) -> BoxFuture<'static, Result<Answer, NoAnswer>> {
+            request: ProbeRequest,
+        ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>> {
             let network = Arc::clone(&self.0);
             Box::pin(async move {
                 let seeker = network.seekers.lock().get(&peer.to_string()).cloned();
-                let silence = || NoAnswer::Silence("nobody is there".to_owned());
+                let silence = || ProbeFailure::Silence("unreachable".to_owned());
                 let seeker = seeker.ok_or_else(silence)?;
-                let mut answer = seeker.answer(&question).ok_or_else(silence)?;
+                let mut response = seeker.respond(&request).ok_or_else(silence)?;
                 if let Some(cluster) = network.members.lock().get(&peer.to_string()) {
-                    answer.stage = Stage::Member(*cluster);
+                    response.stage = Stage::Member(*cluster);
                 }
-                Ok(answer)
+                Ok(response)
             })
         }
 
         fn join(&self, _: PeerAddress) -> BoxFuture<'static, Joined> {
             let refusal = self.0.refuses.clone();
-            Box::pin(async move { Ok(refusal.map_or(Ok(Taken::Done), Err)) })
+            Box::pin(async move { Ok(refusal.map_or(Ok(RegistrationOutcome::Done), Err)) })
         }
     }
 
@@ -284,32 +289,36 @@ mod tests {
         };
         let address = list[usize::from(n)].clone();
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let rules = Rules {
+        let rules = FormationRules {
             bootstrap: false,
             may_stand_alone: true,
         };
-        let question = Question {
+        let request = ProbeRequest {
             who: me,
             address: address.clone(),
         };
-        let seeker = Arc::new(Seeker::new(question, rules, clock));
+        let seeker = Arc::new(SharedFormation::new(request, rules, clock));
         let known = Arc::clone(&seeker);
         network.seekers.lock().insert(address.to_string(), known);
-        let sources = Sources {
+        let sources = PeerSources {
             list,
             discovery: None,
         };
-        Search::new(seeker, Arc::new(Way(Arc::clone(network))), sources)
+        Search::new(
+            seeker,
+            Arc::new(MemoryTransport(Arc::clone(network))),
+            sources,
+        )
     }
 
     #[tokio::test]
-    async fn three_that_know_each_other_have_one_founder() {
+    async fn three_connected_nodes_have_one_founder() {
         let network = Arc::new(Network::default());
         let searches = [0, 1, 2].map(|n| {
             let (search, network) = (search(&network, n), Arc::clone(&network));
             tokio::spawn(async move {
                 let found = search.run(|_| {}).await.unwrap();
-                if found == Found::Founder {
+                if found == SearchOutcome::Founder {
                     let address = LIST[usize::from(n)].to_owned();
                     network
                         .members
@@ -320,9 +329,9 @@ mod tests {
             })
         });
         let found = futures_util::future::join_all(searches).await;
-        let found: Vec<Found> = found.into_iter().map(Result::unwrap).collect();
-        let joined = Found::Joined(Taken::Done);
-        assert_eq!(found, [Found::Founder, joined.clone(), joined]);
+        let found: Vec<SearchOutcome> = found.into_iter().map(Result::unwrap).collect();
+        let joined = SearchOutcome::Joined(RegistrationOutcome::Done);
+        assert_eq!(found, [SearchOutcome::Founder, joined.clone(), joined]);
     }
 
     #[tokio::test]

@@ -1,5 +1,4 @@
-//! Where a node learns of its first peers: a list, names behind which there may be several nodes, and
-//! a discovery service.
+//! The sources of a node's initial peers: configured addresses, DNS names, and a discovery service.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,31 +6,28 @@ use std::time::Duration;
 
 use peer::names;
 
-use super::{PeerAddress, seeking::Entry};
+use super::{PeerAddress, formation::SourceEntry};
 use crate::discovery;
 
-/// A name server that takes longer is as good as none.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where a node learns of its first peers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Sources {
-    /// As written by a person.
+pub(crate) struct PeerSources {
+    /// The configured addresses and host names.
     pub list: Vec<PeerAddress>,
-    /// A service that knows who has started.
     pub discovery: Option<discovery::Client>,
 }
 
-impl Sources {
-    /// Whether finding nobody but this node means that there is nobody. A name may bring others in a
-    /// moment. A discovery service gives everyone those who came before: nobody is first twice, and not at all before
-    /// its map is complete.
+impl PeerSources {
+    /// Returns true if finding no other node proves that there is none. That is false for DNS names, which may resolve
+    /// to more nodes shortly. It is true for a discovery service, which shows each node all earlier ones and reports an
+    /// incomplete map as such.
     pub(crate) fn may_stand_alone(&self) -> bool {
         self.list.iter().all(|address| address.literal().is_some())
     }
 
-    /// Looks everywhere, once.
-    pub(crate) async fn look(&self) -> Vec<Entry> {
+    /// Queries every source once.
+    pub(crate) async fn lookup(&self) -> Vec<SourceEntry> {
         let mut entries = futures_util::future::join_all(self.list.iter().map(resolved)).await;
         if let Some(discovery) = &self.discovery {
             entries.push(registered(discovery).await);
@@ -40,7 +36,7 @@ impl Sources {
     }
 }
 
-async fn registered(discovery: &discovery::Client) -> Entry {
+async fn registered(discovery: &discovery::Client) -> SourceEntry {
     let addresses = discovery.register(None).await.and_then(|map| {
         if map.settles_in_ms.is_some() {
             let why =
@@ -50,24 +46,24 @@ async fn registered(discovery: &discovery::Client) -> Entry {
         let peers = map.brokers.into_iter().map(|broker| broker.peer);
         Ok(peers.filter_map(|peer| peer.parse().ok()).collect())
     });
-    Entry {
+    SourceEntry {
         written: discovery.to_string(),
         addresses,
     }
 }
 
-async fn resolved(written: &PeerAddress) -> Entry {
+async fn resolved(written: &PeerAddress) -> SourceEntry {
     let addresses = match written.literal() {
         Some(_) => Ok(vec![written.clone()]),
         None => look_up(written).await,
     };
-    Entry {
+    SourceEntry {
         written: written.to_string(),
         addresses,
     }
 }
 
-/// All addresses of a name: behind one name there may be many nodes.
+/// Resolves a name to all its addresses, each of which may be a different node.
 async fn look_up(name: &PeerAddress) -> Result<Vec<PeerAddress>, String> {
     let name = name.to_string();
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, names::look_up(&name))
@@ -81,7 +77,8 @@ async fn look_up(name: &PeerAddress) -> Result<Vec<PeerAddress>, String> {
     Ok(addresses.into_iter().map(PeerAddress::from).collect())
 }
 
-/// A node that listens on one family of addresses must not be waited for on the other.
+/// Keeps only the IPv4 addresses, if there are any. A node listens on one family, and waiting for its address in the
+/// other would block founding.
 fn of_one_family(found: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
     let has_ipv4 = found.iter().any(SocketAddr::is_ipv4);
     let wanted = |address: &SocketAddr| address.is_ipv4() == has_ipv4;
@@ -112,12 +109,12 @@ mod tests {
     #[tokio::test]
     async fn names_are_looked_up_and_numbers_are_not() {
         let list = ["localhost:1", "192.0.2.1:2"].map(|text| text.parse().unwrap());
-        let sources = Sources {
+        let sources = PeerSources {
             list: list.to_vec(),
             discovery: None,
         };
         assert!(!sources.may_stand_alone());
-        let entries = sources.look().await;
+        let entries = sources.lookup().await;
         let ones: Vec<_> = entries.into_iter().map(|entry| entry.addresses).collect();
         let expected = ["127.0.0.1:1", "192.0.2.1:2"].map(|a| Ok(vec![a.parse().unwrap()]));
         assert_eq!(ones, expected);

@@ -1,11 +1,11 @@
-//! Where the other nodes are.
+//! The addresses of other nodes.
 //!
-//! The catalog has the address of every node as of its last registration. A node that starts again
-//! somewhere else cannot register before it has been reached, nor be reached before others know where
-//! it is: so what it says itself when it asks around is tried, too, until the catalog has newer news.
-//! The registered address comes first, or a copy of a data directory would be taken for the node
-//! while the original runs. What is wrong here does no harm otherwise: the process that answers must prove to
-//! be the node that was meant.
+//! The catalog holds each node's address as of its last registration. A node that restarts at a new address cannot
+//! register until peers can reach it. So the address in its probes is kept as a hint until the catalog has a newer
+//! registration.
+//!
+//! The registered address is tried first; otherwise a copy of a data directory could displace the running original. A
+//! wrong hint is harmless, because the handshake verifies the peer's identity.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,25 +15,25 @@ use parking_lot::Mutex;
 
 use crate::PeerAddress;
 
-/// Where other nodes may be, beside the catalog.
+/// Address hints that supplement the catalog.
 #[derive(Debug, Default)]
 pub(crate) struct AddressBook(Mutex<BTreeMap<NodeId, Hint>>);
 
 #[derive(Debug)]
 struct Hint {
     address: PeerAddress,
-    /// The registration that the catalog had when this was heard; a later one is better news.
+    /// The node's incarnation in the catalog when the hint arrived. A later registration supersedes the hint.
     as_of: Incarnation,
 }
 
 impl AddressBook {
-    /// A node says, or is said, to be there.
-    pub(crate) fn hear(&self, id: NodeId, address: PeerAddress, catalog: &Catalog) {
+    /// Records an address that a probe or the discovery service reported for a node.
+    pub(crate) fn add_hint(&self, id: NodeId, address: PeerAddress, catalog: &Catalog) {
         let as_of = registered(id, catalog);
         self.0.lock().insert(id, Hint { address, as_of });
     }
 
-    /// Where to try, in this order.
+    /// Returns the addresses of a node, in the order in which to try them.
     pub(crate) fn addresses(&self, id: NodeId, catalog: &Catalog) -> Vec<String> {
         let mut hints = self.0.lock();
         let is_old = |hint: &Hint| hint.as_of < registered(id, catalog);
@@ -47,7 +47,7 @@ impl AddressBook {
         addresses
     }
 
-    /// Every address at which there may be a node.
+    /// Returns the registered and hinted addresses of all nodes.
     pub(crate) fn everywhere(&self, catalog: &Catalog) -> BTreeSet<PeerAddress> {
         let hints = self.0.lock();
         let hinted = hints.values().map(|hint| hint.address.clone());
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_is_tried_until_the_catalog_has_newer_news() {
+    fn a_hint_is_tried_until_the_node_registers_again() {
         let mut catalog = Catalog::default();
         let book = AddressBook::default();
         let moved: PeerAddress = "moved:1".parse().unwrap();
@@ -97,7 +97,7 @@ mod tests {
         catalog.apply(&Command::Found { cluster }).unwrap();
         catalog.apply(&registration(1, &[], "first:1")).unwrap();
         assert_eq!(book.addresses(NodeId(1), &catalog), ["first:1"]);
-        book.hear(NodeId(1), moved, &catalog);
+        book.add_hint(NodeId(1), moved, &catalog);
         assert_eq!(book.addresses(NodeId(1), &catalog), ["first:1", "moved:1"]);
         let everywhere = ["first:1", "moved:1"].map(|text| text.parse().unwrap());
         assert!(book.everywhere(&catalog).into_iter().eq(everywhere));

@@ -1,8 +1,8 @@
-//! Answers the calls of other nodes, service by service.
+//! Routes incoming peer calls to their services.
 //!
-//! The body of the service Control is `to u64, from u64`, both as the consensus names nodes, and control's request. A
-//! node whose disk was replaced is another node to the consensus, but not to a connection. The answer is a byte 0 and
-//! control's answer, or a byte 1 alone: this is not the node that was meant.
+//! A `Control` request is `to u64, from u64` (both Raft ids), followed by the Raft request. The ids are needed because
+//! a node with a replaced disk keeps its node id but gets a new Raft id. The response is the byte 0 followed by the
+//! Raft response, or the single byte 1 if the ids do not match.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,25 +17,27 @@ use peer::{CallError, Caller, Delivery, Release, Service, Services};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-use super::{Gate, Links};
+use super::{CatalogAdmission, Links};
 use crate::error::Result;
-use crate::join::messages::{Answer, Candidate, Question, Stage, decode_join, encode_joined};
-use crate::join::{Join, Seeker};
+use crate::join::messages::{
+    Candidate, ProbeRequest, ProbeResponse, Stage, decode_join, encode_joined,
+};
+use crate::join::{Join, SharedFormation};
 
-/// Passes each call to the part that answers it. An empty answer means that there is none.
+/// Dispatches calls by service. An empty response means that the call was not handled.
 #[derive(Debug)]
 struct Router {
     control: Control,
     links: Links,
-    /// Answers for a node that is not a member yet.
-    seeker: Option<Arc<Seeker>>,
+    /// Responds to probes until this node is a member.
+    seeker: Option<Arc<SharedFormation>>,
     broker: Shared<oneshot::Receiver<Rpc>>,
 }
 
-/// Lets other nodes call. Consensus must not wait for the recovery of the store, so calls for the broker wait
-/// until it is sent through the returned channel.
+/// Starts accepting peer calls. Raft must not wait for store recovery, so only broker calls wait, until the broker is
+/// sent through the returned channel.
 pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sender<Rpc>> {
-    let (opened, broker) = oneshot::channel();
+    let (decode_control_response, broker) = oneshot::channel();
     let router = Router {
         control: join.control.clone(),
         links: join.links.clone(),
@@ -43,7 +45,7 @@ pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sende
         broker: broker.shared(),
     };
     join.links.peers().serve(listener, Arc::new(router))?;
-    Ok(opened)
+    Ok(decode_control_response)
 }
 
 impl Services for Router {
@@ -56,24 +58,23 @@ impl Services for Router {
                 (Service::Broker, Some(node)) => {
                     match self.broker.clone().await {
                         Ok(broker) => broker.answer(node, body).await,
-                        // The start has failed.
+                        // Startup has failed, and the process is about to exit.
                         Err(_) => std::future::pending().await,
                     }
                 }
                 (Service::MemberSync, Some(_)) => {
-                    let answer = self.links.gossip().answer(body).await;
-                    answer.unwrap_or_default()
+                    let response = self.links.gossip().answer(body).await;
+                    response.unwrap_or_default()
                 }
                 (Service::Relay, Some(_)) => {
                     let links = &self.links;
                     links.routes().pass_on(links, from.claim, body).await
                 }
                 (Service::Passed, Some(_)) => {
-                    let gate = Gate(self.links.0.state.clone());
+                    let gate = CatalogAdmission(self.links.0.state.clone());
                     peer::answer_passed(self, &gate, from, body).await
                 }
-                // A ping is answered by the connection; the rest is for members only, which the
-                // connection has checked.
+                // The connection layer answers pings, and has already rejected non-members for the other services.
                 _ => Bytes::new(),
             }
         })
@@ -90,41 +91,43 @@ impl Router {
         if me != Some(RaftId(to)) || sender.node() != from {
             return Bytes::from_static(&[1]);
         }
-        let answer = self.control.handle(sender, boot, body).await;
-        [&[0], &*answer].concat().into()
+        let response = self.control.handle(sender, boot, body).await;
+        [&[0], &*response].concat().into()
     }
 
     fn discover(&self, from: Option<NodeId>, body: &[u8]) -> Bytes {
-        let question = match Question::decode(body) {
-            Ok(question) => question,
+        let request = match ProbeRequest::decode(body) {
+            Ok(request) => request,
             Err(error) => {
-                tracing::debug!(%error, "a question that cannot be read");
+                tracing::debug!(%error, "cannot decode a probe from a peer");
                 return Bytes::new();
             }
         };
         if let Some(id) = from {
-            let address = question.address.clone();
-            self.links.book().hear(id, address, &self.control.view());
+            let address = request.address.clone();
+            self.links
+                .book()
+                .add_hint(id, address, &self.control.view());
         }
         let identity = self.control.identity();
-        let answer = match identity.member {
+        let response = match identity.member {
             Some(member) => Some(self.of_member(member.cluster)),
-            None => self.seeker.as_ref().and_then(|it| it.answer(&question)),
+            None => self.seeker.as_ref().and_then(|it| it.respond(&request)),
         };
-        let Some(mut answer) = answer else {
+        let Some(mut response) = response else {
             return Bytes::new();
         };
-        // On another machine they would lead it to itself.
-        if !question.address.is_loopback() {
-            answer.known.retain(|address| !address.is_loopback());
+        // Loopback addresses would lead a caller on another machine back to itself.
+        if !request.address.is_loopback() {
+            response.known.retain(|address| !address.is_loopback());
         }
-        answer.encode()
+        response.encode()
     }
 
-    fn of_member(&self, cluster: ClusterId) -> Answer {
+    fn of_member(&self, cluster: ClusterId) -> ProbeResponse {
         let identity = self.control.identity();
         let known = self.links.book().everywhere(&self.control.view());
-        Answer {
+        ProbeResponse {
             who: Candidate {
                 wanted: identity.node(),
                 storage: identity.storage,
@@ -142,7 +145,7 @@ impl Router {
         self.check_release(from, &registration)?;
         let is_named = match registration.id {
             Some(id) => from.may_be(id),
-            // Which id it will get is not known yet: only a certificate for any id will do.
+            // The id is not assigned yet, so the certificate must be valid for every id.
             None => from.may_be(NodeId(0)) && from.may_be(NodeId(1)),
         };
         let newcomer = Newcomer {
@@ -152,7 +155,7 @@ impl Router {
         self.control.handle_join(&newcomer, registration).await
     }
 
-    /// A new node must understand what the cluster has agreed on: it could neither read that nor say so.
+    /// Denies a new node whose release is too old to decode the cluster's Raft log.
     fn check_release(&self, from: &Caller, registration: &Registration) -> Result<(), NotJoined> {
         let catalog = self.control.view();
         let mut nodes = catalog.nodes();
@@ -188,7 +191,7 @@ impl Network for Links {
             let (receiver, sender) = (to.0.to_be_bytes(), me.raft_id.0.to_be_bytes());
             let body = [&receiver, &sender, &*request].concat().into();
             let call = links.call(to.node(), Service::Control, body, deadline);
-            opened(call.await)
+            decode_control_response(call.await)
         })
     }
 
@@ -197,13 +200,13 @@ impl Network for Links {
     }
 }
 
-fn opened(answer: Result<Bytes, CallError>) -> Result<Bytes, NetworkError> {
-    let mut answer = answer.map_err(|error| match error.delivery() {
+fn decode_control_response(response: Result<Bytes, CallError>) -> Result<Bytes, NetworkError> {
+    let mut response = response.map_err(|error| match error.delivery() {
         Delivery::NotSent => NetworkError::Unreachable(error.to_string()),
         Delivery::Unknown => NetworkError::TimedOut,
     })?;
-    match answer.try_get_u8() {
-        Ok(0) => Ok(answer),
+    match response.try_get_u8() {
+        Ok(0) => Ok(response),
         _ => Err(NetworkError::Unreachable(
             "the node that answers has another disk, or is no member yet".to_owned(),
         )),

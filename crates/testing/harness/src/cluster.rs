@@ -1,4 +1,4 @@
-//! Several nodes that are to be one cluster, and what they see of it.
+//! A cluster of node processes, and ways to wait for its state.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,18 +10,16 @@ use terminal::exit::{Failure, Outcome};
 
 use crate::node::{DEADLINE, Node};
 
-/// Between two rounds of questions to the nodes.
-const POLL_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Several nodes that are to be one cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The index of a node is its id.
+    /// The nodes, indexed by id.
     pub nodes: Vec<Node>,
 }
 
 impl Cluster {
-    /// Gives each node its id and the addresses of all.
+    /// Configures each node with its id and all peer addresses.
     pub fn introduce(&mut self) {
         let peers = self.peers();
         for (id, node) in self.nodes.iter_mut().enumerate() {
@@ -29,13 +27,13 @@ impl Cluster {
         }
     }
 
-    /// Starts all nodes that do not run, and waits for none.
+    /// Starts all stopped nodes without waiting for them.
     pub fn start(&mut self) -> Outcome {
         let mut stopped = self.nodes.iter_mut().filter(|it| it.process().is_err());
         stopped.try_for_each(Node::start)
     }
 
-    /// Starts all nodes that do not run, and waits until the cluster has [formed](Self::formed).
+    /// Starts all stopped nodes, and waits until the cluster has [formed](Self::formed).
     pub async fn up(&mut self) -> Outcome {
         self.start()?;
         for node in &mut self.nodes {
@@ -44,67 +42,65 @@ impl Cluster {
         self.formed().await
     }
 
-    /// The addresses of all for `--peers`.
+    /// Returns the value for `--peers`.
     pub fn peers(&self) -> String {
         let peers: Vec<String> = self.nodes.iter().map(|it| it.peer.to_string()).collect();
         peers.join(",")
     }
 
-    /// The URLs of all for `--server`.
+    /// Returns the value for `--server`.
     pub fn servers(&self) -> String {
         let urls: Vec<String> = self.nodes.iter().map(Node::url).collect();
         urls.join(",")
     }
 
-    /// The node with this id.
-    ///
-    /// # Panics
-    /// When there is none.
+    /// Returns the node with this id. Panics if there is none.
     #[expect(clippy::indexing_slicing, reason = "the caller made the nodes")]
     pub fn node(&mut self, id: usize) -> &mut Node {
         &mut self.nodes[id]
     }
 
-    /// The nodes that run, with their ids.
+    /// Returns the running nodes with their ids.
     pub fn running(&self) -> impl Iterator<Item = (usize, &Node)> + Clone {
         let nodes = self.nodes.iter().enumerate();
         nodes.filter(|(_, node)| node.process().is_ok())
     }
 
-    /// The nth node that runs, counting round and round.
+    /// Returns the nth running node, wrapping around.
     pub fn nth(&self, n: usize) -> Outcome<&Node> {
         let node = self.running().cycle().nth(n).map(|(_, node)| node);
         node.ok_or_else(|| Failure::failed("no node runs"))
     }
 
-    /// A node that runs.
+    /// Returns the first running node.
     pub fn any(&self) -> Outcome<&Node> {
         self.nth(0)
     }
 
-    /// Waits until all agree and the voters are chosen: from then on a minority may die.
+    /// Waits until all nodes agree and the voters are chosen. After that, the cluster survives the loss of a minority.
     pub async fn formed(&self) -> Outcome {
         self.agreed().await?;
         let all = self.nodes.len();
         let has_formed = |view: &ClusterAnswer| {
             let voters = view.nodes.iter().filter(|node| node.role == "voter");
-            voters.count() == voters_among(all) && lacks(view, all).is_none()
+            voters.count() == voters_among(all) && formation_obstacle(view, all).is_none()
         };
         self.all_see("the voters chosen", has_formed).await
     }
 
-    /// Waits until all that run see exactly each other, none of them fenced, and the same controller: its id.
+    /// Waits until the running nodes see exactly each other alive and unfenced, and agree on a controller. Returns its
+    /// id.
     pub async fn agreed(&self) -> Outcome<usize> {
         let running = self.running().map(|(id, _)| id).collect();
         self.agreed_among(&running).await
     }
 
-    /// The same for these nodes, whatever the others do.
+    /// Like [`Self::agreed`], but only for the nodes in `ids`.
     pub async fn agreed_among(&self, ids: &BTreeSet<usize>) -> Outcome<usize> {
         self.until(|| self.controller_of(ids)).await
     }
 
-    /// Waits until a condition holds for the view of every node that runs.
+    /// Waits until `holds` is true for the cluster view of every running node.
     pub async fn all_see(&self, what: &str, holds: impl Fn(&ClusterAnswer) -> bool) -> Outcome {
         let check = || async {
             for (id, node) in self.running() {
@@ -127,7 +123,7 @@ impl Cluster {
                     let why = format!("after {DEADLINE:?}: {why}\n{}", printed.join("\n\n"));
                     return Err(Failure::failed(why.trim_end()));
                 }
-                Err(_) => tokio::time::sleep(POLL_EVERY).await,
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -136,11 +132,14 @@ impl Cluster {
         let mut controllers = BTreeSet::new();
         for (id, node) in self.running().filter(|(id, _)| ids.contains(id)) {
             let view = node.status().await?.cluster;
-            let those = |is: fn(&&NodeAnswer) -> bool| -> BTreeSet<usize> {
+            let ids_where = |is: fn(&&NodeAnswer) -> bool| -> BTreeSet<usize> {
                 let nodes = view.nodes.iter().filter(is);
                 nodes.map(|node| node.id.into()).collect()
             };
-            let (alive, fenced) = (those(|it| it.liveness == "alive"), those(|it| it.fenced));
+            let (alive, fenced) = (
+                ids_where(|it| it.liveness == "alive"),
+                ids_where(|it| it.fenced),
+            );
             if alive != *ids || !fenced.is_disjoint(ids) {
                 let why = format!("node {id} sees {alive:?} alive and {fenced:?} fenced");
                 return Err(Failure::failed(why));
@@ -154,19 +153,19 @@ impl Cluster {
     }
 }
 
-/// What a cluster of `all` nodes still lacks to bear the loss of one, in the view of one node.
-pub fn lacks(cluster: &ClusterAnswer, all: usize) -> Option<String> {
+/// Describes why one node does not yet see a fully formed cluster of `all` nodes, or returns `None` if it does.
+pub fn formation_obstacle(cluster: &ClusterAnswer, all: usize) -> Option<String> {
     let id = cluster.id;
     let count = |is: fn(&NodeAnswer) -> bool| cluster.nodes.iter().filter(|node| is(node)).count();
     let alive = count(|node| node.liveness == "alive");
-    // Nodes that were added by hand are no part of the local cluster.
+    // There may be more than `all`, if nodes were added by hand.
     if alive < all {
         return Some(format!("node {id} sees {alive} of {all} nodes alive"));
     }
     if cluster.controller.is_none() {
         return Some(format!("node {id} knows no controller"));
     }
-    // A node that drains, or is fenced, gets no vote.
+    // Draining and fenced nodes do not become voters.
     let fit = count(|node| node.liveness == "alive" && node.state == "active" && !node.fenced);
     let (voters, wanted) = (count(|node| node.role == "voter"), voters_among(fit));
     if voters < wanted {
@@ -177,7 +176,8 @@ pub fn lacks(cluster: &ClusterAnswer, all: usize) -> Option<String> {
         .then(|| "a change of the voters is under way".to_owned())
 }
 
-/// The id of a removed node is never free again; that of one that has not joined yet is.
+/// Returns true if the node was removed. Its id is then never free again, unlike that of a node that has not joined
+/// yet.
 pub fn was_removed(id: NodeId, cluster: &ClusterAnswer) -> bool {
     let is_member = cluster.nodes.iter().any(|node| node.id == id.0);
     !is_member && cluster.free_id.is_none_or(|free| free > id.0)
@@ -227,9 +227,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_has_formed_when_it_bears_a_loss() {
+    fn a_cluster_has_formed_when_its_voters_are_chosen() {
         let voting = || cluster(["voter"; 3]);
-        let lack = |cluster: ClusterAnswer| lacks(&cluster, 3);
+        let lack = |cluster: ClusterAnswer| formation_obstacle(&cluster, 3);
         assert_eq!(lack(voting()), None);
         let first_alone = cluster(["voter", "learner", "learner"]);
         assert_eq!(
@@ -246,18 +246,18 @@ mod tests {
             ..voting()
         };
         assert!(lack(leaderless).unwrap().contains("no controller"));
-        // One vote is all that two nodes have when the third drains.
+        // While the third node drains, the other two need only one voter.
         let mut draining = first_alone;
         draining.nodes[2].state = "draining".into();
         assert_eq!(lack(draining), None);
-        // A node that was removed, one that never came, and one more than the local cluster has.
+        // A removed node, a node that never joined, and a cluster with one more node than expected.
         let two = ClusterAnswer {
             free_id: Some(5),
             ..voting()
         };
         assert!(was_removed(NodeId(3), &two) && !was_removed(NodeId(1), &two));
         assert!(!was_removed(NodeId(5), &two));
-        assert_eq!(lacks(&two, 2), None);
+        assert_eq!(formation_obstacle(&two, 2), None);
         let mut down = voting();
         down.nodes[1].liveness = "down".into();
         assert!(lack(down).unwrap().contains("2 of 3 nodes alive"));

@@ -1,13 +1,14 @@
-//! Nodes as real processes on this machine, for `hark local`, `verify`, `bench` and the tests.
+//! Runs nodes as real processes on this machine. It serves the tests, and also ships in the program for `hark local`,
+//! `verify` and `bench`.
 //!
-//! A [`Node`] keeps its directory and addresses over restarts; a [`Cluster`] waits for what its nodes see. A node runs as
-//! a [`Process`], which ends with its owner, or [`Detached`].
+//! A [`Node`] keeps its directory and addresses across restarts. A [`Cluster`] waits until its nodes reach a given
+//! state. A [`Process`] is killed when dropped, whereas a [`Detached`] process outlives this one.
 
 mod cluster;
 mod node;
 mod process;
 
-pub use cluster::{Cluster, lacks, was_removed};
+pub use cluster::{Cluster, formation_obstacle, was_removed};
 pub use node::{Node, free_addresses};
 pub use process::{Detached, Process, Program};
 pub use rustix::process::Signal;

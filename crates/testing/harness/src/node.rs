@@ -13,25 +13,20 @@ use tokio::time::sleep;
 
 use crate::{Process, Program, Signal};
 
-/// How long a node may take to start or to end, and a cluster to form.
+/// Timeout for a node to start or exit, and for a cluster to form.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
-/// The longest wait for one answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two checks. Short, because start times are measured with it.
-const POLL_EVERY: Duration = Duration::from_millis(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Short, because startup times are measured by polling.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A `hark serve` that keeps its directory and its addresses over restarts; killed when dropped.
+/// A `hark serve` process that keeps its directory and addresses across restarts. It is killed when dropped.
 #[derive(Debug)]
 pub struct Node {
-    /// What is started.
     pub program: Program,
-    /// Its data directory.
     pub data: PathBuf,
-    /// Where clients reach it.
     pub http: SocketAddr,
-    /// Where other nodes reach it.
     pub peer: SocketAddr,
-    /// The file for what it prints, see [`Process::start`].
+    /// The file for standard output and error; see [`Process::start`].
     pub output: Option<PathBuf>,
     options: Vec<String>,
     process: Option<Process>,
@@ -39,9 +34,9 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that does not run yet.
+    /// Creates the node without starting it.
     pub fn new(program: Program, data: &Path, http: SocketAddr, peer: SocketAddr) -> Outcome<Self> {
-        let client = hark_client::plain_http().timeout(ANSWER_TIMEOUT).build();
+        let client = hark_client::plain_http().timeout(REQUEST_TIMEOUT).build();
         Ok(Self {
             program,
             data: data.to_owned(),
@@ -54,17 +49,17 @@ impl Node {
         })
     }
 
-    /// Adds options for its next starts.
+    /// Adds options for all later starts.
     pub fn options<S: Into<String>>(&mut self, options: impl IntoIterator<Item = S>) {
         self.options.extend(options.into_iter().map(Into::into));
     }
 
-    /// Gives it an id, and the peer addresses of its cluster, separated by commas.
+    /// Sets the node's id and its comma-separated peer addresses.
     pub fn join(&mut self, id: usize, peers: &str) {
         self.options(["--id", &format!("0d{id}"), "--peers", peers]);
     }
 
-    /// The command that starts it.
+    /// Returns the command that starts the node.
     pub fn command(&self) -> Command {
         let mut serve = self.program.command();
         serve
@@ -77,23 +72,22 @@ impl Node {
         serve
     }
 
-    /// Where clients reach it.
     pub fn url(&self) -> String {
         format!("http://{}", self.http)
     }
 
-    /// Its process, unless it was not started, or was ended from here.
+    /// Returns the process. Fails if the node was never started, or was stopped through this handle.
     pub fn process(&self) -> Outcome<&Process> {
         let process = self.process.as_ref();
         process.ok_or_else(|| Failure::failed("the node does not run"))
     }
 
-    /// How its process has ended by itself, if it has.
+    /// Returns the exit status if the process has exited.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.process.as_mut()?.0.try_wait().ok()?
     }
 
-    /// Starts the process and does not wait for it.
+    /// Starts the process without waiting for it.
     pub fn start(&mut self) -> Outcome {
         if self.process.is_some() {
             return Err(Failure::failed("the node runs already"));
@@ -102,12 +96,12 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until it serves.
+    /// Waits until `/readyz` succeeds.
     pub async fn ready(&mut self) -> Outcome {
         self.process()?;
         let started = Instant::now();
         loop {
-            // A node that may open few files needs all its connections for its clients.
+            // Close the connection: a node with a low limit on open files needs every slot for the test's clients.
             let request = self.request(Method::GET, "/readyz");
             if send(request.header("connection", "close")).await.is_ok() {
                 return Ok(());
@@ -118,23 +112,23 @@ impl Node {
             if started.elapsed() > DEADLINE {
                 return Err(self.failure("did not become ready"));
             }
-            sleep(POLL_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Starts the process and waits until it serves.
+    /// Starts the process, and waits until it is ready.
     pub async fn up(&mut self) -> Outcome {
         self.start()?;
         self.ready().await
     }
 
-    /// Starts a process that is expected to be refused; see [`Self::ends`].
+    /// Starts a process that is expected to fail, and returns its exit code and output.
     pub async fn refused(&mut self) -> Outcome<(i32, String)> {
         self.start()?;
         self.ends().await
     }
 
-    /// Waits until the process ends by itself: its exit code and all that it printed.
+    /// Waits for the process to exit, and returns its exit code and output.
     pub async fn ends(&mut self) -> Outcome<(i32, String)> {
         self.process()?;
         let started = Instant::now();
@@ -143,17 +137,17 @@ impl Node {
                 self.process = None;
                 return Ok((status.code().unwrap_or(-1), self.printed()));
             }
-            sleep(POLL_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Err(self.failure("did not end"))
     }
 
-    /// Ends it at once, as a crash would.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.process = None;
     }
 
-    /// Shuts it down cleanly, and waits for that.
+    /// Sends SIGTERM, and waits for exit code 0.
     pub async fn stop(&mut self) -> Outcome {
         self.signal(Signal::TERM)?;
         match self.ends().await? {
@@ -162,38 +156,34 @@ impl Node {
         }
     }
 
-    /// Sends a signal to its process.
     pub fn signal(&self, signal: Signal) -> Outcome {
         self.process()?.signal(signal)
     }
 
-    /// `GET /status`.
     pub async fn status(&self) -> Outcome<StatusAnswer> {
         let text = send(self.request(Method::GET, "/status")).await?;
         serde_json::from_str(&text).while_doing("read the node's status")
     }
 
-    /// A request without a body; the answer, which must be a success.
     pub async fn get(&self, target: &str) -> Outcome<Value> {
         self.ask(Method::GET, target, None).await
     }
 
-    /// A request with a body of JSON, or none; the answer, which must be a success.
     pub async fn post(&self, target: &str, body: Option<Value>) -> Outcome<Value> {
         self.ask(Method::POST, target, body).await
     }
 
-    /// Any request; the answer, which must be a success.
+    /// Sends a request, and returns the JSON response. Fails on an error status.
     pub async fn ask(&self, method: Method, target: &str, body: Option<Value>) -> Outcome<Value> {
         let mut request = self.request(method, target);
         if let Some(body) = body {
             request = request.json(&body);
         }
-        // Health has no JSON.
+        // The health endpoints do not return JSON.
         Ok(serde_json::from_str(&send(request).await?).unwrap_or(Value::Null))
     }
 
-    /// What it has printed to its output file, over all its starts.
+    /// Returns the node's output from all its starts.
     pub fn printed(&self) -> String {
         let text = self.output.as_ref().map(std::fs::read_to_string);
         text.and_then(Result::ok).unwrap_or_default()
@@ -218,13 +208,13 @@ async fn send(request: RequestBuilder) -> Outcome<String> {
     }
 }
 
-/// Loopback addresses that are free for TCP and UDP.
+/// Returns loopback addresses that are free for both TCP and UDP.
 pub fn free_addresses(count: usize) -> Outcome<Vec<SocketAddr>> {
     let mut taken = Vec::new();
     while taken.len() < count {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).while_doing("find a port")?;
         let address = listener.local_addr().while_doing("find a port")?;
-        // All are held until all are found.
+        // Keep the sockets open until all ports are found, so that none repeats.
         if let Ok(socket) = UdpSocket::bind(address) {
             taken.push((address, listener, socket));
         }

@@ -1,4 +1,4 @@
-//! The program, and the processes that run it.
+//! Starts and signals `hark` processes.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -12,17 +12,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Failure, Outcome, While as _};
 
-/// Between two checks whether a process has ended.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How `hark` is started.
+/// A `hark` binary and the way to run it.
 #[derive(Debug, Clone, Default)]
 pub struct Program {
-    /// The binary.
     pub path: PathBuf,
-    /// A command that runs it, such as `ip netns exec NAME`.
+    /// A command prefix, such as `ip netns exec NAME`.
     pub wrapper: Vec<String>,
-    /// The `HARK_*` variables that it inherits. It sees no others.
+    /// The `HARK_*` variables to pass on. All others are removed.
     pub variables: Vec<OsString>,
 }
 
@@ -30,7 +28,7 @@ pub struct Program {
 #[derive(Debug)]
 pub struct Process(pub Child);
 
-/// A process that outlives this one. It is known by its id and its start time, because ids are reused.
+/// A process that outlives this one. It is identified by its id and start time, because ids are reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detached {
     pid: i32,
@@ -39,7 +37,6 @@ pub struct Detached {
 }
 
 impl Program {
-    /// The binary at this path.
     pub fn at(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
@@ -47,13 +44,13 @@ impl Program {
         }
     }
 
-    /// The binary of this process.
+    /// Returns the binary of the current process.
     pub fn current() -> Outcome<Self> {
         let path = std::env::current_exe();
         path.map(Self::at).while_doing("find this program")
     }
 
-    /// A command without arguments.
+    /// Returns a command that runs the program, without arguments.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if let Some((wrapper, arguments)) = self.wrapper.split_first() {
@@ -70,12 +67,12 @@ impl Program {
 }
 
 impl Process {
-    /// Starts a command. What it prints is appended to `output`; without one, only its standard error is shown.
+    /// Starts a command, appending its output to `output`. Without a file, standard output is discarded and standard
+    /// error is inherited.
     pub fn start(command: &mut Command, output: Option<&Path>) -> Outcome<Self> {
         spawn(command, output).map(Self)
     }
 
-    /// Sends a signal.
     pub fn signal(&self, signal: Signal) -> Outcome {
         kill_process(Pid::from_child(&self.0), signal).while_doing("signal the process")
     }
@@ -83,33 +80,32 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         drop(self.0.kill());
         drop(self.0.wait());
     }
 }
 
 impl Detached {
-    /// Starts a command that outlives the terminal. What it prints replaces `output`.
+    /// Starts a command in its own process group, so that it outlives the terminal. Its output overwrites `output`.
     pub fn start(command: &mut Command, output: &Path) -> Outcome<Self> {
         File::create(output).while_doing(format_args!("write {}", output.display()))?;
         let child = spawn(command.process_group(0), Some(output))?;
-        let pid = i32::try_from(child.id()).while_doing("know the node's process")?;
+        let pid = i32::try_from(child.id()).while_doing("read the node's process id")?;
         let started = start_time(pid).ok_or_else(|| Failure::failed("the node ended at once"))?;
         Ok(Self { pid, started })
     }
 
-    /// Whether it is still there. One that has ended and was not waited for is not.
+    /// Returns true if the process is running. A zombie counts as exited.
     pub fn is_running(&self) -> bool {
         start_time(self.pid) == Some(self.started)
     }
 
-    /// Its number.
     pub const fn pid(&self) -> i32 {
         self.pid
     }
 
-    /// Sends a signal, unless it has ended.
+    /// Sends a signal, unless the process has exited.
     pub fn signal(&self, signal: Signal) -> Outcome {
         let Some(pid) = Pid::from_raw(self.pid).filter(|_| self.is_running()) else {
             return Ok(());
@@ -120,14 +116,14 @@ impl Detached {
         }
     }
 
-    /// Waits for its end; false when the time was not enough.
-    pub fn ended_within(&self, patience: Duration) -> bool {
+    /// Waits for the process to exit. Returns false on timeout.
+    pub fn wait_for_exit(&self, timeout: Duration) -> bool {
         let begun = Instant::now();
         while self.is_running() {
-            if begun.elapsed() >= patience {
+            if begun.elapsed() >= timeout {
                 return false;
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         true
     }
@@ -153,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_used_again_is_another_process() {
+    fn a_reused_pid_is_another_process() {
         let pid = i32::try_from(std::process::id()).unwrap();
         let started = start_time(pid).unwrap();
         let me = Detached { pid, started };
@@ -163,7 +159,7 @@ mod tests {
         };
         assert!(me.is_running());
         assert!(!other.is_running());
-        // Were it not recognised, this test would end here.
+        // If the start time were ignored, this would kill the test process.
         other.signal(Signal::KILL).unwrap();
     }
 }

@@ -24,7 +24,7 @@ enter() {
     cd "$dir" 2>/dev/null || fail "cannot enter the directory $dir"
 }
 
-# Another process may have its number by now.
+# The process id may have been reused.
 node_pid() {
     pid=$(cat "$dir/hark.pid" 2>/dev/null) &&
         [ "$(readlink "/proc/$pid/cwd")" = "$(pwd -P)" ] &&
@@ -37,7 +37,7 @@ stop_node() {
     pid=$(node_pid) || return 0
     kill "$pid"
     tenths=0
-    # Its locks are free only when its last thread has ended. A zombie has one left.
+    # The locks are released only when the last thread has exited. A zombie still lists one thread.
     while [ -e "/proc/$pid/cwd" ] || [ "$(find "/proc/$pid/task" -maxdepth 1 2>/dev/null | wc -l)" -gt 2 ]; do
         tenths=$((tenths + 1))
         [ $tenths != 450 ] || kill -KILL "$pid"

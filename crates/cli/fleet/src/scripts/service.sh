@@ -2,7 +2,7 @@
 # A node that systemd runs, as the Debian package sets it up.
 config=/etc/hark/hark.toml
 uploads=$HOME/.cache/hark
-# A login without a terminal often has a shorter path.
+# A login without a terminal often has a shorter PATH.
 PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
 
 find_program() {
@@ -29,7 +29,7 @@ node_pid() {
     as_owner systemctl show --property MainPID --value hark | grep -vx 0
 }
 
-# After a crash it has no process for a moment, and then a new one.
+# After a crash the service briefly has no process, until systemd starts a new one.
 stop_node() {
     [ -z "$program" ] || as_owner systemctl stop hark
 }
@@ -40,7 +40,7 @@ start_node() {
 
 # PROGRAM PID; runs as the service's user, and with the running node's view of the file system.
 try_settings() {
-    # Under a unit that grants more, the check could refuse valid settings.
+    # If the unit grants extra privileges, the check could refuse valid settings.
     grants=Environment,EnvironmentFiles,SupplementaryGroups,AmbientCapabilities
     if as_owner systemctl show --property $grants hark | grep -q '=.' || [ -d /run/credentials/hark.service ]; then
         return 0
@@ -69,7 +69,7 @@ check_kind() {
     fi
 }
 
-# SECONDS to wait for the lock of dpkg. The node runs on until the package's own script restarts it.
+# SECONDS to wait for the lock of dpkg. The node keeps running until the package's own script restarts it.
 install_upload() {
     if [ ! -f "$uploads/upload.deb" ]; then
         replace_program "$uploads/upload"

@@ -60,7 +60,7 @@ step_start() {
         echo "runs already"
     else
         start_node || exit 1
-        # A node whose port is taken ends now, before the other one is mistaken for it.
+        # If its port is in use, the node exits now, before the other listener is mistaken for it.
         sleep 0.5
         echo started
     fi

@@ -1,8 +1,8 @@
 //! Runs a step on one machine through the system's `ssh`, so that the user's keys and configuration apply.
 //!
-//! The login shell gets one short command that sh, csh and fish read alike. It prints a marker on both outputs, and only
-//! then is the script sent, on standard input. So the output of profiles can be told from the step's, no secret is on a
-//! command line, and a connection that fails before the marker has done nothing and can be retried.
+//! The login shell gets one short command that works in sh, csh and fish. It prints a marker on both output streams,
+//! and only then is the script sent on standard input. This separates the output of shell profiles from the step's, and
+//! keeps secrets off command lines. A connection that fails before the marker has done nothing, so it can be retried.
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -14,7 +14,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::Stream;
-use super::logins::{Logins, Permit};
+use super::logins::{LoginLimiter, Permit};
 use crate::file::Host;
 use crate::step::Step;
 
@@ -25,25 +25,25 @@ const OPTIONS: [&str; 7] = [
     "ServerAliveInterval=5",
     "ServerAliveCountMax=4",
     "LogLevel=ERROR",
-    // A configuration for interactive logins may have both.
+    // Override these two, which a configuration for interactive logins may set.
     "RemoteCommand=none",
     "ClearAllForwardings=yes",
 ];
 const OUT_MARKER: &str = "hark-fleet-stdout-begins";
 const ERR_MARKER: &str = "hark-fleet-stderr-begins";
-/// A longer line comes in pieces.
+/// Longer lines are split.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 /// Limit for the error output of a login.
 const LOGIN_OUTPUT_BYTES_MAX: usize = 1 << 16;
 /// The exit code of `ssh` when it fails itself, or loses its connection.
 const SSH_FAILED: i32 = 255;
-/// After this time a login gives up its permit, so that dead machines do not hold up the others.
-const PERMIT_TIME: Duration = Duration::from_secs(3);
-/// Limit for a login including the user's profile.
+/// Time after which a pending login releases its permit, so that dead machines do not block other logins.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for a login, including the user's profile.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRIES_MAX: u32 = 6;
-/// The pause before the first retry; it doubles with each one.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// The delay before the first retry. It doubles with each retry.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Messages of `ssh` when a server is at its limit of connections or sessions.
 const DROPPED: [&str; 6] = [
@@ -54,7 +54,7 @@ const DROPPED: [&str; 6] = [
     "Session open refused",
     "MaxStartups",
 ];
-/// Failures at a jump host, which `ssh` reports together with one of [`DROPPED`].
+/// Permanent failures at a jump host, which `ssh` reports together with one of [`DROPPED`].
 const FINAL: [&str; 8] = [
     "Permission denied",
     "authentication failures",
@@ -66,11 +66,10 @@ const FINAL: [&str; 8] = [
     "timed out",
 ];
 
-/// The result of a step.
 #[derive(Debug)]
-pub(super) enum Ending {
+pub(super) enum StepEnd {
     Exited(i32),
-    /// It has not started, for this reason.
+    /// The step never started, for this reason.
     Unreachable(String),
 }
 
@@ -78,17 +77,17 @@ pub(super) enum Ending {
 type OnLine<'a> = &'a (dyn Fn(Stream, Vec<u8>) -> bool + Sync);
 
 /// Runs the step, and retries with backoff while a server drops the connection.
-pub(super) fn run(host: &Host, step: &Step, logins: &Logins, on_line: OnLine<'_>) -> Ending {
+pub(super) fn run(host: &Host, step: &Step, logins: &LoginLimiter, on_line: OnLine<'_>) -> StepEnd {
     let mut retries = 0;
     loop {
         match attempt(host, step, logins.acquire(), on_line) {
-            Ok(Ending::Unreachable(why)) if was_dropped(&why) && retries < RETRIES_MAX => {}
+            Ok(StepEnd::Unreachable(why)) if was_dropped(&why) && retries < RETRIES_MAX => {}
             Ok(ending) => return ending,
-            Err(error) => return Ending::Unreachable(format!("cannot run ssh: {error}")),
+            Err(error) => return StepEnd::Unreachable(format!("cannot run ssh: {error}")),
         }
         logins.on_dropped();
         let percent = 50 + RandomState::new().hash_one(&host.name) % 50;
-        thread::sleep((FIRST_PAUSE * (1 << retries)).mul_f64(percent as f64 / 100.0));
+        thread::sleep((FIRST_RETRY_DELAY * (1 << retries)).mul_f64(percent as f64 / 100.0));
         retries += 1;
     }
 }
@@ -103,7 +102,7 @@ fn attempt(
     step: &Step,
     permit: Permit<'_>,
     on_line: OnLine<'_>,
-) -> io::Result<Ending> {
+) -> io::Result<StepEnd> {
     let (script, input) = (step.script(host), step.input().map(File::open).transpose()?);
     let mut child = command(host, script.len()).spawn()?;
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
@@ -112,7 +111,7 @@ fn attempt(
     let (mut has_started, mut is_late, mut login_errors) = (false, false, Vec::new());
     thread::scope(|scope| {
         scope.spawn(|| match await_start(start, permit) {
-            // A step that does not read all its input closes the pipe, and its exit code says the rest.
+            // Ignore write errors: a step may exit without reading all its input, and its exit code is what counts.
             Ok(()) => drop(send(stdin, &script, input)),
             Err(RecvTimeoutError::Timeout) => {
                 is_late = true;
@@ -137,12 +136,12 @@ fn attempt(
     let mut child = child.into_inner().unwrap_or_else(PoisonError::into_inner);
     let code = child.wait()?.code().unwrap_or(SSH_FAILED);
     Ok(match (is_late, has_started) {
-        (true, _) => Ending::Unreachable(format!(
+        (true, _) => StepEnd::Unreachable(format!(
             "the login timed out after {} s; does a profile of the user wait for input?",
             LOGIN_TIMEOUT.as_secs()
         )),
-        (false, true) => Ending::Exited(code),
-        (false, false) => Ending::Unreachable(String::from_utf8_lossy(&login_errors).into_owned()),
+        (false, true) => StepEnd::Exited(code),
+        (false, false) => StepEnd::Unreachable(String::from_utf8_lossy(&login_errors).into_owned()),
     })
 }
 
@@ -151,10 +150,11 @@ fn command(host: &Host, script_bytes: usize) -> Command {
     for option in host.ssh_options.iter().map(String::as_str).chain(OPTIONS) {
         ssh.args(["-o", option]);
     }
-    // Options do not reach the `ssh` for a jump host. These variables do, and make it decline every prompt.
+    // `-o` options do not reach the `ssh` process for a jump host. These variables do, and make it decline every
+    // prompt.
     ssh.env("SSH_ASKPASS_REQUIRE", "force");
     ssh.env("SSH_ASKPASS", "false");
-    // `dd` reads no byte past the script: the rest is the step's input.
+    // `dd bs=1` reads exactly the script, and leaves the rest of standard input to the step.
     let remote = format!(
         "exec sh -c 'echo {ERR_MARKER} >&2; echo {OUT_MARKER}; eval \"$(dd bs=1 count={script_bytes} 2>/dev/null)\"'"
     );
@@ -165,9 +165,9 @@ fn command(host: &Host, script_bytes: usize) -> Command {
 }
 
 fn await_start(start: Receiver<()>, permit: Permit<'_>) -> Result<(), RecvTimeoutError> {
-    let early = start.recv_timeout(PERMIT_TIME);
+    let early = start.recv_timeout(PERMIT_TIMEOUT);
     drop(permit);
-    early.or_else(|_| start.recv_timeout(LOGIN_TIMEOUT - PERMIT_TIME))
+    early.or_else(|_| start.recv_timeout(LOGIN_TIMEOUT - PERMIT_TIMEOUT))
 }
 
 fn send(stdin: Option<ChildStdin>, script: &str, input: Option<File>) -> io::Result<()> {
@@ -179,11 +179,11 @@ fn send(stdin: Option<ChildStdin>, script: &str, input: Option<File>) -> io::Res
 }
 
 fn kill(child: &Mutex<Child>) {
-    // It may have ended by itself.
+    // The process may have exited already.
     let _ = child.lock().unwrap_or_else(PoisonError::into_inner).kill();
 }
 
-/// Consumes lines up to the marker. Without one, returns the beginning of what came instead.
+/// Consumes lines up to the marker. If there is no marker, returns the beginning of the output.
 fn skip_to_marker(lines: &mut impl Iterator<Item = Vec<u8>>, marker: &str) -> Result<(), Vec<u8>> {
     let mut skipped = Vec::new();
     for line in lines {

@@ -1,7 +1,7 @@
-//! Limits the logins that are in progress at once.
+//! Limits the number of concurrent SSH logins.
 //!
-//! By default sshd drops connections at random while ten have not logged in yet (`MaxStartups`), and all machines behind
-//! one jump host count there.
+//! By default sshd randomly drops connections while ten are unauthenticated (`MaxStartups`). All machines behind one
+//! jump host share that limit.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -9,7 +9,7 @@ const LOGINS_MAX: usize = 8;
 
 /// A semaphore that shrinks when a server drops a connection.
 #[derive(Debug, Default)]
-pub(super) struct Logins {
+pub(super) struct LoginLimiter {
     counts: Mutex<Counts>,
     released: Condvar,
 }
@@ -22,9 +22,9 @@ struct Counts {
 
 /// The permit for one login.
 #[derive(Debug)]
-pub(super) struct Permit<'a>(&'a Logins);
+pub(super) struct Permit<'a>(&'a LoginLimiter);
 
-impl Logins {
+impl LoginLimiter {
     pub(super) fn acquire(&self) -> Permit<'_> {
         let is_full =
             |it: &mut Counts| it.in_progress >= LOGINS_MAX.saturating_sub(it.dropped).max(1);

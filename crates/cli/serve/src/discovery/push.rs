@@ -1,4 +1,4 @@
-//! Pushing the map to every registered node.
+//! Pushes the map to every registered node.
 
 use std::time::Duration;
 
@@ -6,20 +6,18 @@ use futures_util::StreamExt as _;
 use http_api::{BrokerEntry, BrokerMap};
 use tokio::sync::watch;
 
-/// Time that a node has to take the map.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Nodes that are told at once.
-const NODES_AT_ONCE: usize = 32;
-/// Pauses before a node that did not take the map is tried again. A node that is away for longer
-/// registers again when it starts, and does not depend on it.
-const PAUSES: [Duration; 4] = [
+/// Maximum number of concurrent pushes.
+const CONCURRENT_PUSHES_MAX: usize = 32;
+/// The delay before each attempt. A node that is down for longer gets the map when it registers again.
+const RETRY_DELAYS: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_secs(1),
     Duration::from_secs(5),
     Duration::from_secs(20),
 ];
 
-/// Pushes each new map. A newer one ends the attempts to push the one before.
+/// Pushes each new map. A newer map cancels the retries of the previous one.
 pub(crate) async fn push(mut changes: watch::Receiver<BrokerMap>, http: reqwest::Client) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
@@ -27,41 +25,45 @@ pub(crate) async fn push(mut changes: watch::Receiver<BrokerMap>, http: reqwest:
         let mut newer = changes.clone();
         tokio::select! {
             () = push_one(&map, &http) => {}
-            // Only looked at: the loop takes it.
+            // A cloned receiver, so that the loop condition still sees the change.
             _ = newer.changed() => {}
         }
     }
 }
 
 async fn push_one(map: &BrokerMap, http: &reqwest::Client) {
-    let mut left = map.brokers.clone();
-    for pause in PAUSES {
+    let mut pending = map.brokers.clone();
+    for pause in RETRY_DELAYS {
         tokio::time::sleep(pause).await;
-        let tries = left.into_iter().map(|broker| tell(broker, map, http));
-        let failed = futures_util::stream::iter(tries).buffer_unordered(NODES_AT_ONCE);
-        left = failed.filter_map(std::future::ready).collect().await;
-        if left.is_empty() {
+        let tries = pending.into_iter().map(|broker| push_to(broker, map, http));
+        let failed = futures_util::stream::iter(tries).buffer_unordered(CONCURRENT_PUSHES_MAX);
+        pending = failed.filter_map(std::future::ready).collect().await;
+        if pending.is_empty() {
             return;
         }
     }
-    for broker in left {
+    for broker in pending {
         tracing::info!(
             http = broker.http,
             version = map.version,
-            "did not take the map"
+            "gave up pushing the map to a node"
         );
     }
 }
 
-/// The broker again, if it did not take the map.
-async fn tell(broker: BrokerEntry, map: &BrokerMap, http: &reqwest::Client) -> Option<BrokerEntry> {
+/// Pushes the map to one node. Returns the node if the push failed.
+async fn push_to(
+    broker: BrokerEntry,
+    map: &BrokerMap,
+    http: &reqwest::Client,
+) -> Option<BrokerEntry> {
     let url = format!("{}/internal/brokers", broker.http.trim_end_matches('/'));
     let request = http.post(url).timeout(NODE_TIMEOUT).json(map);
-    let taken = request
+    let response = request
         .send()
         .await
         .and_then(reqwest::Response::error_for_status);
-    match taken {
+    match response {
         Ok(_) => None,
         Err(error) => {
             tracing::debug!(http = broker.http, %error, "cannot push the map");

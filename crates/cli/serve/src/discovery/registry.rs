@@ -1,4 +1,4 @@
-//! The map of brokers in a file, which is written whole and put in place at once.
+//! Stores the map of nodes in a file that is replaced atomically.
 
 use std::fs;
 use std::io;
@@ -14,50 +14,48 @@ use terminal::hand_written;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use super::book::Book;
+use super::node_map::NodeMap;
 
-/// How long members of a cluster have to register with a service that starts with an empty map: it may have lost the
-/// one it had. They come sooner, see [`pause`](super::pause).
+/// Time after starting with an empty map in which existing members can register again. It is longer than their
+/// registration interval.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// The map of brokers in a file.
 #[derive(Debug)]
 pub(crate) struct FileRegistry {
     path: Arc<PathBuf>,
-    /// One change at a time: each is on disk before the next begins.
-    book: Mutex<Book>,
+    /// Serialises changes: each is on disk before the next begins.
+    nodes: Mutex<NodeMap>,
     map: watch::Sender<BrokerMap>,
-    /// When an empty map means that there is no cluster.
+    /// The end of the grace period.
     complete_at: Instant,
 }
 
 impl FileRegistry {
-    /// Reads the file, if there is one, and sees to it that it can be written.
+    /// Reads the file if it exists, and rewrites it to check that it is writable.
     pub(crate) fn open(path: PathBuf) -> Outcome<Self> {
         let wrong = |why| Failure::config(format!("map of brokers {}: {why}", path.display()));
-        let book = read(&path).map_err(wrong)?;
-        let made = fs::create_dir_all(directory(&path)).and_then(|()| write(&path, book.map()));
+        let nodes = read(&path).map_err(wrong)?;
+        let made = fs::create_dir_all(directory(&path)).and_then(|()| write(&path, nodes.map()));
         made.map_err(|error| wrong(format!("cannot be written: {error}")))?;
-        let (map, _) = watch::channel(book.map().clone());
-        let wait = match book.map().brokers.is_empty() {
+        let (map, _) = watch::channel(nodes.map().clone());
+        let wait = match nodes.map().brokers.is_empty() {
             true => GRACE_PERIOD,
             false => Duration::ZERO,
         };
         Ok(Self {
             complete_at: Instant::now() + wait,
             path: Arc::new(path),
-            book: Mutex::new(book),
+            nodes: Mutex::new(nodes),
             map,
         })
     }
 
-    /// Notifies of changes of the map.
     pub(crate) fn changes(&self) -> watch::Receiver<BrokerMap> {
         self.map.subscribe()
     }
 
-    /// Adds for how long the map may still be incomplete.
-    fn dated(&self, map: BrokerMap) -> BrokerMap {
+    /// Sets `settles_in_ms` to the remaining grace period, unless the map is known to be complete.
+    fn with_grace_period(&self, map: BrokerMap) -> BrokerMap {
         let left = self.complete_at.saturating_duration_since(Instant::now());
         let knows_a_member = map.brokers.iter().any(|broker| broker.id.is_some());
         let is_complete = left.is_zero() || knows_a_member;
@@ -70,34 +68,34 @@ impl FileRegistry {
 
     async fn change(
         &self,
-        change: impl FnOnce(&mut Book) -> Result<bool, RegistryError>,
+        change: impl FnOnce(&mut NodeMap) -> Result<bool, RegistryError>,
     ) -> Result<BrokerMap, RegistryError> {
-        let mut book = self.book.lock().await;
-        let mut changed = book.clone();
+        let mut nodes = self.nodes.lock().await;
+        let mut changed = nodes.clone();
         if change(&mut changed)? {
             let (path, map) = (Arc::clone(&self.path), changed.map().clone());
             let written = tokio::task::spawn_blocking(move || write(&path, &map)).await;
             written
                 .map_err(|error| error.to_string())
                 .and_then(|written| written.map_err(|error| error.to_string()))
-                .map_err(|why| RegistryError::Failed(format!("cannot keep the map: {why}")))?;
-            *book = changed;
-            self.map.send_replace(book.map().clone());
+                .map_err(|why| RegistryError::Failed(format!("cannot store the map: {why}")))?;
+            *nodes = changed;
+            self.map.send_replace(nodes.map().clone());
         }
-        Ok(book.map().clone())
+        Ok(nodes.map().clone())
     }
 }
 
 impl Registry for FileRegistry {
     fn register(&self, broker: BrokerEntry) -> BoxFuture<'_, Result<BrokerMap, RegistryError>> {
         Box::pin(async move {
-            let map = self.change(|book| book.register(broker)).await?;
-            Ok(self.dated(map))
+            let map = self.change(|nodes| nodes.register(broker)).await?;
+            Ok(self.with_grace_period(map))
         })
     }
 
     fn forget(&self, peer: String) -> BoxFuture<'_, Result<BrokerMap, RegistryError>> {
-        Box::pin(self.change(move |book| Ok(book.forget(&peer))))
+        Box::pin(self.change(move |nodes| Ok(nodes.forget(&peer))))
     }
 
     fn map(&self) -> BrokerMap {
@@ -105,10 +103,10 @@ impl Registry for FileRegistry {
     }
 }
 
-fn read(path: &Path) -> Result<Book, String> {
+fn read(path: &Path) -> Result<NodeMap, String> {
     match path.try_exists() {
-        Ok(false) => Ok(Book::default()),
-        _ => hand_written::read_json(path).and_then(Book::restore),
+        Ok(false) => Ok(NodeMap::default()),
+        _ => hand_written::read_json(path).and_then(NodeMap::restore),
     }
 }
 
@@ -118,7 +116,6 @@ fn directory(path: &Path) -> &Path {
     parent.unwrap_or_else(|| Path::new("."))
 }
 
-/// Either the old map is there afterwards, or the new one.
 fn write(path: &Path, map: &BrokerMap) -> io::Result<()> {
     let mut text = serde_json::to_vec_pretty(map)?;
     text.push(b'\n');
@@ -138,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_service_that_starts_again_has_forgotten_nothing() {
+    async fn the_map_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("brokers.json");
         let registry = FileRegistry::open(path.clone()).unwrap();
@@ -150,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_empty_map_is_not_the_truth_at_once() {
+    async fn an_empty_map_is_incomplete_during_the_grace_period() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("brokers.json");
         let is_complete = async |registry: &FileRegistry, broker| {
@@ -169,11 +166,14 @@ mod tests {
         let new = FileRegistry::open(directory.path().join("new.json")).unwrap();
         assert!(!is_complete(&new, broker("a:1")).await);
         tokio::time::advance(GRACE_PERIOD).await;
-        assert!(is_complete(&new, broker("a:1")).await, "nobody came");
+        assert!(
+            is_complete(&new, broker("a:1")).await,
+            "the grace period has passed"
+        );
     }
 
     #[tokio::test]
-    async fn only_changes_are_told() {
+    async fn watchers_are_notified_only_of_changes() {
         let directory = tempfile::tempdir().unwrap();
         let registry = FileRegistry::open(directory.path().join("brokers.json")).unwrap();
         let mut changes = registry.changes();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_kept_is_not_taken() {
+    async fn a_registration_fails_if_it_cannot_be_stored() {
         let directory = tempfile::tempdir().unwrap();
         let gone = directory.path().join("gone");
         let registry = FileRegistry::open(gone.join("brokers.json")).unwrap();
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_map_is_refused_with_the_place() {
+    fn an_invalid_file_is_refused_by_name() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("brokers.json");
         for wrong in [

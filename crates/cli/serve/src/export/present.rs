@@ -1,7 +1,7 @@
-//! The messages that a cluster has already.
+//! Finds the messages that a cluster already has, for `hark export --missing`.
 //!
-//! A message is known again by its time, key, text and headers: another copy may have it at another offset. Each takes about
-//! 40 bytes of memory.
+//! Messages are compared by timestamp, key, value and headers, because offsets may differ between replicas. Each
+//! message needs about 40 bytes of memory.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -14,15 +14,15 @@ use pubsub::subscribe::Ends;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use wire::cursor::Cursor;
 
-/// How many messages are asked for at once.
+/// The number of records per poll.
 const RECORDS: usize = 5000;
 
-/// How often a cluster has each message, by two hashes of it.
+/// The number of occurrences of each message in the cluster, keyed by a 128-bit hash.
 #[derive(Debug, Default)]
-pub(super) struct Present(HashMap<(u64, u64), u32>);
+pub(super) struct ExistingMessages(HashMap<(u64, u64), u32>);
 
-impl Present {
-    /// Reads a topic of the cluster to its end. One that it does not have is empty.
+impl ExistingMessages {
+    /// Reads a topic from the cluster up to its current end. A missing topic counts as empty.
     pub(super) async fn ask(client: &Client, topic: &TopicName) -> Outcome<Self> {
         let mut present = Self::default();
         let mut ends = match Ends::ask(client, Backoff::brief(), topic, &[]).await {
@@ -57,7 +57,7 @@ impl Present {
         }
     }
 
-    /// Whether the cluster has this message, once for each time that it is there.
+    /// Consumes one occurrence of the message, and returns false if none is left.
     pub(super) fn take(&mut self, delivered: &Delivered) -> bool {
         if self.0.is_empty() {
             return false;
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_counts_as_often_as_it_is_there() {
+    fn duplicates_are_matched_once_each() {
         let delivered = |text: &'static str, offset: u64, time: i64| Delivered {
             partition: PartitionIndex(3),
             offset: Offset::new(offset).unwrap(),
@@ -104,7 +104,7 @@ mod tests {
                 ..Record::default()
             },
         };
-        let mut present = Present::default();
+        let mut present = ExistingMessages::default();
         for there in [delivered("a", 1, 7), delivered("a", 2, 7)] {
             *present.0.entry(hashes(&record_answer(&there))).or_default() += 1;
         }

@@ -12,13 +12,13 @@ use tracing_subscriber::fmt::format::Writer;
 
 /// Writes `message name=value name=value`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Harmless;
+pub(super) struct EscapedFields;
 
-impl<'writer> FormatFields<'writer> for Harmless {
+impl<'writer> FormatFields<'writer> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, to: Writer<'writer>, fields: R) -> fmt::Result {
-        let mut written = Written {
+        let mut written = FieldWriter {
             to,
-            is_begun: false,
+            has_fields: false,
             result: Ok(()),
         };
         fields.record(&mut written);
@@ -26,21 +26,21 @@ impl<'writer> FormatFields<'writer> for Harmless {
     }
 }
 
-struct Written<'writer> {
+struct FieldWriter<'writer> {
     to: Writer<'writer>,
-    is_begun: bool,
+    has_fields: bool,
     result: fmt::Result,
 }
 
-impl Visit for Written<'_> {
+impl Visit for FieldWriter<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         let name = match field.name() {
             "message" => "",
-            // Where in a library a line comes from that does not use tracing itself.
+            // Skip the source location that is attached to records from the `log` crate.
             name if name.starts_with("log.") => return,
             name => name,
         };
-        let space = if self.is_begun { " " } else { "" };
+        let space = if self.has_fields { " " } else { "" };
         let equals = if name.is_empty() { "" } else { "=" };
         let value = format!("{value:?}");
         let written = write!(
@@ -48,7 +48,7 @@ impl Visit for Written<'_> {
             "{space}{name}{equals}{}",
             escaped(&redacted(&value))
         );
-        self.is_begun = true;
+        self.has_fields = true;
         self.result = self.result.and(written);
     }
 }
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stranger_says_is_one_line_and_moves_no_cursor() {
+    fn untrusted_text_is_escaped_onto_one_line() {
         let lines = Lines::default();
         let to = lines.clone();
         let layer = crate::logging::layer(move || to.clone(), false);

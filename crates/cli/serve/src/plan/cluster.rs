@@ -1,4 +1,4 @@
-//! The part of a plan that concerns other nodes.
+//! Builds the [`ClusterPlan`] from the options and the peers file.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -12,14 +12,12 @@ use terminal::peers_file::PeersFile;
 
 use crate::ServeOptions;
 
-/// Longest name of a rack.
 const RACK_BYTES_MAX: usize = 64;
 
-/// Who the node is to be, and where it looks for others.
 pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     let file = options.peers_file.as_deref().map(PeersFile::read);
     let file = file.transpose()?;
-    let me = Me::find(options.id.as_deref(), file.as_ref())?;
+    let me = LocalIdentity::find(options.id.as_deref(), file.as_ref())?;
     let bind = options.peer_address.clone();
     let bind = bind.or_else(|| me.bind().map(ListenAddress::Ip));
     let advertise = options.advertise.clone().or_else(|| me.host());
@@ -35,7 +33,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
         peers: options.peers.iter().chain(others).cloned().collect(),
         discovery: options.discovery.as_ref().map(discovery).transpose()?,
         bootstrap: options.bootstrap,
-        takes_any_port: bind.is_none(),
+        may_change_port: bind.is_none(),
         bind: bind.unwrap_or(ListenAddress::Ip(default_bind)),
         advertise,
         rack: options.rack.clone(),
@@ -56,16 +54,16 @@ fn discovery(url: &UrlText) -> Outcome<discovery::Service> {
     discovery::Service::new(parsed, hark_client::plain_http()).while_doing("start the HTTP client")
 }
 
-/// This node, as far as it is told who it is.
+/// This node's identity according to `--id` and the peers file.
 #[derive(Debug, Default)]
-struct Me {
+struct LocalIdentity {
     id: Option<NodeId>,
-    /// From the peers file.
+    /// The node's address in the peers file.
     address: Option<PeerAddress>,
 }
 
-impl Me {
-    /// A name of the peers file comes before a number.
+impl LocalIdentity {
+    /// Resolves `--id`, first as a name in the peers file and then as a number.
     fn find(id: Option<&str>, file: Option<&PeersFile>) -> Outcome<Self> {
         let Some(text) = id else {
             return Ok(Self::default());
@@ -88,7 +86,7 @@ impl Me {
         }
     }
 
-    /// What the file says of this node is where it listens, if that is an address of this machine.
+    /// Derives the listen address from the peers file. A host name other than `localhost` binds all interfaces.
     fn bind(&self) -> Option<SocketAddr> {
         let address = self.address.as_ref()?;
         let ip = match address.literal() {
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_peers_file_says_who_and_where_a_node_is() {
+    fn the_peers_file_sets_id_and_addresses() {
         let everyone = "10.0.0.1:7 localhost:8 c.example:9";
         let cases = [
             (
@@ -192,7 +190,7 @@ mod tests {
             let plan = plan(&options).unwrap();
             assert_eq!(plan.wanted, wanted.map(NodeId), "{id}");
             assert_eq!(plan.bind.to_string(), bind, "{id}");
-            assert_eq!(plan.takes_any_port, advertise.is_none(), "{id}");
+            assert_eq!(plan.may_change_port, advertise.is_none(), "{id}");
             assert_eq!(plan.advertise.as_deref(), advertise, "{id}");
             let peers: Vec<String> = plan.peers.iter().map(ToString::to_string).collect();
             assert_eq!(peers.join(" "), others, "{id}");
@@ -200,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_not_there_is_answered_with_those_that_are() {
+    fn an_unknown_name_lists_the_known_names() {
         let (_file, options) = options(Some("D"));
         let failure = plan(&options).unwrap_err();
         assert!(failure.message.contains("A, B, C"), "{failure}");
@@ -209,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_options_are_refused() {
         type Change = fn(&mut ServeOptions);
         let cases: [(&str, Change); 6] = [
             ("id 'x'", |o| o.id = Some("x".into())),

@@ -3,15 +3,13 @@
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
-/// The place where a setting was given, in ascending precedence.
+/// The source of a setting, in ascending precedence.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Origin {
     /// The settings file.
     #[default]
     File,
-    /// An environment variable.
     Environment,
-    /// An option.
     CommandLine,
 }
 
@@ -26,7 +24,7 @@ pub struct Origins {
     pub(super) server: Origin,
 }
 
-/// A way to log in. Among those of one origin, the last has precedence.
+/// A login method. For equal origins, later variants take precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Method {
     Password,

@@ -14,7 +14,7 @@ use crate::prompt::prompt_password;
 /// Room for a name and a password in UTF-16.
 const FILE_BYTES_MAX: u64 = 4 * PASSWORD_BYTES_MAX as u64;
 
-/// Reads a password that is to be set: from a file, or typed twice.
+/// Reads a new password from a file, or prompts for it twice.
 pub fn new_password(file: Option<&Path>) -> Outcome<SecretText> {
     let password = match file {
         Some(file) if file != "-" || !stdin().is_terminal() => read_secret(file),
@@ -37,7 +37,7 @@ pub fn warn_of_white_space(password: &str) {
     }
 }
 
-/// Reads the only line of a file or a pipe that is not blank, without its line end; `-` is standard input.
+/// Reads a secret, which must be the only non-blank line of a file or pipe. `-` means standard input.
 pub fn read_secret(path: &Path) -> Outcome<SecretText> {
     let (source, name): (Box<dyn Read>, _) = match path == "-" {
         true => (Box::new(stdin()), "standard input".to_owned()),

@@ -5,21 +5,21 @@ use terminal::exit::{Exit, Failure, Outcome};
 use crate::file::{Host, names};
 use crate::ssh::Stream;
 
-/// In place of an exit code: the step has not started.
+/// A pseudo exit code for a step that never started.
 pub(crate) const UNREACHABLE: i32 = -1;
-/// Limit for each collected output of a machine.
+/// Limit for the collected standard output, and for the standard error, of one host.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
 /// The exit code and the output of a step.
 #[derive(Debug)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct StepResult<'a> {
     pub host: &'a Host,
     pub code: i32,
     pub out: String,
     pub err: String,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> StepResult<'a> {
     pub(crate) const fn new(host: &'a Host) -> Self {
         Self {
             host,
@@ -60,14 +60,14 @@ impl<'a> Answer<'a> {
     }
 }
 
-/// Fails if the step has failed anywhere.
-pub(crate) fn judge(answers: &[Answer<'_>]) -> Outcome {
-    let failed = || answers.iter().filter(|answer| !answer.is_ok());
-    let exit = match failed().all(|answer| answer.code == UNREACHABLE) {
+/// Fails if the step failed on any host.
+pub(crate) fn check_results(results: &[StepResult<'_>]) -> Outcome {
+    let failed = || results.iter().filter(|result| !result.is_ok());
+    let exit = match failed().all(|result| result.code == UNREACHABLE) {
         _ if failed().next().is_none() => return Ok(()),
         true => Exit::Unreachable,
         false => Exit::Failed,
     };
-    let hosts = names(failed().map(|answer| answer.host));
+    let hosts = names(failed().map(|result| result.host));
     Err(Failure::new(exit, format!("failed on {hosts}")))
 }

@@ -1,4 +1,4 @@
-//! The commands that show what machines say: `status`, `logs` and `run`.
+//! The commands that print output from the hosts: `status`, `logs` and `run`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,28 +12,28 @@ use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Format, Table, note};
 use terminal::text::quoted;
 
-use crate::answer::judge;
 use crate::args::LogsArgs;
 use crate::file::{Host, names};
 use crate::session::Session;
 use crate::ssh::{self, Event, Stream};
 use crate::step::Step;
+use crate::step_result::check_results;
 
 const LINES_DEFAULT: u32 = 20;
 
-/// Fails unless all nodes are ready.
+/// Prints the state of each node. Fails unless all are ready.
 pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
-    let hosts = session.chosen.clone();
-    let answers = session.visit(&hosts, &Step::Status, |_| false)?;
+    let hosts = session.selected.clone();
+    let results = session.run_step(&hosts, &Step::Status, |_| false)?;
     let mut table = Table::new(&["HOST", "MACHINE", "STATE", "RELEASE", "PID", "NOTE"]);
     let mut unready = Vec::new();
-    for answer in &answers {
-        let (host, said) = (answer.host, answer.summary());
-        let mut fields = said.split('\t');
-        let [state, release, pid, why] = match (answer.code, said.split_once(": ")) {
+    for result in &results {
+        let (host, summary) = (result.host, result.summary());
+        let mut fields = summary.split('\t');
+        let [state, release, pid, why] = match (result.code, summary.split_once(": ")) {
             (0, _) => std::array::from_fn(|_| fields.next().unwrap_or_default()),
             (_, Some((state, why))) => [state, "", "", why],
-            (_, None) => ["failed", "", "", &said],
+            (_, None) => ["failed", "", "", &summary],
         };
         let is_ready = state == "ready";
         unready.extend((!is_ready).then_some(host));
@@ -50,7 +50,7 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
     if session.out.format == Format::Table && !session.is_dry {
         session.out.line(&table.text())?;
     }
-    judge(&answers)?;
+    check_results(&results)?;
     match unready.is_empty() {
         true => Ok(()),
         false => Err(Failure::failed(format!("not ready: {}", names(unready)))),
@@ -66,13 +66,15 @@ pub(crate) fn logs(session: &mut Session<'_>, args: &LogsArgs) -> Outcome {
     };
     if args.follow {
         if session.out.format == Format::Json {
-            return Err(Failure::usage("--follow has no end, and so no JSON"));
+            return Err(Failure::usage(
+                "--follow never ends, so it cannot print JSON",
+            ));
         }
-        // None of them makes room for the next.
-        session.at_once = session.chosen.len();
+        // These sessions never end, so all must run in parallel.
+        session.parallelism = session.selected.len();
     }
     match &args.to {
-        _ if session.is_dry => session.tell_chosen(&step),
+        _ if session.is_dry => session.run_on_selected(&step),
         Some(dir) => save(session, &step, dir),
         None => show(session, &step, args.follow),
     }
@@ -98,16 +100,16 @@ pub(crate) fn run(
     let input = input.map(Path::to_owned);
     let step = Step::Run { command, input };
     match session.is_dry {
-        true => session.tell_chosen(&step),
+        true => session.run_on_selected(&step),
         false => show(session, &step, true),
     }
 }
 
-/// Prints each line behind the name of its host: as it comes, or else all of a host together.
+/// Prints each output line after its host's name: immediately if `is_live`, otherwise grouped by host.
 fn show(session: &mut Session<'_>, step: &Step, is_live: bool) -> Outcome {
-    let hosts = session.chosen.clone();
+    let hosts = session.selected.clone();
     let is_json = session.out.format == Format::Json;
-    let answers = ssh::visit(&hosts, step, session.at_once, |event| {
+    let results = ssh::run_step(&hosts, step, session.parallelism, |event| {
         match event {
             Event::Line(host, Stream::Out, line) if is_live && !is_json => {
                 print(session, host, &take(line))?;
@@ -117,25 +119,25 @@ fn show(session: &mut Session<'_>, step: &Step, is_live: bool) -> Outcome {
                 note(&(label + String::from_utf8_lossy(&line).trim_end()));
             }
             Event::Line(..) => {}
-            Event::Ended(answer) if is_json => session.rows.push(json!({
-                "host": answer.host.name,
-                "ok": answer.is_ok(),
-                "exit_code": answer.code,
-                "stdout": answer.out,
-                "stderr": answer.err,
+            Event::Ended(result) if is_json => session.rows.push(json!({
+                "host": result.host.name,
+                "ok": result.is_ok(),
+                "exit_code": result.code,
+                "stdout": result.out,
+                "stderr": result.err,
             })),
-            Event::Ended(answer) => {
-                for line in answer.out.lines() {
-                    print(session, answer.host, line.as_bytes())?;
+            Event::Ended(result) => {
+                for line in result.out.lines() {
+                    print(session, result.host, line.as_bytes())?;
                 }
-                if !answer.is_ok() {
-                    note(&(session.label(answer.host) + &answer.summary()));
+                if !result.is_ok() {
+                    note(&(session.label(result.host) + &result.summary()));
                 }
             }
         }
         Ok(())
     })?;
-    judge(&answers)
+    check_results(&results)
 }
 
 fn print(session: &mut Session<'_>, host: &Host, line: &[u8]) -> Outcome {
@@ -148,14 +150,14 @@ fn print(session: &mut Session<'_>, host: &Host, line: &[u8]) -> Outcome {
     session.out.flush()
 }
 
-/// Saves the output of each host. An existing file stays as it is if its machine prints nothing.
+/// Saves the output of each host. An existing file is kept if its host prints nothing.
 fn save(session: &mut Session<'_>, step: &Step, dir: &Path) -> Outcome {
     fs::create_dir_all(dir).while_doing(format!("create {}", dir.display()))?;
-    let hosts = session.chosen.clone();
+    let hosts = session.selected.clone();
     let path = |host: &Host| dir.join(format!("{}.log", host.name));
     let doing = |host: &Host| format!("write {}", path(host).display());
     let mut files = BTreeMap::<String, BufWriter<File>>::new();
-    let answers = ssh::visit(&hosts, step, session.at_once, |event| match event {
+    let results = ssh::run_step(&hosts, step, session.parallelism, |event| match event {
         Event::Line(host, Stream::Out, line) => {
             let file = match files.entry(host.name.clone()) {
                 Entry::Occupied(open) => open.into_mut(),
@@ -167,16 +169,16 @@ fn save(session: &mut Session<'_>, step: &Step, dir: &Path) -> Outcome {
             file.write_all(&take(line)).while_doing(doing(host))
         }
         Event::Line(_, Stream::Err, _) => Ok(()),
-        Event::Ended(answer) => {
-            let host = answer.host;
+        Event::Ended(result) => {
+            let host = result.host;
             let saved = files.remove(&host.name).map(|mut file| file.flush());
-            let said = match (saved.transpose().while_doing(doing(host))?, answer.code) {
+            let summary = match (saved.transpose().while_doing(doing(host))?, result.code) {
                 (Some(()), 0) => format!("saved {}", path(host).display()),
                 (None, 0) => "the log is empty".to_owned(),
-                _ => answer.summary(),
+                _ => result.summary(),
             };
-            session.line(host, answer.is_ok(), &said)
+            session.line(host, result.is_ok(), &summary)
         }
     })?;
-    judge(&answers)
+    check_results(&results)
 }

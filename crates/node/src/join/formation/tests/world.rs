@@ -1,35 +1,35 @@
-//! Whole groups of nodes on a network that delays, loses and reorders.
+//! Simulates several nodes on a network that delays, loses and reorders messages.
 
 use super::*;
 
-/// Nodes on a network from a seed.
+/// A deterministic simulation, driven by a seed.
 struct World {
     nodes: Vec<Member>,
-    /// What is on its way, and when it arrives.
-    travelling: BTreeMap<(Instant, u64), Travelling>,
+    /// Messages in flight, by arrival time and sequence number.
+    in_flight: BTreeMap<(Instant, u64), InFlight>,
     sent: u64,
     random: u64,
     now: Instant,
 }
 
 struct Member {
-    seeking: Seeking,
+    formation: Formation,
     lists: Input,
     starts: Instant,
     cluster: Option<ClusterId>,
     founded: bool,
 }
 
-enum Travelling {
-    Question(usize, usize),
-    Answer(usize, usize, Option<Answer>),
+enum InFlight {
+    Request(usize, usize),
+    Response(usize, usize, Option<ProbeResponse>),
 }
 
 impl World {
     fn new(seed: u64, lists: &[Vec<u8>]) -> Self {
         let mut world = Self {
             nodes: Vec::new(),
-            travelling: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: 0,
             random: seed,
             now: Instant::ZERO,
@@ -37,7 +37,7 @@ impl World {
         for (n, list) in (0..).zip(lists) {
             let starts = world.delay(2000);
             world.nodes.push(Member {
-                seeking: Seeking::new(candidate(n), home(n), RULES, starts),
+                formation: Formation::new(candidate(n), node_address(n), RULES, starts),
                 lists: listed(list),
                 starts,
                 cluster: None,
@@ -59,10 +59,10 @@ impl World {
         self.now.after(delay)
     }
 
-    fn send(&mut self, what: Travelling) {
+    fn send(&mut self, what: InFlight) {
         let at = self.delay(300);
         self.sent += 1;
-        self.travelling.insert((at, self.sent), what);
+        self.in_flight.insert((at, self.sent), what);
     }
 
     fn index(peer: &PeerAddress) -> usize {
@@ -75,7 +75,7 @@ impl World {
             for n in 0..self.nodes.len() {
                 self.step(n);
             }
-            while let Some(entry) = self.travelling.first_entry() {
+            while let Some(entry) = self.in_flight.first_entry() {
                 if entry.key().0 > self.now {
                     break;
                 }
@@ -91,59 +91,58 @@ impl World {
             return;
         }
         let lists = std::mem::replace(&mut node.lists, Input::Tick);
-        node.seeking.handle(self.now, lists);
-        while let Some(output) = self.nodes[n].seeking.poll() {
+        node.formation.handle(self.now, lists);
+        while let Some(output) = self.nodes[n].formation.poll() {
             match output {
-                Output::Ask(peer) => self.send(Travelling::Question(n, Self::index(&peer))),
+                Output::Probe(peer) => self.send(InFlight::Request(n, Self::index(&peer))),
                 Output::Found => {
                     self.nodes[n].founded = true;
                     self.nodes[n].cluster = Some(cluster(u8::try_from(n).unwrap()));
                 }
                 Output::Join(cluster, _) => self.nodes[n].cluster = Some(cluster),
-                Output::Torn(..) => panic!("two clusters"),
+                Output::SeveralClusters(..) => panic!("two clusters"),
             }
         }
     }
 
-    fn arrive(&mut self, what: Travelling) {
+    fn arrive(&mut self, what: InFlight) {
         let lost = self.next().is_multiple_of(10);
         match what {
-            Travelling::Question(from, to) => {
-                let answer = if lost { None } else { self.answer(from, to) };
-                self.send(Travelling::Answer(to, from, answer));
+            InFlight::Request(from, to) => {
+                let response = if lost { None } else { self.respond(from, to) };
+                self.send(InFlight::Response(to, from, response));
             }
-            Travelling::Answer(from, to, answer) => {
-                let peer = home(u8::try_from(from).unwrap());
-                let input = match answer {
-                    Some(answer) if !lost => Input::Answered(peer, answer),
+            InFlight::Response(from, to, response) => {
+                let peer = node_address(u8::try_from(from).unwrap());
+                let input = match response {
+                    Some(response) if !lost => Input::Responded(peer, response),
                     _ => Input::Silent(peer, "lost".to_owned()),
                 };
-                self.nodes[to].seeking.handle(self.now, input);
+                self.nodes[to].formation.handle(self.now, input);
             }
         }
     }
 
-    fn answer(&mut self, from: usize, to: usize) -> Option<Answer> {
+    fn respond(&mut self, from: usize, to: usize) -> Option<ProbeResponse> {
         let now = self.now;
         let node = self.nodes.get_mut(to).filter(|node| node.starts <= now)?;
         let who = u8::try_from(from).unwrap();
-        let question = Question {
+        let request = ProbeRequest {
             who: candidate(who),
-            address: home(who),
+            address: node_address(who),
         };
-        node.seeking.handle(now, Input::Asked(question.clone()));
-        let mut answer = node.seeking.answer(&question)?;
+        node.formation.handle(now, Input::Probed(request.clone()));
+        let mut response = node.formation.respond(&request)?;
         if let Some(cluster) = node.cluster {
-            answer.stage = Stage::Member(cluster);
+            response.stage = Stage::Member(cluster);
         }
-        Some(answer)
+        Some(response)
     }
 }
 
-/// However the lists differ, as long as they hang together there is one cluster in the end, and there
-/// are never two.
+/// Whenever the peer lists form a connected graph, exactly one node founds a cluster and all others join it.
 #[test]
-fn there_is_one_cluster_in_the_end() {
+fn connected_nodes_form_exactly_one_cluster() {
     let tables: [&[&[u8]]; 8] = [
         &[&[0, 1, 2], &[0, 1, 2], &[0, 1, 2]],
         &[&[1, 2], &[0, 2], &[0, 1]],
@@ -162,7 +161,7 @@ fn there_is_one_cluster_in_the_end() {
             let founders = world.nodes.iter().filter(|node| node.founded).count();
             assert_eq!(founders, 1, "seed {seed}: {lists:?}");
             for (n, node) in world.nodes.iter().enumerate() {
-                let waits = node.seeking.waiting();
+                let waits = node.formation.waiting();
                 assert!(
                     node.cluster.is_some(),
                     "seed {seed}: {lists:?}: {n} waits for {waits}"

@@ -1,4 +1,4 @@
-//! Which nodes a local cluster has, and which processes run them.
+//! The state file of a local cluster: its nodes and their processes.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -15,57 +15,51 @@ use terminal::text::{counted, quoted};
 
 use super::{DIR_DEFAULT, variables};
 
-/// The file in the cluster's directory.
 const FILE: &str = "local.json";
-/// Nodes of a cluster that does not say.
 const NODES_DEFAULT: u16 = 3;
-/// More would not run well on one machine.
+/// More nodes would not run well on one machine.
 const NODES_MAX: u16 = 64;
-/// HTTP port of the first node when nobody says.
+/// The default HTTP port of the first node.
 const BASE_PORT_DEFAULT: u16 = 7070;
-/// From a node's HTTP port to its port for other nodes: 7070 and 7946.
+/// The offset from a node's HTTP port to its peer port: 7070 and 7946.
 const PEER_PORT_STEP: u16 = 876;
 
-/// The nodes of a local cluster, as its file has them.
+/// A local cluster, as recorded in its state file.
 #[derive(Debug)]
-pub struct Roster {
+pub struct LocalCluster {
     dir: PathBuf,
-    /// The same directory as it was named on the command line.
+    /// The directory as given on the command line, for suggested commands.
     named: PathBuf,
-    content: Content,
+    content: StateFile,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Content {
+struct StateFile {
     nodes: Vec<LocalNode>,
     /// Options for `hark serve` of every node.
     serve: Vec<String>,
 }
 
-/// One node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LocalNode {
     id: u16,
-    /// Where clients reach it.
     pub http: SocketAddr,
-    /// Where other nodes do.
     pub(crate) peer: SocketAddr,
-    /// Its data directory, within that of the cluster.
+    /// The data directory, relative to the cluster's directory.
     pub(crate) data: PathBuf,
-    /// Who runs it.
     process: Option<Detached>,
-    /// It was removed from the cluster, and only its data is still here.
+    /// True if the node was removed from the cluster. The entry stays, so that `--wipe` deletes its data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
-    /// The names of the variables of its last start. Their values may be secrets, and are not stored.
+    /// The names of the variables that were set at the node's last start. The values may be secrets, and are not
+    /// stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     variables: Vec<String>,
 }
 
-impl Roster {
-    /// The cluster in this directory.
+impl LocalCluster {
     pub fn open(dir: &Path) -> Outcome<Self> {
         Self::read(dir)?.ok_or_else(|| {
             Failure::new(
@@ -79,62 +73,61 @@ impl Roster {
         })
     }
 
-    /// The cluster in this directory, or a new one. What is there already cannot be given another shape.
-    pub fn open_or_make(
+    /// Opens the cluster in `dir`, or creates one. Fails if an existing cluster has another size or base port.
+    pub fn open_or_create(
         dir: &Path,
         nodes: Option<u16>,
         base_port: Option<u16>,
         serve: Vec<String>,
     ) -> Outcome<Self> {
-        if let Some(mut roster) = Self::read(dir)? {
-            roster.check_same(nodes, base_port)?;
+        if let Some(mut cluster) = Self::read(dir)? {
+            cluster.check_same(nodes, base_port)?;
             if !serve.is_empty() {
-                roster.content.serve = serve;
+                cluster.content.serve = serve;
             }
-            return Ok(roster);
+            return Ok(cluster);
         }
         check_no_node(dir)?;
         let nodes = nodes.unwrap_or(NODES_DEFAULT);
-        let content = Content {
+        let content = StateFile {
             nodes: layout(nodes, base_port.unwrap_or(BASE_PORT_DEFAULT))?,
             serve,
         };
         let mut nodes = content.nodes.iter();
         nodes.try_for_each(|node| node.check_ports("choose other ports with --base-port"))?;
-        fs::create_dir_all(dir).while_doing(format_args!("make {}", dir.display()))?;
-        let roster = Self::at(dir, content)?;
-        roster.write()?;
-        Ok(roster)
+        fs::create_dir_all(dir).while_doing(format_args!("create {}", dir.display()))?;
+        let cluster = Self::at(dir, content)?;
+        cluster.write()?;
+        Ok(cluster)
     }
 
-    /// All nodes of the cluster, by id.
+    /// Returns the nodes that have not been removed, sorted by id.
     pub fn nodes(&self) -> impl Iterator<Item = &LocalNode> {
         self.content.nodes.iter().filter(|node| !node.removed)
     }
 
-    /// One node.
     pub fn node(&self, id: NodeId) -> Outcome<&LocalNode> {
         self.nodes()
             .find(|node| node.id() == id)
             .ok_or_else(|| self.unknown(id))
     }
 
-    /// A command of `hark local` for this cluster, as a person types it.
+    /// Formats a `hark local` command for this cluster, to suggest to the user.
     pub fn command(&self, what: &str) -> String {
         command(&self.named, what)
     }
 
-    /// What a node has said outside of its log: why it did not start, for example.
-    pub(crate) fn says(&self, node: &LocalNode) -> PathBuf {
+    /// Returns the file with a node's standard output and error, which explains a failed start.
+    pub(crate) fn output_file(&self, node: &LocalNode) -> PathBuf {
         self.dir.join(format!("{}.out", node.data.display()))
     }
 
-    /// The directory of a node.
+    /// Returns a node's data directory.
     pub(crate) fn data(&self, node: &LocalNode) -> PathBuf {
         self.dir.join(&node.data)
     }
 
-    /// Starts one node, and remembers its process.
+    /// Starts a node, and records its process.
     pub fn start(&mut self, id: NodeId) -> Outcome {
         let node = self.node(id)?;
         let mut program = Program::current()?;
@@ -145,20 +138,20 @@ impl Roster {
         let mut serve = Node::new(program, &self.data(node), node.http, node.peer)?;
         serve.join(node.id.into(), &peers.join(","));
         serve.options(&self.content.serve);
-        let process = Detached::start(&mut serve.command(), &self.says(node))?;
+        let process = Detached::start(&mut serve.command(), &self.output_file(node))?;
         if let Some(node) = self.content.nodes.iter_mut().find(|node| node.id() == id) {
             node.variables = inherited;
         }
         self.set_process(id, Some(process))
     }
 
-    /// A node has ended.
+    /// Records that a node's process has exited.
     pub fn forget_process(&mut self, id: NodeId) -> Outcome {
         self.set_process(id, None)
     }
 
-    /// A node was removed from the cluster: it is not started any more.
-    pub(crate) fn leave_out(&mut self, id: NodeId) -> Outcome {
+    /// Records that a node was removed from the cluster, so that it is not started again.
+    pub(crate) fn mark_removed(&mut self, id: NodeId) -> Outcome {
         let nodes = self.content.nodes.iter_mut();
         for node in nodes.filter(|node| node.id() == id) {
             (node.removed, node.process) = (true, None);
@@ -166,21 +159,22 @@ impl Roster {
         self.write()
     }
 
-    /// Removes what the nodes wrote, and the file that names them: nothing else that may lie there.
+    /// Deletes the nodes' files and the state file. Leaves other files in the directory alone.
     pub(crate) fn wipe(self) -> Outcome {
         for node in &self.content.nodes {
-            absent_is_fine(fs::remove_dir_all(self.data(node)))?;
-            absent_is_fine(fs::remove_file(self.says(node)))?;
+            ignore_not_found(fs::remove_dir_all(self.data(node)))?;
+            ignore_not_found(fs::remove_file(self.output_file(node)))?;
         }
-        absent_is_fine(fs::remove_file(self.dir.join(FILE)))?;
-        // Only if nothing else is in it.
+        ignore_not_found(fs::remove_file(self.dir.join(FILE)))?;
+        // This fails, as intended, if the directory holds other files.
         drop(fs::remove_dir(&self.dir));
         Ok(())
     }
 
     fn read(dir: &Path) -> Outcome<Option<Self>> {
         let path = dir.join(FILE);
-        // A power cut may have emptied the file of an earlier release: then the cluster is made again around its data.
+        // A power cut could leave the state file of an earlier release empty. Treat it as missing, so that it is
+        // recreated for the existing data.
         let text = files::durable::read_unless_empty(&path);
         let Some(text) = text.while_doing(format_args!("read {}", path.display()))? else {
             return Ok(None);
@@ -190,7 +184,7 @@ impl Roster {
         Self::at(dir, content).map(Some)
     }
 
-    fn at(named: &Path, content: Content) -> Outcome<Self> {
+    fn at(named: &Path, content: StateFile) -> Outcome<Self> {
         Ok(Self {
             dir: std::path::absolute(named).while_doing("find the directory")?,
             named: named.to_owned(),
@@ -198,7 +192,6 @@ impl Roster {
         })
     }
 
-    /// The file is complete or as it was.
     fn write(&self) -> Outcome {
         let text = serde_json::to_string_pretty(&self.content).while_doing("write JSON")?;
         let path = self.dir.join(FILE);
@@ -227,7 +220,7 @@ impl Roster {
     fn check_same(&self, nodes: Option<u16>, base_port: Option<u16>) -> Outcome {
         let (count, made) = (self.nodes().count(), self.content.nodes.len());
         let base = self.content.nodes.first().map(|node| node.http.port());
-        // The command that made it may be repeated after a node was removed.
+        // Also accept the original size, so that the first `up` command still works after a node was removed.
         let other_count = nodes.is_some_and(|nodes| ![count, made].contains(&nodes.into()));
         let other_port = base_port.is_some() && base_port != base;
         if other_count || other_port {
@@ -247,12 +240,11 @@ impl Roster {
 }
 
 impl LocalNode {
-    /// Its number.
     pub const fn id(&self) -> NodeId {
         NodeId(self.id)
     }
 
-    /// Names the variables that its last start had and this one lacks.
+    /// Warns about variables that were set at the node's last start and are unset now.
     fn warn_of_missing(&self, variables: &[String]) {
         let mut missing = self.variables.clone();
         missing.retain(|name| !variables.contains(name));
@@ -264,7 +256,7 @@ impl LocalNode {
         }
     }
 
-    /// Refuses to start it where something else listens.
+    /// Fails if one of the node's ports is in use. `or` is advice for the error message.
     pub(crate) fn check_ports(&self, or: &str) -> Outcome {
         let is_used = |address: &&SocketAddr| {
             let bound = TcpListener::bind(**address);
@@ -279,31 +271,29 @@ impl LocalNode {
         }
     }
 
-    /// The number of its process, while that runs.
+    /// Returns the process id if the node is running.
     pub(crate) fn pid(&self) -> Option<i32> {
         let process = self.process.as_ref()?;
         process.is_running().then(|| process.pid())
     }
 
-    /// Whether its process is there.
     pub fn is_running(&self) -> bool {
         self.process.as_ref().is_some_and(Detached::is_running)
     }
 
-    /// Tells its process.
     pub fn signal(&self, signal: Signal) -> Outcome {
         self.process.as_ref().map_or(Ok(()), |it| it.signal(signal))
     }
 
-    /// Waits for the end of its process; false when the time was not enough.
-    pub fn ended_within(&self, patience: Duration) -> bool {
+    /// Waits for the process to exit. Returns false on timeout.
+    pub fn wait_for_exit(&self, timeout: Duration) -> bool {
         self.process
             .as_ref()
-            .is_none_or(|process| process.ended_within(patience))
+            .is_none_or(|process| process.wait_for_exit(timeout))
     }
 }
 
-/// Nodes with ids from 0 and ports side by side, all on this machine.
+/// Creates nodes with ids from 0 and consecutive loopback ports.
 fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
     if !(1..=NODES_MAX).contains(&nodes) {
         return Err(Failure::usage(format!(
@@ -329,7 +319,7 @@ fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
     Ok((0..nodes).map(node).collect())
 }
 
-/// A command of `hark local` for the cluster in this directory.
+/// Formats a `hark local` command for the cluster in `dir`.
 fn command(dir: &Path, what: &str) -> String {
     if dir == Path::new(DIR_DEFAULT) {
         return format!("hark local {what}");
@@ -337,7 +327,7 @@ fn command(dir: &Path, what: &str) -> String {
     format!("hark local {what} --dir {}", quoted(&dir.to_string_lossy()))
 }
 
-/// The nodes of a cluster lie side by side, and not in the directory of another node.
+/// Fails if `dir` is itself the data directory of a node.
 fn check_no_node(dir: &Path) -> Outcome {
     if !is_data_directory(dir) {
         return Ok(());
@@ -349,7 +339,7 @@ fn check_no_node(dir: &Path) -> Outcome {
     Err(Failure::new(Exit::Refused, why))
 }
 
-fn absent_is_fine(done: io::Result<()>) -> Outcome {
+fn ignore_not_found(done: io::Result<()>) -> Outcome {
     match done {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(error).while_doing("remove the local cluster")
@@ -363,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_stand_side_by_side() {
+    fn nodes_get_consecutive_ports() {
         let nodes = layout(3, 7070).unwrap();
         assert_eq!(nodes[2].http.to_string(), "127.0.0.1:7072");
         assert_eq!(nodes[0].peer.to_string(), "127.0.0.1:7946");
@@ -373,10 +363,13 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_keeps_its_shape() {
+    fn an_existing_cluster_keeps_its_size_and_ports() {
         let dir = tempfile::tempdir().unwrap();
-        let make = |nodes, port| Roster::open_or_make(dir.path(), nodes, port, Vec::new());
-        assert_eq!(Roster::open(dir.path()).unwrap_err().exit, Exit::NotFound);
+        let make = |nodes, port| LocalCluster::open_or_create(dir.path(), nodes, port, Vec::new());
+        assert_eq!(
+            LocalCluster::open(dir.path()).unwrap_err().exit,
+            Exit::NotFound
+        );
         let made = make(Some(2), Some(9000)).unwrap();
         let again = make(None, None).unwrap();
         assert_eq!(made.content, again.content);
@@ -385,9 +378,9 @@ mod tests {
         assert_eq!(make(Some(3), None).unwrap_err().exit, Exit::Refused);
         assert_eq!(make(None, Some(9001)).unwrap_err().exit, Exit::Refused);
         assert_eq!(made.node(NodeId(7)).unwrap_err().exit, Exit::NotFound);
-        // A removed node is not started, and its data goes with the rest.
+        // A removed node is not started, but a wipe deletes its data.
         let mut left = made;
-        left.leave_out(NodeId(0)).unwrap();
+        left.mark_removed(NodeId(0)).unwrap();
         fs::create_dir(dir.path().join("node-0")).unwrap();
         let again = make(Some(2), Some(9000)).unwrap();
         assert!(again.nodes().map(LocalNode::id).eq([NodeId(1)]));
@@ -412,18 +405,18 @@ mod tests {
     fn the_directory_of_a_node_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(files::data_directory::NODE_LOCK), "").unwrap();
-        let refused = Roster::open_or_make(dir.path(), None, None, Vec::new()).unwrap_err();
+        let refused = LocalCluster::open_or_create(dir.path(), None, None, Vec::new()).unwrap_err();
         assert_eq!(refused.exit, Exit::Refused);
         assert!(!dir.path().join(FILE).exists());
     }
 
     #[test]
-    fn a_wipe_leaves_what_is_not_the_clusters() {
+    fn a_wipe_keeps_unrelated_files() {
         let dir = tempfile::tempdir().unwrap();
-        let roster = Roster::open_or_make(dir.path(), Some(1), None, Vec::new()).unwrap();
+        let cluster = LocalCluster::open_or_create(dir.path(), Some(1), None, Vec::new()).unwrap();
         fs::create_dir(dir.path().join("node-0")).unwrap();
         fs::write(dir.path().join("mine"), "x").unwrap();
-        roster.wipe().unwrap();
+        cluster.wipe().unwrap();
         let left: Vec<_> = fs::read_dir(dir.path()).unwrap().collect();
         assert_eq!(left.len(), 1);
     }

@@ -1,4 +1,4 @@
-//! Calls to peers that are known by their address only.
+//! Probe and join requests to peers that are known only by address.
 
 use std::time::Duration;
 
@@ -9,34 +9,31 @@ use futures_util::future::BoxFuture;
 use peer::{CallError, Peers, Rejection, RejectionCode, Service, Target};
 use redact::escape::escaped;
 
-use super::messages::{Answer, MessageError, Question, decode_joined, encode_join};
-use super::search::{Asking, NoAnswer};
+use super::messages::{MessageError, ProbeRequest, ProbeResponse, decode_joined, encode_join};
+use super::search::{JoinTransport, ProbeFailure};
 use crate::PeerAddress;
 
-/// Longest wait for the answer to a question.
-const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest wait for a registration: the cluster may be electing a controller.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Long enough for the cluster to elect a controller.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A node that asks to join, over real connections.
+/// The [`JoinTransport`] that uses real peer connections.
 #[derive(Debug)]
-pub(crate) struct Applicant {
-    /// The connections of this node.
+pub(crate) struct JoinClient {
     pub peers: Peers,
-    /// What this start is to be registered with.
     pub registration: Registration,
 }
 
-/// A question has no answer.
+/// A probe that got no response.
 #[derive(Debug)]
-pub(crate) struct Unanswered {
-    /// Why, without the address, which stands before it wherever it is shown.
+pub(crate) struct ProbeError {
+    /// The cause, without the peer's address: callers print that in front.
     pub why: String,
-    /// There, if one side did not want the other.
+    /// Set if either side rejected the handshake.
     pub rejection: Option<Rejection>,
 }
 
-impl From<MessageError> for Unanswered {
+impl From<MessageError> for ProbeError {
     fn from(error: MessageError) -> Self {
         Self {
             why: error.to_string(),
@@ -45,7 +42,7 @@ impl From<MessageError> for Unanswered {
     }
 }
 
-impl From<CallError> for Unanswered {
+impl From<CallError> for ProbeError {
     fn from(error: CallError) -> Self {
         match error {
             CallError::Refused(rejection) => {
@@ -71,48 +68,48 @@ impl From<CallError> for Unanswered {
     }
 }
 
-impl From<Unanswered> for NoAnswer {
-    fn from(Unanswered { why, rejection }: Unanswered) -> Self {
+impl From<ProbeError> for ProbeFailure {
+    fn from(ProbeError { why, rejection }: ProbeError) -> Self {
         match rejection.map(|rejection| rejection.code) {
-            // It is no node, or about to end.
+            // The peer is not a Hark node, or is shutting down.
             None | Some(RejectionCode::Protocol | RejectionCode::Closing) => Self::Silence(why),
             Some(_) => Self::Refusal(why),
         }
     }
 }
 
-/// Asks the node at an address who it is.
-pub(crate) fn ask(
+/// Asks the node at an address for its identity and cluster.
+pub(crate) fn probe(
     peers: &Peers,
     peer: &PeerAddress,
-    question: &Question,
-) -> BoxFuture<'static, Result<Answer, Unanswered>> {
-    let answer = call(
+    request: &ProbeRequest,
+) -> BoxFuture<'static, Result<ProbeResponse, ProbeError>> {
+    let response = call(
         peers,
         peer,
         Service::Discover,
-        question.encode(),
-        ASK_TIMEOUT,
+        request.encode(),
+        PROBE_TIMEOUT,
     );
-    Box::pin(async move { Ok(Answer::decode(&answer.await?)?) })
+    Box::pin(async move { Ok(ProbeResponse::decode(&response.await?)?) })
 }
 
-impl Asking for Applicant {
-    fn ask(
+impl JoinTransport for JoinClient {
+    fn probe(
         &self,
         peer: PeerAddress,
-        question: Question,
-    ) -> BoxFuture<'static, Result<Answer, NoAnswer>> {
-        let answer = ask(&self.peers, &peer, &question);
-        Box::pin(async move { answer.await.map_err(NoAnswer::from) })
+        request: ProbeRequest,
+    ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>> {
+        let response = probe(&self.peers, &peer, &request);
+        Box::pin(async move { response.await.map_err(ProbeFailure::from) })
     }
 
     fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Joined> {
         let request = encode_join(self.registration.clone());
-        let answer = call(&self.peers, &peer, Service::Join, request, JOIN_TIMEOUT);
+        let response = call(&self.peers, &peer, Service::Join, request, JOIN_TIMEOUT);
         Box::pin(async move {
-            let answer = answer.await.map_err(|no| NotJoined::NotNow(no.why))?;
-            let joined = decode_joined(&answer);
+            let response = response.await.map_err(|no| NotJoined::NotNow(no.why))?;
+            let joined = decode_joined(&response);
             joined.map_err(|error| NotJoined::NotNow(error.to_string()))?
         })
     }
@@ -124,10 +121,10 @@ fn call(
     service: Service,
     body: Bytes,
     timeout: Duration,
-) -> BoxFuture<'static, Result<Bytes, Unanswered>> {
+) -> BoxFuture<'static, Result<Bytes, ProbeError>> {
     let (peers, target) = (peers.clone(), Target::anybody(peer.to_string()));
     Box::pin(async move {
-        let answer = peers.call(&target, service, body, timeout).await;
-        answer.map_err(Unanswered::from)
+        let response = peers.call(&target, service, body, timeout).await;
+        response.map_err(ProbeError::from)
     })
 }

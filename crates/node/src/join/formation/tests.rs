@@ -1,4 +1,4 @@
-//! A table of situations: what comes in, and what one node makes of it.
+//! Scenarios for one node: a sequence of inputs, and the expected outputs.
 
 mod world;
 
@@ -11,7 +11,7 @@ fn address(text: &str) -> PeerAddress {
     text.parse().unwrap()
 }
 
-/// Node `n` lives at `n{n}:7946` and wants the id `n`.
+/// Node `n` has the address `n{n}:7946` and the configured id `n`.
 fn candidate(n: u8) -> Candidate {
     Candidate {
         wanted: Some(NodeId(u16::from(n))),
@@ -19,18 +19,18 @@ fn candidate(n: u8) -> Candidate {
     }
 }
 
-fn home(n: u8) -> PeerAddress {
+fn node_address(n: u8) -> PeerAddress {
     address(&format!("n{n}:7946"))
 }
 
-fn entry(n: u8) -> Entry {
-    Entry {
-        written: home(n).to_string(),
-        addresses: Ok(vec![home(n)]),
+fn entry(n: u8) -> SourceEntry {
+    SourceEntry {
+        written: node_address(n).to_string(),
+        addresses: Ok(vec![node_address(n)]),
     }
 }
 
-const RULES: Rules = Rules {
+const RULES: FormationRules = FormationRules {
     bootstrap: false,
     may_stand_alone: true,
 };
@@ -39,21 +39,25 @@ fn cluster(n: u8) -> ClusterId {
     ClusterId::from_bytes([n; 16])
 }
 
-/// Node 2, which hears this, one millisecond after the other: what it does, and for whom it waits.
-fn check(rules: Rules, inputs: Vec<Input>, expected: &Expect) {
-    let mut seeking = Seeking::new(candidate(2), home(2), rules, Instant::ZERO);
-    let mut told = String::new();
+/// Feeds the inputs to node 2, one per millisecond, and checks its outputs and wait reasons after each.
+fn check(rules: FormationRules, inputs: Vec<Input>, expected: &Expect) {
+    let mut formation = Formation::new(candidate(2), node_address(2), rules, Instant::ZERO);
+    let mut reported = String::new();
     let mut now = Instant::ZERO;
     for input in inputs {
         now = now.after(Duration::from_millis(1));
-        seeking.handle(now, input);
+        formation.handle(now, input);
         let mut outputs = Vec::new();
-        while let Some(output) = seeking.poll() {
+        while let Some(output) = formation.poll() {
             outputs.push(shown(&output));
         }
-        told += &format!("[{}] waits for {}\n", outputs.join(" "), seeking.waiting());
+        reported += &format!(
+            "[{}] waits for {}\n",
+            outputs.join(" "),
+            formation.waiting()
+        );
     }
-    expected.assert_eq(&told);
+    expected.assert_eq(&reported);
 }
 
 fn shown(output: &Output) -> String {
@@ -62,10 +66,10 @@ fn shown(output: &Output) -> String {
         hosts.join("+")
     };
     match output {
-        Output::Ask(peer) => format!("ask {}", peer.host()),
+        Output::Probe(peer) => format!("ask {}", peer.host()),
         Output::Found => "FOUND".to_owned(),
         Output::Join(_, through) => format!("JOIN {}", list(through)),
-        Output::Torn(a, b) => format!("TORN {} {}", a.host(), b.host()),
+        Output::SeveralClusters(a, b) => format!("TORN {} {}", a.host(), b.host()),
     }
 }
 
@@ -73,36 +77,36 @@ fn listed(nodes: &[u8]) -> Input {
     Input::Listed(nodes.iter().map(|n| entry(*n)).collect())
 }
 
-fn answered(n: u8, stage: Stage, known: &[u8]) -> Input {
-    let answer = Answer {
+fn responded(n: u8, stage: Stage, known: &[u8]) -> Input {
+    let response = ProbeResponse {
         who: candidate(n),
         stage,
-        known: known.iter().map(|n| home(*n)).collect(),
+        known: known.iter().map(|n| node_address(*n)).collect(),
     };
-    Input::Answered(home(n), answer)
+    Input::Responded(node_address(n), response)
 }
 
-fn fresh(n: u8) -> Input {
-    answered(n, Stage::Fresh, &[])
+fn unjoined(n: u8) -> Input {
+    responded(n, Stage::Unjoined, &[])
 }
 
 fn silent(n: u8) -> Input {
-    Input::Silent(home(n), "refused".to_owned())
+    Input::Silent(node_address(n), "refused".to_owned())
 }
 
 fn refused(n: u8) -> Input {
-    Input::Refused(home(n), "another key".to_owned())
+    Input::Refused(node_address(n), "another key".to_owned())
 }
 
-fn asked(n: u8) -> Input {
-    Input::Asked(Question {
+fn probed(n: u8) -> Input {
+    Input::Probed(ProbeRequest {
         who: candidate(n),
-        address: home(n),
+        address: node_address(n),
     })
 }
 
 #[test]
-fn alone_it_founds_at_once() {
+fn a_lone_node_founds_at_once() {
     check(
         RULES,
         vec![listed(&[])],
@@ -120,14 +124,14 @@ fn alone_it_founds_at_once() {
 }
 
 #[test]
-fn a_name_that_brings_only_this_node_does_not_mean_alone() {
-    let rules = Rules {
+fn a_dns_name_with_only_this_node_does_not_allow_founding() {
+    let rules = FormationRules {
         may_stand_alone: false,
         ..RULES
     };
     check(
         rules,
-        vec![listed(&[2]), listed(&[2, 3]), fresh(3)],
+        vec![listed(&[2]), listed(&[2, 3]), unjoined(3)],
         &expect![[r#"
             [] waits for the list contains only this node
             [ask n3] waits for n3:7946 (no answer yet)
@@ -140,7 +144,7 @@ fn a_name_that_brings_only_this_node_does_not_mean_alone() {
 fn the_lowest_founds_when_all_have_answered() {
     check(
         RULES,
-        vec![listed(&[2, 3, 4]), fresh(3), fresh(4)],
+        vec![listed(&[2, 3, 4]), unjoined(3), unjoined(4)],
         &expect![[r#"
             [ask n4 ask n3] waits for n3:7946 (no answer yet), n4:7946 (no answer yet)
             [] waits for n4:7946 (no answer yet)
@@ -150,10 +154,10 @@ fn the_lowest_founds_when_all_have_answered() {
 }
 
 #[test]
-fn another_one_waits_for_the_lowest_and_joins() {
-    let member = answered(1, Stage::Member(cluster(1)), &[]);
-    let founding = answered(1, Stage::Founding, &[]);
-    let inputs = vec![listed(&[1, 3]), fresh(3), fresh(1), founding, member];
+fn a_higher_node_waits_for_the_lowest_and_joins() {
+    let member = responded(1, Stage::Member(cluster(1)), &[]);
+    let founding = responded(1, Stage::Founding, &[]);
+    let inputs = vec![listed(&[1, 3]), unjoined(3), unjoined(1), founding, member];
     check(
         RULES,
         inputs,
@@ -168,8 +172,8 @@ fn another_one_waits_for_the_lowest_and_joins() {
 }
 
 #[test]
-fn one_that_is_silent_holds_everybody_back() {
-    let inputs = vec![listed(&[3, 4]), silent(4), fresh(3), fresh(4)];
+fn a_silent_peer_blocks_founding() {
+    let inputs = vec![listed(&[3, 4]), silent(4), unjoined(3), unjoined(4)];
     check(
         RULES,
         inputs,
@@ -184,7 +188,7 @@ fn one_that_is_silent_holds_everybody_back() {
 
 #[test]
 fn a_cluster_is_joined_despite_silent_peers() {
-    let member = answered(4, Stage::Member(cluster(1)), &[3]);
+    let member = responded(4, Stage::Member(cluster(1)), &[3]);
     let inputs = vec![listed(&[3, 4]), silent(3), member, silent(4)];
     check(
         RULES,
@@ -199,28 +203,28 @@ fn a_cluster_is_joined_despite_silent_peers() {
 }
 
 #[test]
-fn two_clusters_are_a_question_for_a_person() {
-    let members = [1, 3].map(|n| answered(n, Stage::Member(cluster(n)), &[]));
-    // Both must be known before the first is acted on.
-    let mut seeking = Seeking::new(candidate(2), home(2), RULES, Instant::ZERO);
-    seeking.handle(Instant::ZERO, listed(&[1, 3]));
+fn peers_of_two_clusters_are_an_error() {
+    let members = [1, 3].map(|n| responded(n, Stage::Member(cluster(n)), &[]));
+    // Both responses must arrive before the first poll.
+    let mut formation = Formation::new(candidate(2), node_address(2), RULES, Instant::ZERO);
+    formation.handle(Instant::ZERO, listed(&[1, 3]));
     for member in members {
-        seeking.handle(Instant::ZERO, member);
+        formation.handle(Instant::ZERO, member);
     }
-    let outputs = std::iter::from_fn(|| seeking.poll());
+    let outputs = std::iter::from_fn(|| formation.poll());
     let outputs: Vec<String> = outputs.map(|output| shown(&output)).collect();
     assert_eq!(outputs, ["ask n3", "ask n1", "TORN n1 n3"]);
 }
 
 #[test]
-fn nodes_that_ask_and_nodes_that_a_peer_knows_count() {
+fn probing_and_reported_nodes_become_peers() {
     let inputs = vec![
         listed(&[3]),
-        asked(1),
-        fresh(3),
-        answered(3, Stage::Fresh, &[4]),
-        fresh(1),
-        answered(1, Stage::Member(cluster(1)), &[]),
+        probed(1),
+        unjoined(3),
+        responded(3, Stage::Unjoined, &[4]),
+        unjoined(1),
+        responded(1, Stage::Member(cluster(1)), &[]),
     ];
     check(
         RULES,
@@ -237,8 +241,8 @@ fn nodes_that_ask_and_nodes_that_a_peer_knows_count() {
 }
 
 #[test]
-fn told_to_found_it_asks_everybody_once() {
-    let rules = Rules {
+fn bootstrap_probes_every_peer_once() {
+    let rules = FormationRules {
         bootstrap: true,
         ..RULES
     };
@@ -251,14 +255,14 @@ fn told_to_found_it_asks_everybody_once() {
     );
     check(
         rules,
-        vec![listed(&[1, 3]), silent(1), fresh(3)],
+        vec![listed(&[1, 3]), silent(1), unjoined(3)],
         &expect![[r#"
         [ask n3 ask n1] waits for n1:7946 (no answer yet), n3:7946 (no answer yet)
         [] waits for n1:7946 (refused), n3:7946 (no answer yet)
         [FOUND] waits for n1:7946 (refused)
     "#]],
     );
-    let member = answered(1, Stage::Member(cluster(1)), &[]);
+    let member = responded(1, Stage::Member(cluster(1)), &[]);
     check(
         rules,
         vec![listed(&[1, 3]), silent(3), member],
@@ -271,35 +275,35 @@ fn told_to_found_it_asks_everybody_once() {
 }
 
 #[test]
-fn beside_a_node_that_refuses_none_is_founded() {
+fn a_rejected_handshake_blocks_founding() {
     for bootstrap in [false, true] {
-        let rules = Rules { bootstrap, ..RULES };
-        let mut seeking = Seeking::new(candidate(2), home(2), rules, Instant::ZERO);
-        // It refuses, and is silent afterwards.
-        for input in [listed(&[3, 4]), refused(3), fresh(4), silent(3)] {
-            seeking.handle(Instant::ZERO, input);
-            while let Some(output) = seeking.poll() {
-                assert!(matches!(output, Output::Ask(_)), "{output:?}");
+        let rules = FormationRules { bootstrap, ..RULES };
+        let mut formation = Formation::new(candidate(2), node_address(2), rules, Instant::ZERO);
+        // Node 3 rejects the handshake, and then goes silent.
+        for input in [listed(&[3, 4]), refused(3), unjoined(4), silent(3)] {
+            formation.handle(Instant::ZERO, input);
+            while let Some(output) = formation.poll() {
+                assert!(matches!(output, Output::Probe(_)), "{output:?}");
             }
         }
-        assert_eq!(seeking.waiting().to_string(), "n3:7946 (another key)");
-        let advice = seeking.advice();
+        assert_eq!(formation.waiting().to_string(), "n3:7946 (another key)");
+        let advice = formation.advice();
         assert_eq!(advice.contains("founds no cluster"), bootstrap);
         assert!(bootstrap || advice.is_empty(), "{advice}");
-        // With the right key it answers.
-        seeking.handle(Instant::ZERO, fresh(3));
-        assert_eq!(seeking.poll(), Some(Output::Found));
+        // Node 3 responds once it has the right key.
+        formation.handle(Instant::ZERO, unjoined(3));
+        assert_eq!(formation.poll(), Some(Output::Found));
     }
 }
 
-/// It is electing a controller, perhaps.
+/// The cluster may be electing a controller.
 #[test]
-fn beside_a_cluster_that_cannot_take_it_in_yet_none_is_founded() {
-    let rules = Rules {
+fn a_busy_cluster_blocks_founding() {
+    let rules = FormationRules {
         bootstrap: true,
         ..RULES
     };
-    let member = || answered(1, Stage::Member(cluster(1)), &[]);
+    let member = || responded(1, Stage::Member(cluster(1)), &[]);
     check(
         rules,
         vec![
@@ -322,14 +326,14 @@ fn beside_a_cluster_that_cannot_take_it_in_yet_none_is_founded() {
 }
 
 #[test]
-fn a_name_that_is_not_known_is_waited_for() {
-    let unknown = Entry {
+fn an_unresolved_name_blocks_founding() {
+    let unknown = SourceEntry {
         written: "nowhere:7946".to_owned(),
         addresses: Err("the name is not known".to_owned()),
     };
     let inputs = vec![
         Input::Listed(vec![entry(3), unknown]),
-        fresh(3),
+        unjoined(3),
         listed(&[3]),
     ];
     check(
@@ -344,61 +348,61 @@ fn a_name_that_is_not_known_is_waited_for() {
 }
 
 #[test]
-fn one_that_moved_is_not_waited_for_where_it_was() {
-    let mut moved = asked(4);
-    if let Input::Asked(question) = &mut moved {
-        question.address = address("elsewhere:7946");
+fn the_old_address_of_a_moved_peer_is_dropped() {
+    let mut moved = probed(4);
+    if let Input::Probed(request) = &mut moved {
+        request.address = address("elsewhere:7946");
     }
-    let answer = Answer {
+    let response = ProbeResponse {
         who: candidate(4),
-        stage: Stage::Fresh,
+        stage: Stage::Unjoined,
         known: Vec::new(),
     };
     let inputs = vec![
         listed(&[3]),
-        fresh(3),
-        asked(4),
+        unjoined(3),
+        probed(4),
         silent(4),
         moved,
-        Input::Answered(address("elsewhere:7946"), answer),
+        Input::Responded(address("elsewhere:7946"), response),
         listed(&[3]),
     ];
-    let mut seeking = Seeking::new(candidate(5), home(5), RULES, Instant::ZERO);
+    let mut formation = Formation::new(candidate(5), node_address(5), RULES, Instant::ZERO);
     for input in inputs {
-        seeking.handle(Instant::ZERO, input);
+        formation.handle(Instant::ZERO, input);
     }
     assert_eq!(
-        seeking.waiting().to_string(),
+        formation.waiting().to_string(),
         "elsewhere:7946 (ready, and the first to found), n3:7946 (ready, and the first to found)"
     );
 }
 
 #[test]
 fn a_node_with_the_same_address_gets_no_answer() {
-    let mut seeking = Seeking::new(candidate(2), home(2), RULES, Instant::ZERO);
-    let mut question = Question {
+    let mut formation = Formation::new(candidate(2), node_address(2), RULES, Instant::ZERO);
+    let mut request = ProbeRequest {
         who: candidate(3),
-        address: home(2),
+        address: node_address(2),
     };
-    seeking.handle(Instant::ZERO, Input::Asked(question.clone()));
-    assert_eq!(seeking.answer(&question), None);
-    question.who = candidate(2);
-    assert!(seeking.answer(&question).is_some());
+    formation.handle(Instant::ZERO, Input::Probed(request.clone()));
+    assert_eq!(formation.respond(&request), None);
+    request.who = candidate(2);
+    assert!(formation.respond(&request).is_some());
 }
 
 #[test]
-fn peers_are_asked_again_ever_more_slowly() {
-    let mut seeking = Seeking::new(candidate(2), home(2), RULES, Instant::ZERO);
-    seeking.handle(Instant::ZERO, listed(&[3]));
+fn probes_back_off_exponentially() {
+    let mut formation = Formation::new(candidate(2), node_address(2), RULES, Instant::ZERO);
+    formation.handle(Instant::ZERO, listed(&[3]));
     let mut pauses = Vec::new();
     let mut now = Instant::ZERO;
     for _ in 0..7 {
-        assert_eq!(seeking.poll(), Some(Output::Ask(home(3))));
-        seeking.handle(now, silent(3));
-        let next = seeking.deadline().unwrap();
+        assert_eq!(formation.poll(), Some(Output::Probe(node_address(3))));
+        formation.handle(now, silent(3));
+        let next = formation.deadline().unwrap();
         pauses.push(next.since(now).as_millis());
         now = next;
-        seeking.handle(now, Input::Tick);
+        formation.handle(now, Input::Tick);
     }
     assert_eq!(pauses, [50, 100, 200, 400, 800, 1000, 1000]);
 }

@@ -1,40 +1,38 @@
-//! Who has registered: a pure map.
+//! The map of registered nodes, without I/O.
 
 use door_http::RegistryError;
 use http_api::{BrokerEntry, BrokerMap, PeerAddress};
 use model::limits::PEERS_SOUGHT_MAX;
 use reqwest::Url;
 
-/// Longest address or URL.
+/// Maximum length of an address or URL.
 const TEXT_BYTES_MAX: usize = 300;
 
-/// Who has registered.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Book(BrokerMap);
+pub(super) struct NodeMap(BrokerMap);
 
-impl Book {
-    /// What was kept; refused when it is no map that this service has written.
+impl NodeMap {
+    /// Validates and restores a stored map.
     pub(super) fn restore(map: BrokerMap) -> Result<Self, String> {
         let version = map.version;
-        let mut book = Self::default();
+        let mut nodes = Self::default();
         for broker in map.brokers {
-            match book.register(broker) {
+            match nodes.register(broker) {
                 Ok(true) => {}
                 Ok(false) => return Err("a broker is listed twice".to_owned()),
                 Err(RegistryError::Invalid(why) | RegistryError::Failed(why)) => return Err(why),
             }
         }
-        book.0.version = version;
-        Ok(book)
+        nodes.0.version = version;
+        Ok(nodes)
     }
 
-    /// The map as it is.
     pub(super) const fn map(&self) -> &BrokerMap {
         &self.0
     }
 
-    /// Adds a broker. One at the same peer address is the same broker, and one of the same id is
-    /// the same that has moved. Whether anything has changed.
+    /// Adds or updates a node, and returns true if the map changed. The entry replaces any other with the same peer
+    /// address or the same id.
     pub(super) fn register(&mut self, broker: BrokerEntry) -> Result<bool, RegistryError> {
         check(&broker)?;
         let brokers = &mut self.0.brokers;
@@ -42,7 +40,7 @@ impl Book {
             return Ok(false);
         }
         let index = brokers.iter().position(|known| known.peer == broker.peer);
-        // A node that starts without a cluster says no id; where one is known, it stays.
+        // A starting node registers without an id. Keep the id that is already known.
         let known_id = index.and_then(|index| brokers.get(index)?.id);
         let broker = BrokerEntry {
             id: broker.id.or(known_id),
@@ -66,7 +64,7 @@ impl Book {
         Ok(true)
     }
 
-    /// Forgets a broker. Whether there was one.
+    /// Removes a node, and returns true if it was registered.
     pub(super) fn forget(&mut self, peer: &str) -> bool {
         let before = self.0.brokers.len();
         self.0.brokers.retain(|known| known.peer != peer);
@@ -77,7 +75,7 @@ impl Book {
         has_changed
     }
 
-    /// A map that somebody has edited may have the highest version.
+    /// Saturates, because an edited file may already hold the maximum version.
     const fn count_change(&mut self) {
         self.0.version = self.0.version.saturating_add(1);
     }
@@ -91,7 +89,7 @@ fn check(broker: &BrokerEntry) -> Result<(), RegistryError> {
     if let Err(why) = broker.peer.parse::<PeerAddress>() {
         return invalid(why);
     }
-    // The service sends requests there, so it takes nothing but the address of a node.
+    // The service sends requests to this URL, so accept only a bare host and port.
     if Url::parse(&broker.http).is_ok_and(|url| is_plain_address(&url)) {
         return Ok(());
     }
@@ -101,7 +99,7 @@ fn check(broker: &BrokerEntry) -> Result<(), RegistryError> {
     ))
 }
 
-/// Whether it is `http://HOST:PORT` and nothing else.
+/// Returns true for a URL of the exact form `http://HOST:PORT`.
 fn is_plain_address(url: &Url) -> bool {
     let is_bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
     let has_login = !url.username().is_empty() || url.password().is_some();
@@ -121,33 +119,33 @@ mod tests {
     }
 
     #[test]
-    fn registrations_change_the_map_only_when_they_say_something_new() {
-        let mut book = Book::default();
+    fn repeated_registrations_leave_the_map_unchanged() {
+        let mut nodes = NodeMap::default();
         let steps = [
             (broker(None, "a:1"), true, "a:1=?"),
             (broker(None, "a:1"), false, "a:1=?"),
             (broker(None, "b:1"), true, "a:1=? b:1=?"),
             (broker(Some(0), "a:1"), true, "a:1=0 b:1=?"),
-            // The node has restarted: its id is not forgotten.
+            // A restarted node keeps its id.
             (broker(None, "a:1"), false, "a:1=0 b:1=?"),
             (broker(Some(1), "b:1"), true, "a:1=0 b:1=1"),
-            // It has moved.
+            // Node 0 has moved to another address.
             (broker(Some(0), "c:1"), true, "b:1=1 c:1=0"),
         ];
         let mut version = 0;
         for (entry, changes, expected) in steps {
-            assert_eq!(book.register(entry), Ok(changes));
+            assert_eq!(nodes.register(entry), Ok(changes));
             version += u64::from(changes);
-            let shown = book.map().brokers.iter().map(|known| {
+            let shown = nodes.map().brokers.iter().map(|known| {
                 let id = known.id.map_or_else(|| "?".to_owned(), |id| id.to_string());
                 format!("{}={id}", known.peer)
             });
             assert_eq!(shown.collect::<Vec<_>>().join(" "), expected);
-            assert_eq!(book.map().version, version);
+            assert_eq!(nodes.map().version, version);
         }
-        assert_eq!(Book::restore(book.map().clone()), Ok(book.clone()));
-        assert!(book.forget("b:1") && !book.forget("b:1"));
-        assert_eq!(book.map().version, version + 1);
+        assert_eq!(NodeMap::restore(nodes.map().clone()), Ok(nodes.clone()));
+        assert!(nodes.forget("b:1") && !nodes.forget("b:1"));
+        assert_eq!(nodes.map().version, version + 1);
     }
 
     #[test]
@@ -157,14 +155,14 @@ mod tests {
             brokers: vec![broker(None, "a:1")],
             settles_in_ms: None,
         };
-        let mut book = Book::restore(map).unwrap();
-        assert_eq!(book.register(broker(None, "b:1")), Ok(true));
-        assert!(book.forget("a:1"));
-        assert_eq!(book.map().brokers, [broker(None, "b:1")]);
+        let mut nodes = NodeMap::restore(map).unwrap();
+        assert_eq!(nodes.register(broker(None, "b:1")), Ok(true));
+        assert!(nodes.forget("a:1"));
+        assert_eq!(nodes.map().brokers, [broker(None, "b:1")]);
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn invalid_addresses_are_refused() {
         let wrong = [
             ("", "http://h:1"),
             ("a:b:c", "http://h:1"),
@@ -182,7 +180,7 @@ mod tests {
                 peer: peer.to_owned(),
                 http: http.to_owned(),
             };
-            let refused = Book::default().register(broker);
+            let refused = NodeMap::default().register(broker);
             assert!(
                 matches!(refused, Err(RegistryError::Invalid(_))),
                 "{peer} {http}"
@@ -193,16 +191,16 @@ mod tests {
             http: long,
             ..broker(None, "a:1")
         };
-        assert!(Book::default().register(broker).is_err());
+        assert!(NodeMap::default().register(broker).is_err());
     }
 
     #[test]
     fn a_full_map_refuses_new_brokers() {
-        let mut book = Book::default();
+        let mut nodes = NodeMap::default();
         for n in 0..PEERS_SOUGHT_MAX {
-            assert_eq!(book.register(broker(None, &format!("n{n}:1"))), Ok(true));
+            assert_eq!(nodes.register(broker(None, &format!("n{n}:1"))), Ok(true));
         }
-        let refused = book.register(broker(None, "one-more:1"));
+        let refused = nodes.register(broker(None, "one-more:1"));
         assert!(matches!(refused, Err(RegistryError::Failed(_))));
     }
 }
