@@ -7,21 +7,14 @@
     reason = "these files are a part of the program, which is no library"
 )]
 
-#[path = "../../crates/node/src/join/address.rs"]
-mod address;
-#[path = "../../crates/node/src/discovery/book.rs"]
-mod book;
+#[path = "../../crates/cli/serve/src/discovery/node_map.rs"]
+mod node_map;
 
-/// Where the book expects the address.
-mod join {
-    pub(crate) use crate::address::PeerAddress;
-}
-
-use book::Book;
 use hark_fuzz::{begin_with, in_proportion};
 use http_api::read_json;
 use http_api::{BrokerEntry, BrokerMap};
 use libfuzzer_sys::fuzz_target;
+use node_map::NodeMap;
 
 begin_with!(|| {
     let bodies = [
@@ -32,7 +25,7 @@ begin_with!(|| {
 });
 
 fuzz_target!(|input: &[u8]| {
-    let book = in_proportion(input, || read_json::<BrokerMap>(input)).map(Book::restore);
+    let book = in_proportion(input, || read_json::<BrokerMap>(input)).map(NodeMap::restore);
     let mut book = book.ok().and_then(Result::ok).unwrap_or_default();
     check(&book);
     // One registration in each line.
@@ -49,8 +42,8 @@ fuzz_target!(|input: &[u8]| {
     }
 });
 
-fn check(book: &Book) {
+fn check(book: &NodeMap) {
     let written = serde_json::to_vec_pretty(book.map()).unwrap();
     let read = read_json::<BrokerMap>(&written).unwrap();
-    assert_eq!(Book::restore(read).as_ref(), Ok(book));
+    assert_eq!(NodeMap::restore(read).as_ref(), Ok(book));
 }

@@ -7,18 +7,17 @@
     reason = "these files are a part of the program, which is no library"
 )]
 
-#[path = "../../crates/node/src/join/address.rs"]
-mod address;
 #[path = "../../crates/node/src/join/messages.rs"]
 mod messages;
 
-use address::PeerAddress;
 use catalog::{Addresses, Outcome, Registration};
 use control::NotJoined;
 use hark_fuzz::{begin_with, in_proportion};
+use http_api::PeerAddress;
 use libfuzzer_sys::fuzz_target;
 use messages::{
-    Answer, Candidate, Question, Stage, decode_join, decode_joined, encode_join, encode_joined,
+    Candidate, ProbeRequest, ProbeResponse, Stage, decode_join, decode_joined, encode_join,
+    encode_joined,
 };
 use model::{BootId, ClusterId, NodeId, Site, StorageId, Timestamp};
 
@@ -28,7 +27,7 @@ begin_with!(|| {
         storage: StorageId::from_bytes([7; 16]),
     };
     let address: PeerAddress = "node-a:7946".parse().unwrap();
-    let answer = Answer {
+    let answer = ProbeResponse {
         who,
         stage: Stage::Member(ClusterId::from_bytes([9; 16])),
         known: vec![address.clone(), "[::1]:2".parse().unwrap()],
@@ -45,7 +44,7 @@ begin_with!(|| {
         at: Timestamp::default(),
     };
     let valid = [
-        Question { who, address }.encode(),
+        ProbeRequest { who, address }.encode(),
         answer.encode(),
         encode_join(registration),
         encode_joined(&Ok(Ok(Outcome::Done))),
@@ -60,11 +59,11 @@ fuzz_target!(|input: &[u8]| {
 });
 
 fn check(bytes: &[u8]) {
-    if let Ok(question) = in_proportion(bytes, || Question::decode(bytes)) {
-        assert_eq!(Question::decode(&question.encode()), Ok(question));
+    if let Ok(question) = in_proportion(bytes, || ProbeRequest::decode(bytes)) {
+        assert_eq!(ProbeRequest::decode(&question.encode()), Ok(question));
     }
-    if let Ok(answer) = in_proportion(bytes, || Answer::decode(bytes)) {
-        assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+    if let Ok(answer) = in_proportion(bytes, || ProbeResponse::decode(bytes)) {
+        assert_eq!(ProbeResponse::decode(&answer.encode()), Ok(answer));
     }
     if let Ok(registration) = in_proportion(bytes, || decode_join(bytes)) {
         assert_eq!(encode_join(registration), bytes);

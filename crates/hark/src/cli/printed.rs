@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Command, CommandFactory as _};
-use local::{Roster, try_out};
+use local::{LocalCluster, try_out};
 
 use super::Cli;
 
@@ -184,7 +184,7 @@ fn faults_are_found() {
 fn commands_that_local_up_suggests_work() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("my cluster");
-    let roster = Roster::open_or_make(&dir, Some(2), Some(9200), Vec::new()).unwrap();
+    let roster = LocalCluster::open_or_create(&dir, Some(2), Some(9200), Vec::new()).unwrap();
     let text = try_out(&roster, Duration::ZERO);
     let (_, lines) = text.split_once("Try:\n").unwrap();
     let parts = lines.split(['|', '&', '\n']).map(str::trim);

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::outages::millis;
 use super::run::Run;
 use local::forming;
-use local::{LocalNode, Roster};
+use local::{LocalCluster, LocalNode};
 
 /// How long the cluster has to be whole again.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
@@ -93,7 +93,7 @@ impl Plan {
     pub(super) fn servers(&self, named: &UrlText) -> Outcome<String> {
         let refused = |why: String| Failure::new(Exit::Refused, format!("--faults: {why}"));
         let only = "only nodes that `hark local` has started are killed, paused or restarted";
-        let roster = Roster::open(&self.dir).map_err(|failure| {
+        let roster = LocalCluster::open(&self.dir).map_err(|failure| {
             Failure::new(failure.exit, format!("--faults: {only}; {failure}"))
         })?;
         let nodes: Vec<String> = roster.nodes().map(|node| node.http.to_string()).collect();
@@ -134,7 +134,7 @@ impl Plan {
     }
 
     async fn inject(&self, step: u64, run: &Run, client: &Client) -> Outcome {
-        let roster = Roster::open(&self.dir)?;
+        let roster = LocalCluster::open(&self.dir)?;
         let nodes: Vec<NodeId> = roster.nodes().map(LocalNode::id).collect();
         let (fault, node, away) = self.choose(step, &nodes);
         let begun = Instant::now();
@@ -205,7 +205,7 @@ impl Plan {
     /// Waits until all nodes are alive and as many vote as should, and all copies are in sync.
     async fn until_whole(&self, run: &Run, client: &Client) -> Outcome {
         let deadline = Instant::now() + WHOLE_WITHIN;
-        forming::wait(&mut Roster::open(&self.dir)?, WHOLE_WITHIN).await?;
+        forming::wait(&mut LocalCluster::open(&self.dir)?, WHOLE_WITHIN).await?;
         let request = Request::get(&["admin", "topics", run.traffic.topic.as_str()]);
         loop {
             let topic = client.ask::<TopicAnswer>(&request).await;
@@ -257,15 +257,15 @@ impl Unavailable<'_> {
         if std::mem::replace(&mut self.is_back, true) {
             return Ok(());
         }
-        let mut roster = Roster::open(&self.plan.dir)?;
+        let mut roster = LocalCluster::open(&self.plan.dir)?;
         let node = roster.node(self.node)?;
         if self.fault == Fault::Pause {
             return node.signal(Signal::CONT);
         }
         // It has ended already, unless the run was interrupted just now.
-        if !node.ended_within(END_WITHIN) {
+        if !node.wait_for_exit(END_WITHIN) {
             node.signal(Signal::KILL)?;
-            node.ended_within(END_WITHIN);
+            node.wait_for_exit(END_WITHIN);
         }
         roster.start(self.node)
     }
