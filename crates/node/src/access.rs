@@ -1,63 +1,50 @@
-//! What protects the port for clients: its certificates, the token in the data directory, and the first user.
+//! Access control on the client port: certificate reloading, the local admin token, and the first user.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use broker::{Client, Fault, LoginOptions, UserChanges};
-use listener::Tls;
+use files::data_directory::ADMIN_TOKEN;
 use login::{Secret, Token};
 use model::Clock as _;
-use system::{OsEntropy, SystemClock};
-use terminal::access::{read_secret, warn_of_white_space};
-use terminal::exit::{Failure, Outcome};
-use terminal::time::rfc3339;
-use tls::{Identity, ServerFiles, ServerTls};
+use system::{OsEntropy, SystemClock, rfc3339};
+use tls::ServerTls;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::ServeOptions;
+use crate::plan::AccessPlan;
 
-/// The file in a data directory whose token has all rights on that node.
-pub const ADMIN_TOKEN: &str = "admin.token";
-/// Between two looks at the certificates, and between two tries to add the first user.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-
-/// The options, with their files read.
-#[derive(Debug, Clone)]
-pub(crate) struct AccessPlan {
-    pub(crate) tls: Option<Tls>,
-    /// The `ca.crt` that `hark init` puts beside the certificate, if it is there.
-    pub(crate) authority: Option<PathBuf>,
-    requires_login: bool,
-    pub(crate) first_user: Option<(String, Secret)>,
-}
+/// Interval between certificate checks, and between attempts to add the first user.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const TOKEN_FILE_BYTES_MAX: usize = 4096;
 
 impl AccessPlan {
-    pub(crate) fn new(options: &ServeOptions) -> Outcome<Self> {
-        let certificate = options.tls_cert.as_ref();
-        let authority =
-            certificate.and_then(|it| std::path::absolute(it.with_file_name("ca.crt")).ok());
-        Ok(Self {
-            tls: tls(options)?,
-            authority: authority.filter(|path| path.is_file()),
-            requires_login: options.require_login,
-            first_user: options
-                .first_user_file
-                .as_deref()
-                .map(first_user)
-                .transpose()?,
-        })
+    /// Spawns the tasks that reload certificates and add the first user, where configured.
+    pub(crate) fn spawn_tasks(
+        &mut self,
+        tasks: &mut JoinSet<()>,
+        client: &Client,
+        clock: SystemClock,
+    ) {
+        if let Some(tls) = &self.tls {
+            tasks.spawn(watch_certificates(tls.server.clone(), clock));
+        }
+        if let Some(user) = self.first_user.take() {
+            tasks.spawn(add_first_user(client.clone(), user));
+        }
     }
 
-    /// Writes a new token into the data directory, so that one in a backup is of no use.
+    /// Returns the login options. Writes a new admin token, so that a token copied into a backup stops working.
     pub(crate) fn login_options(&self, data: &Path) -> LoginOptions {
         let (path, (token, text)) = (data.join(ADMIN_TOKEN), Token::generate("", &OsEntropy));
         let line = Secret::from(format!("{}\n", text.exposed()));
         let local_token = match files::durable::replace(&path, line.exposed().as_bytes(), 0o600) {
             Ok(()) => Some(token),
-            // On a full disk an administrator is needed most.
+            // Keep the old token: an administrator needs access most when the disk is full.
             Err(error) => {
                 tracing::warn!(%error, "could not write a new {ADMIN_TOKEN}");
-                read_secret(&path).ok().and_then(|old| Token::parse(&old.0))
+                let old = files::text::read(&path, TOKEN_FILE_BYTES_MAX).ok();
+                old.and_then(|old| Token::parse(old.trim()))
             }
         };
         LoginOptions {
@@ -68,10 +55,10 @@ impl AccessPlan {
     }
 }
 
-/// Uses certificates that are replaced while the node runs.
-pub(crate) async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
+/// Reloads the TLS files whenever they change on disk.
+async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let (files, now) = (tls.clone(), clock.wall());
         match tokio::task::spawn_blocking(move || files.reload(now)).await {
             Ok(Ok(true)) => {
@@ -90,12 +77,12 @@ pub(crate) async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     }
 }
 
-/// Adds an administrator as soon as the cluster can, unless it has a user. Several nodes may try at once.
-pub(crate) async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
-    let mut has_told = false;
-    // A catalog that lacks this start may lack users too.
+/// Adds the administrator once the cluster accepts changes, unless a user exists. Several nodes may race to do this.
+async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
+    let mut has_warned = false;
+    // Until this boot is registered, the local catalog may be stale and miss existing users.
     while owner.readiness().waits_for.is_some() {
-        sleep(LOOK_EVERY / 10).await;
+        sleep(POLL_INTERVAL / 10).await;
     }
     while owner.users().is_empty() {
         let settings = UserChanges {
@@ -105,48 +92,13 @@ pub(crate) async fn add_first_user(owner: Client, (name, password): (String, Sec
         match owner.add_user(&name, settings).await {
             Ok(_) => return,
             Err(error) if error.fault() != Fault::Busy => break,
-            Err(_) if has_told => {}
+            Err(_) if has_warned => {}
             Err(error) => {
                 tracing::warn!(%error, "the first user is not added yet");
-                has_told = true;
+                has_warned = true;
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     tracing::info!("--first-user-file is ignored, because the cluster has users");
-}
-
-fn tls(options: &ServeOptions) -> Outcome<Option<Tls>> {
-    let needs_more = options.tls_only || options.tls_client_ca.is_some();
-    let identity = match (options.tls_cert.clone(), options.tls_key.clone()) {
-        (Some(certificate), Some(key)) => Identity { certificate, key },
-        (None, None) if !needs_more => return Ok(None),
-        _ => {
-            let why =
-                "TLS needs both --tls-cert and --tls-key; `hark init --hosts HOST` makes them";
-            return Err(Failure::config(why));
-        }
-    };
-    let server = ServerTls::load(ServerFiles {
-        identity,
-        client_authorities: options.tls_client_ca.clone(),
-    });
-    Ok(Some(Tls {
-        server: server.map_err(|error| Failure::config(error.to_string()))?,
-        is_required: options.tls_only,
-    }))
-}
-
-fn first_user(path: &Path) -> Outcome<(String, Secret)> {
-    let wrong = |why: &str| Failure::config(format!("{}: {why}", path.display()));
-    let line = read_secret(path)?;
-    let (name, password) = line
-        .0
-        .split_once(':')
-        .ok_or_else(|| wrong("write NAME:PASSWORD"))?;
-    let name = name.trim();
-    warn_of_white_space(password);
-    let checked = login::check_user_name(name).and_then(|()| login::check_password(password));
-    checked.map_err(|invalid| wrong(&invalid.0))?;
-    Ok((name.to_owned(), password.to_owned().into()))
 }

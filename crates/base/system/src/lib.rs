@@ -1,14 +1,18 @@
 //! The operating system interfaces of a node: clocks, random bytes, [platform-specific calls](os), and the [`Disk`]
 //! trait.
 
+mod calendar;
 mod disk;
+mod open_files;
 pub mod os;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use model::{Clock, Entropy, Instant, Timestamp, Uptime};
 
+pub use calendar::rfc3339;
 pub use disk::{Disk, DiskFile, DiskSpace};
+pub use open_files::raise_open_file_limit;
 
 /// The operating system's clocks. Monotonic time starts at zero when this value is created.
 #[derive(Debug, Clone, Copy)]

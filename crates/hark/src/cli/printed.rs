@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Command, CommandFactory as _};
-use local::{Roster, try_out};
+use local::{LocalCluster, try_out};
 
 use super::Cli;
 
@@ -184,11 +184,26 @@ fn faults_are_found() {
 fn commands_that_local_up_suggests_work() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("my cluster");
-    let roster = Roster::open_or_make(&dir, Some(2), Some(9200), Vec::new()).unwrap();
+    let roster = LocalCluster::open_or_create(&dir, Some(2), Some(9200), Vec::new()).unwrap();
     let text = try_out(&roster, Duration::ZERO);
     let (_, lines) = text.split_once("Try:\n").unwrap();
     let parts = lines.split(['|', '&', '\n']).map(str::trim);
     let typed: Vec<&str> = parts.filter(|part| part.starts_with("hark")).collect();
     assert_eq!(typed.len(), 7, "{text}");
     typed.into_iter().for_each(assert_works);
+}
+
+#[test]
+fn the_command_that_discovery_suggests_works() {
+    let cases = [
+        ("0.0.0.0:7900", "HOST:7900"),
+        ("[::]:7900", "HOST:7900"),
+        ("10.0.0.1:7900", "10.0.0.1:7900"),
+    ];
+    for (address, expected) in cases {
+        let line =
+            serve::discovery::start_command(&address.parse().unwrap(), address.parse().unwrap());
+        assert!(line.ends_with(&format!("http://{expected}")), "{line}");
+        assert_works(&line);
+    }
 }

@@ -50,7 +50,7 @@ struct Reader<'a> {
 
 pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
     let topic = local::topic(&broker, "consume", 1).await?;
     let batch = local::batch(64)?;
     let batches = args.bytes.0.div_ceil(batch.bytes().len() as u64);
@@ -65,7 +65,7 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     // Reopen so that all data is in segment files. Dropping the last handle releases the directory lock.
     broker.close().await;
     drop(broker);
-    let broker = node::standalone_broker(scratch.path()).await?;
+    let broker = serve::standalone_broker(scratch.path()).await?;
 
     let flushed = read_flushed(&broker, &load, scratch.path()).await?;
     let raw = flushed.files.rate();

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::outages::millis;
 use super::run::Run;
 use local::forming;
-use local::{LocalNode, Roster};
+use local::{LocalCluster, LocalNode};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for a node to exit after a signal.
@@ -91,7 +91,7 @@ impl Plan {
     pub(super) fn servers(&self, named: &UrlText) -> Outcome<String> {
         let refused = |why: String| Failure::new(Exit::Refused, format!("--faults: {why}"));
         let only = "only nodes that `hark local` has started are killed, paused or restarted";
-        let roster = Roster::open(&self.dir).map_err(|failure| {
+        let roster = LocalCluster::open(&self.dir).map_err(|failure| {
             Failure::new(failure.exit, format!("--faults: {only}; {failure}"))
         })?;
         let nodes: Vec<String> = roster.nodes().map(|node| node.http.to_string()).collect();
@@ -132,7 +132,7 @@ impl Plan {
     }
 
     async fn inject(&self, step: u64, run: &Run, client: &Client) -> Outcome {
-        let roster = Roster::open(&self.dir)?;
+        let roster = LocalCluster::open(&self.dir)?;
         let nodes: Vec<NodeId> = roster.nodes().map(LocalNode::id).collect();
         let (fault, node, away) = self.choose(step, &nodes);
         let begun = Instant::now();
@@ -203,7 +203,7 @@ impl Plan {
     /// Waits until all nodes are alive, the voter set is complete and all replicas are in sync.
     async fn until_recovered(&self, run: &Run, client: &Client) -> Outcome {
         let deadline = Instant::now() + RECOVERY_TIMEOUT;
-        forming::wait(&mut Roster::open(&self.dir)?, RECOVERY_TIMEOUT).await?;
+        forming::wait(&mut LocalCluster::open(&self.dir)?, RECOVERY_TIMEOUT).await?;
         let request = Request::get(&["admin", "topics", run.traffic.topic.as_str()]);
         loop {
             let topic = client.ask::<TopicAnswer>(&request).await;
@@ -255,15 +255,15 @@ impl RestoreGuard<'_> {
         if std::mem::replace(&mut self.is_back, true) {
             return Ok(());
         }
-        let mut roster = Roster::open(&self.plan.dir)?;
+        let mut roster = LocalCluster::open(&self.plan.dir)?;
         let node = roster.node(self.node)?;
         if self.fault == Fault::Pause {
             return node.signal(Signal::CONT);
         }
         // The node has normally exited already, unless the run was just interrupted.
-        if !node.ended_within(EXIT_TIMEOUT) {
+        if !node.wait_for_exit(EXIT_TIMEOUT) {
             node.signal(Signal::KILL)?;
-            node.ended_within(EXIT_TIMEOUT);
+            node.wait_for_exit(EXIT_TIMEOUT);
         }
         roster.start(self.node)
     }

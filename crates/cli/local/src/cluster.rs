@@ -1,0 +1,423 @@
+//! The state file of a local cluster: its nodes and their processes.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use files::data_directory::is_data_directory;
+use harness::{Detached, Node, Program, Signal};
+use model::NodeId;
+use serde::{Deserialize, Serialize};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::note;
+use terminal::text::{counted, quoted};
+
+use super::{DIR_DEFAULT, variables};
+
+const FILE: &str = "local.json";
+const NODES_DEFAULT: u16 = 3;
+/// More nodes would not run well on one machine.
+const NODES_MAX: u16 = 64;
+/// The default HTTP port of the first node.
+const BASE_PORT_DEFAULT: u16 = 7070;
+/// The offset from a node's HTTP port to its peer port: 7070 and 7946.
+const PEER_PORT_STEP: u16 = 876;
+
+/// A local cluster, as recorded in its state file.
+#[derive(Debug)]
+pub struct LocalCluster {
+    dir: PathBuf,
+    /// The directory as given on the command line, for suggested commands.
+    named: PathBuf,
+    content: StateFile,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StateFile {
+    nodes: Vec<LocalNode>,
+    /// Options for `hark serve` of every node.
+    serve: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LocalNode {
+    id: u16,
+    pub http: SocketAddr,
+    pub(crate) peer: SocketAddr,
+    /// The data directory, relative to the cluster's directory.
+    pub(crate) data: PathBuf,
+    process: Option<Detached>,
+    /// True if the node was removed from the cluster. The entry stays, so that `--wipe` deletes its data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    removed: bool,
+    /// The names of the variables that were set at the node's last start. The values may be secrets, and are not
+    /// stored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    variables: Vec<String>,
+}
+
+impl LocalCluster {
+    pub fn open(dir: &Path) -> Outcome<Self> {
+        Self::read(dir)?.ok_or_else(|| {
+            Failure::new(
+                Exit::NotFound,
+                format!(
+                    "there is no local cluster in {}; start one with `{}`, or name another --dir",
+                    dir.display(),
+                    command(dir, "up")
+                ),
+            )
+        })
+    }
+
+    /// Opens the cluster in `dir`, or creates one. Fails if an existing cluster has another size or base port.
+    pub fn open_or_create(
+        dir: &Path,
+        nodes: Option<u16>,
+        base_port: Option<u16>,
+        serve: Vec<String>,
+    ) -> Outcome<Self> {
+        if let Some(mut cluster) = Self::read(dir)? {
+            cluster.check_same(nodes, base_port)?;
+            if !serve.is_empty() {
+                cluster.content.serve = serve;
+            }
+            return Ok(cluster);
+        }
+        check_no_node(dir)?;
+        let nodes = nodes.unwrap_or(NODES_DEFAULT);
+        let content = StateFile {
+            nodes: layout(nodes, base_port.unwrap_or(BASE_PORT_DEFAULT))?,
+            serve,
+        };
+        let mut nodes = content.nodes.iter();
+        nodes.try_for_each(|node| node.check_ports("choose other ports with --base-port"))?;
+        fs::create_dir_all(dir).while_doing(format_args!("create {}", dir.display()))?;
+        let cluster = Self::at(dir, content)?;
+        cluster.write()?;
+        Ok(cluster)
+    }
+
+    /// Returns the nodes that have not been removed, sorted by id.
+    pub fn nodes(&self) -> impl Iterator<Item = &LocalNode> {
+        self.content.nodes.iter().filter(|node| !node.removed)
+    }
+
+    pub fn node(&self, id: NodeId) -> Outcome<&LocalNode> {
+        self.nodes()
+            .find(|node| node.id() == id)
+            .ok_or_else(|| self.unknown(id))
+    }
+
+    /// Formats a `hark local` command for this cluster, to suggest to the user.
+    pub fn command(&self, what: &str) -> String {
+        command(&self.named, what)
+    }
+
+    /// Returns the file with a node's standard output and error, which explains a failed start.
+    pub(crate) fn output_file(&self, node: &LocalNode) -> PathBuf {
+        self.dir.join(format!("{}.out", node.data.display()))
+    }
+
+    /// Returns a node's data directory.
+    pub(crate) fn data(&self, node: &LocalNode) -> PathBuf {
+        self.dir.join(&node.data)
+    }
+
+    /// Starts a node, and records its process.
+    pub fn start(&mut self, id: NodeId) -> Outcome {
+        let node = self.node(id)?;
+        let mut program = Program::current()?;
+        let inherited = variables::inherited();
+        node.warn_of_missing(&inherited);
+        program.variables = inherited.iter().map(Into::into).collect();
+        let peers: Vec<String> = self.nodes().map(|node| node.peer.to_string()).collect();
+        let mut serve = Node::new(program, &self.data(node), node.http, node.peer)?;
+        serve.join(node.id.into(), &peers.join(","));
+        serve.options(&self.content.serve);
+        let process = Detached::start(&mut serve.command(), &self.output_file(node))?;
+        if let Some(node) = self.content.nodes.iter_mut().find(|node| node.id() == id) {
+            node.variables = inherited;
+        }
+        self.set_process(id, Some(process))
+    }
+
+    /// Records that a node's process has exited.
+    pub fn forget_process(&mut self, id: NodeId) -> Outcome {
+        self.set_process(id, None)
+    }
+
+    /// Records that a node was removed from the cluster, so that it is not started again.
+    pub(crate) fn mark_removed(&mut self, id: NodeId) -> Outcome {
+        let nodes = self.content.nodes.iter_mut();
+        for node in nodes.filter(|node| node.id() == id) {
+            (node.removed, node.process) = (true, None);
+        }
+        self.write()
+    }
+
+    /// Deletes the nodes' files and the state file. Leaves other files in the directory alone.
+    pub(crate) fn wipe(self) -> Outcome {
+        for node in &self.content.nodes {
+            ignore_not_found(fs::remove_dir_all(self.data(node)))?;
+            ignore_not_found(fs::remove_file(self.output_file(node)))?;
+        }
+        ignore_not_found(fs::remove_file(self.dir.join(FILE)))?;
+        // This fails, as intended, if the directory holds other files.
+        drop(fs::remove_dir(&self.dir));
+        Ok(())
+    }
+
+    fn read(dir: &Path) -> Outcome<Option<Self>> {
+        let path = dir.join(FILE);
+        // A power cut could leave the state file of an earlier release empty. Treat it as missing, so that it is
+        // recreated for the existing data.
+        let text = files::durable::read_unless_empty(&path);
+        let Some(text) = text.while_doing(format_args!("read {}", path.display()))? else {
+            return Ok(None);
+        };
+        let content = serde_json::from_slice(&text)
+            .map_err(|error| Failure::config(format!("{}: {error}", path.display())))?;
+        Self::at(dir, content).map(Some)
+    }
+
+    fn at(named: &Path, content: StateFile) -> Outcome<Self> {
+        Ok(Self {
+            dir: std::path::absolute(named).while_doing("find the directory")?,
+            named: named.to_owned(),
+            content,
+        })
+    }
+
+    fn write(&self) -> Outcome {
+        let text = serde_json::to_string_pretty(&self.content).while_doing("write JSON")?;
+        let path = self.dir.join(FILE);
+        files::durable::replace(&path, text.as_bytes(), 0o666)
+            .while_doing(format_args!("write {}", path.display()))
+    }
+
+    fn set_process(&mut self, id: NodeId, process: Option<Detached>) -> Outcome {
+        let unknown = self.unknown(id);
+        let node = self.content.nodes.iter_mut().find(|node| node.id() == id);
+        node.ok_or(unknown)?.process = process;
+        self.write()
+    }
+
+    fn unknown(&self, id: NodeId) -> Failure {
+        let known: Vec<String> = self.nodes().map(|node| node.id.to_string()).collect();
+        Failure::new(
+            Exit::NotFound,
+            format!(
+                "the local cluster has no node {id}; it has {}",
+                known.join(", ")
+            ),
+        )
+    }
+
+    fn check_same(&self, nodes: Option<u16>, base_port: Option<u16>) -> Outcome {
+        let (count, made) = (self.nodes().count(), self.content.nodes.len());
+        let base = self.content.nodes.first().map(|node| node.http.port());
+        // Also accept the original size, so that the first `up` command still works after a node was removed.
+        let other_count = nodes.is_some_and(|nodes| ![count, made].contains(&nodes.into()));
+        let other_port = base_port.is_some() && base_port != base;
+        if other_count || other_port {
+            return Err(Failure::new(
+                Exit::Refused,
+                format!(
+                    "{} holds a cluster of {} from port {} on; use another --dir, or remove it with `{}`",
+                    self.dir.display(),
+                    counted(count as u64, "node"),
+                    base.unwrap_or_default(),
+                    self.command("down --wipe --yes")
+                ),
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl LocalNode {
+    pub const fn id(&self) -> NodeId {
+        NodeId(self.id)
+    }
+
+    /// Warns about variables that were set at the node's last start and are unset now.
+    fn warn_of_missing(&self, variables: &[String]) {
+        let mut missing = self.variables.clone();
+        missing.retain(|name| !variables.contains(name));
+        if !missing.is_empty() {
+            let (id, missing) = (self.id(), missing.join(", "));
+            note(&format!(
+                "hark: node {id} starts without {missing}, which its last start had"
+            ));
+        }
+    }
+
+    /// Fails if one of the node's ports is in use. `or` is advice for the error message.
+    pub(crate) fn check_ports(&self, or: &str) -> Outcome {
+        let is_used = |address: &&SocketAddr| {
+            let bound = TcpListener::bind(**address);
+            bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+        };
+        match [&self.http, &self.peer].into_iter().find(is_used) {
+            Some(address) => Err(Failure::new(
+                Exit::Refused,
+                format!("{address} is in use: stop what listens there, or {or}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the process id if the node is running.
+    pub(crate) fn pid(&self) -> Option<i32> {
+        let process = self.process.as_ref()?;
+        process.is_running().then(|| process.pid())
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.process.as_ref().is_some_and(Detached::is_running)
+    }
+
+    pub fn signal(&self, signal: Signal) -> Outcome {
+        self.process.as_ref().map_or(Ok(()), |it| it.signal(signal))
+    }
+
+    /// Waits for the process to exit. Returns false on timeout.
+    pub fn wait_for_exit(&self, timeout: Duration) -> bool {
+        self.process
+            .as_ref()
+            .is_none_or(|process| process.wait_for_exit(timeout))
+    }
+}
+
+/// Creates nodes with ids from 0 and consecutive loopback ports.
+fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
+    if !(1..=NODES_MAX).contains(&nodes) {
+        return Err(Failure::usage(format!(
+            "--nodes {nodes}: a local cluster has 1 to {NODES_MAX}"
+        )));
+    }
+    let highest = base_port.checked_add(PEER_PORT_STEP + nodes);
+    if base_port == 0 || highest.is_none() || nodes > PEER_PORT_STEP {
+        return Err(Failure::usage(format!(
+            "--base-port {base_port}: {nodes} nodes need the ports from there on, and those {PEER_PORT_STEP} above"
+        )));
+    }
+    let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let node = |id: u16| LocalNode {
+        id,
+        http: local(base_port + id),
+        peer: local(base_port + PEER_PORT_STEP + id),
+        data: PathBuf::from(format!("node-{id}")),
+        process: None,
+        removed: false,
+        variables: Vec::new(),
+    };
+    Ok((0..nodes).map(node).collect())
+}
+
+/// Formats a `hark local` command for the cluster in `dir`.
+fn command(dir: &Path, what: &str) -> String {
+    if dir == Path::new(DIR_DEFAULT) {
+        return format!("hark local {what}");
+    }
+    format!("hark local {what} --dir {}", quoted(&dir.to_string_lossy()))
+}
+
+/// Fails if `dir` is itself the data directory of a node.
+fn check_no_node(dir: &Path) -> Outcome {
+    if !is_data_directory(dir) {
+        return Ok(());
+    }
+    let why = format!(
+        "{} is the data directory of a node; name another --dir for the local cluster",
+        dir.display()
+    );
+    Err(Failure::new(Exit::Refused, why))
+}
+
+fn ignore_not_found(done: io::Result<()>) -> Outcome {
+    match done {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(error).while_doing("remove the local cluster")
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_get_consecutive_ports() {
+        let nodes = layout(3, 7070).unwrap();
+        assert_eq!(nodes[2].http.to_string(), "127.0.0.1:7072");
+        assert_eq!(nodes[0].peer.to_string(), "127.0.0.1:7946");
+        for (nodes, port) in [(0, 7070), (65, 7070), (3, 0), (3, 65_000)] {
+            assert_eq!(layout(nodes, port).unwrap_err().exit, Exit::Usage);
+        }
+    }
+
+    #[test]
+    fn an_existing_cluster_keeps_its_size_and_ports() {
+        let dir = tempfile::tempdir().unwrap();
+        let make = |nodes, port| LocalCluster::open_or_create(dir.path(), nodes, port, Vec::new());
+        assert_eq!(
+            LocalCluster::open(dir.path()).unwrap_err().exit,
+            Exit::NotFound
+        );
+        let made = make(Some(2), Some(9000)).unwrap();
+        let again = make(None, None).unwrap();
+        assert_eq!(made.content, again.content);
+        fs::write(dir.path().join(FILE), "").unwrap();
+        assert_eq!(make(Some(2), Some(9000)).unwrap().content, again.content);
+        assert_eq!(make(Some(3), None).unwrap_err().exit, Exit::Refused);
+        assert_eq!(make(None, Some(9001)).unwrap_err().exit, Exit::Refused);
+        assert_eq!(made.node(NodeId(7)).unwrap_err().exit, Exit::NotFound);
+        // A removed node is not started, but a wipe deletes its data.
+        let mut left = made;
+        left.mark_removed(NodeId(0)).unwrap();
+        fs::create_dir(dir.path().join("node-0")).unwrap();
+        let again = make(Some(2), Some(9000)).unwrap();
+        assert!(again.nodes().map(LocalNode::id).eq([NodeId(1)]));
+        assert_eq!(again.node(NodeId(0)).unwrap_err().exit, Exit::NotFound);
+        make(Some(1), None).unwrap().wipe().unwrap();
+        assert!(!dir.path().join("node-0").exists());
+    }
+
+    #[test]
+    fn commands_name_the_directory_unless_it_is_the_usual_one() {
+        let cases = [
+            (DIR_DEFAULT, "hark local down"),
+            ("/tmp/x", "hark local down --dir /tmp/x"),
+            ("my dir", "hark local down --dir 'my dir'"),
+        ];
+        for (dir, expected) in cases {
+            assert_eq!(command(Path::new(dir), "down"), expected);
+        }
+    }
+
+    #[test]
+    fn the_directory_of_a_node_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(files::data_directory::NODE_LOCK), "").unwrap();
+        let refused = LocalCluster::open_or_create(dir.path(), None, None, Vec::new()).unwrap_err();
+        assert_eq!(refused.exit, Exit::Refused);
+        assert!(!dir.path().join(FILE).exists());
+    }
+
+    #[test]
+    fn a_wipe_keeps_unrelated_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = LocalCluster::open_or_create(dir.path(), Some(1), None, Vec::new()).unwrap();
+        fs::create_dir(dir.path().join("node-0")).unwrap();
+        fs::write(dir.path().join("mine"), "x").unwrap();
+        cluster.wipe().unwrap();
+        let left: Vec<_> = fs::read_dir(dir.path()).unwrap().collect();
+        assert_eq!(left.len(), 1);
+    }
+}

@@ -1,0 +1,279 @@
+//! The banner that `hark serve` prints once the node is registered.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use files::data_directory::ADMIN_TOKEN;
+use listener::Tls;
+use model::NodeId;
+use node::{Event, JoinOutcome, Node, NodePlan, local_url};
+use serde::Serialize;
+use terminal::advice;
+use terminal::exit::{Exit, Outcome};
+use terminal::output::{self, Format, Out};
+use terminal::text::{ID_DIGITS_MIN, quoted};
+
+use crate::plan::NODE_NAME_DEFAULT;
+
+/// Number of leading digits of the cluster id to show.
+const CLUSTER_DIGITS: usize = 8;
+
+/// The node's addresses and state. The field names are the keys of the JSON output.
+#[derive(Debug, Serialize)]
+pub(crate) struct Banner {
+    /// The node's name.
+    node: String,
+    version: String,
+    /// The bound address of the client port.
+    address: SocketAddr,
+    /// The URL for clients on this machine.
+    http: String,
+    /// `off`, `optional` or `required`.
+    tls: String,
+    /// `off`, `optional` or `required`.
+    login: String,
+    data: PathBuf,
+    /// `log` or `sqlite`.
+    store: String,
+    /// True if records are encrypted at rest.
+    encrypted: bool,
+    id: u16,
+    cluster: String,
+    entry: JoinOutcome,
+    /// The number of nodes in the local catalog.
+    nodes: usize,
+    /// The advertised peer address.
+    peer: String,
+    /// True if peer connections use TLS and the cluster key.
+    protected: bool,
+    /// The CA file with which clients can verify the node's certificate, if it is known.
+    #[serde(skip)]
+    authority: Option<PathBuf>,
+}
+
+impl Banner {
+    /// Creates the banner. `entry`, `nodes` and `login` are placeholders until the node is registered.
+    pub(crate) fn new(plan: &NodePlan, node: &Node) -> Self {
+        let (own, member) = (&node.own, node.member);
+        Self {
+            node: plan.name.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            address: own.http,
+            // With TLS, use the host name that the certificate covers. Without TLS, use an IP address, because clients
+            // send credentials in clear only to a local address.
+            http: match plan.access.tls {
+                Some(_) => plan.http.with_port(own.http.port()).local_url(true),
+                None => local_url(own.http, false),
+            },
+            tls: Tls::mode(plan.access.tls.as_ref()).to_owned(),
+            login: String::new(),
+            data: std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone()),
+            store: plan.engine.name().to_owned(),
+            encrypted: plan.sealer.is_some(),
+            id: member.raft_id.node().0,
+            cluster: member.cluster.to_string(),
+            entry: JoinOutcome::Resumed,
+            nodes: 1,
+            peer: own.addresses.peer.clone(),
+            protected: plan.cluster.directory.is_some(),
+            authority: plan.access.authority.clone(),
+        }
+    }
+
+    /// Prints what the node is waiting for, or the banner once it is registered.
+    pub(crate) fn report(&mut self, event: Event, format: Format) -> Outcome {
+        match event {
+            Event::Waiting(what) => {
+                let http = &self.http;
+                output::note(&format!(
+                    "waiting for {what}; until then {http} only reads, and accepts messages for gossiped topics"
+                ));
+                Ok(())
+            }
+            Event::Registered {
+                entry,
+                nodes,
+                login,
+                warnings,
+            } => {
+                (self.entry, self.nodes, self.login) = (entry, nodes, login);
+                self.show(format, &warnings)
+            }
+        }
+    }
+
+    fn show(&self, format: Format, warnings: &[String]) -> Outcome {
+        let mut out = Out::new(format)?;
+        match out.format {
+            Format::Json => out.json(self)?,
+            Format::Table => out.line(&self.text())?,
+        }
+        for warning in warnings {
+            let warning = advice::adapt(warning, &self.program());
+            output::note(&format!("warning: {warning}"));
+        }
+        match out.flush() {
+            // Standard output may be a file on a full disk, which must not stop the node.
+            Err(failure) if failure.exit != Exit::Ok => {
+                tracing::warn!(target: "node::banner", "{}", failure.message);
+                Ok(())
+            }
+            written => written,
+        }
+    }
+
+    fn text(&self) -> String {
+        let encrypted = if self.encrypted {
+            "encrypted"
+        } else {
+            "not encrypted"
+        };
+        let name = match self.node.as_str() {
+            NODE_NAME_DEFAULT => String::new(),
+            name => format!(", node {name}"),
+        };
+        let everywhere = if self.address.ip().is_unspecified() {
+            "every address, from here "
+        } else {
+            ""
+        };
+        format!(
+            "\
+Hark {version}{name}
+  listens on  {everywhere}{http}
+  clients     HTTP and gRPC, TLS {tls}, login {login}
+  data in     {data} ({store}, {encrypted})
+  node        {id} ({binary}) of cluster {cluster}, {entry}
+  peers       {peer} ({protected})
+
+{advice}Try it from another terminal:
+  publish     {curl} {publish} -d '{{\"topic\":\"hello\",\"message\":\"world\"}}'
+  follow      {curl} -N '{http}/topics/hello/stream?from=earliest'
+  look        {curl} {status}",
+            tls = self.tls,
+            login = self.login,
+            advice = self.advice(),
+            curl = self.curl(),
+            publish = quoted(&format!("{}/publish", self.http)),
+            status = quoted(&format!("{}/status", self.http)),
+            version = self.version,
+            http = self.http,
+            data = self.data.display(),
+            store = self.store,
+            id = self.id,
+            binary = NodeId(self.id).binary(ID_DIGITS_MIN),
+            cluster = self.cluster.get(..CLUSTER_DIGITS).unwrap_or(&self.cluster),
+            entry = self.entry_text(),
+            peer = self.peer,
+            protected = if self.protected {
+                "TLS and cluster key"
+            } else {
+                "not protected: this machine only"
+            },
+        )
+    }
+
+    /// Explains how to add a user, if login is required.
+    fn advice(&self) -> String {
+        if self.login != "required" {
+            return String::new();
+        }
+        let token = quoted(&self.data.join(ADMIN_TOKEN).to_string_lossy());
+        format!(
+            "On this machine you can always add a user:\n  {} user add NAME --admin --token-file {token}\n\n",
+            self.program()
+        )
+    }
+
+    /// Returns the beginning of a command that reaches this node.
+    fn program(&self) -> String {
+        let server = advice::option("server", &self.http);
+        format!("hark{server}{}", self.authority_option("ca"))
+    }
+
+    fn authority_option(&self, name: &str) -> String {
+        match &self.authority {
+            _ if self.tls == "off" => String::new(),
+            Some(path) => advice::option(name, &path.to_string_lossy()),
+            None => advice::option(name, "FILE"),
+        }
+    }
+
+    fn curl(&self) -> String {
+        let ca = self.authority_option("cacert");
+        let user = if self.login == "required" {
+            " -u NAME"
+        } else {
+            ""
+        };
+        format!("curl{ca}{user}")
+    }
+
+    fn entry_text(&self) -> String {
+        let nodes = match self.nodes {
+            0 | 1 => "alone".to_owned(),
+            nodes => format!("{nodes} nodes"),
+        };
+        let entry = match self.entry {
+            JoinOutcome::Founded => "founded now",
+            JoinOutcome::Joined => "joined now",
+            JoinOutcome::Resumed => "as before",
+        };
+        format!("{entry}, {nodes}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn banner(node: &str, address: &str) -> Banner {
+        let address = address.parse().unwrap();
+        Banner {
+            node: node.to_owned(),
+            version: "1.2.3".to_owned(),
+            address,
+            http: local_url(address, false),
+            tls: "off".to_owned(),
+            login: "off".to_owned(),
+            data: "/data".into(),
+            store: "log".to_owned(),
+            encrypted: false,
+            id: 3,
+            cluster: "0123456789abcdef0123456789abcdef".to_owned(),
+            entry: JoinOutcome::Founded,
+            nodes: 1,
+            peer: "127.0.0.1:7946".to_owned(),
+            protected: false,
+            authority: None,
+        }
+    }
+
+    #[test]
+    fn the_text_shows_addresses_and_next_steps() {
+        expect![[r#"
+            Hark 1.2.3
+              listens on  http://127.0.0.1:7070
+              clients     HTTP and gRPC, TLS off, login off
+              data in     /data (log, not encrypted)
+              node        3 (011) of cluster 01234567, founded now, alone
+              peers       127.0.0.1:7946 (not protected: this machine only)
+
+            Try it from another terminal:
+              publish     curl http://127.0.0.1:7070/publish -d '{"topic":"hello","message":"world"}'
+              follow      curl -N 'http://127.0.0.1:7070/topics/hello/stream?from=earliest'
+              look        curl http://127.0.0.1:7070/status"#]]
+        .assert_eq(&banner(NODE_NAME_DEFAULT, "127.0.0.1:7070").text());
+        let named = banner("north", "0.0.0.0:80").text();
+        let head: Vec<&str> = named.lines().take(2).collect();
+        assert_eq!(
+            head,
+            [
+                "Hark 1.2.3, node north",
+                "  listens on  every address, from here http://127.0.0.1:80"
+            ]
+        );
+    }
+}

@@ -1,0 +1,96 @@
+//! Formats the fields of an event. Any of them may come from a client, so secrets are masked and control characters are
+//! escaped.
+
+use std::fmt::{self, Debug};
+
+use redact::escape::escaped;
+use redact::redacted;
+use tracing::field::{Field, Visit};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::Writer;
+
+/// Writes `message name=value name=value`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, to: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut written = FieldWriter {
+            to,
+            has_fields: false,
+            result: Ok(()),
+        };
+        fields.record(&mut written);
+        written.result
+    }
+}
+
+struct FieldWriter<'writer> {
+    to: Writer<'writer>,
+    has_fields: bool,
+    result: fmt::Result,
+}
+
+impl Visit for FieldWriter<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        let name = match field.name() {
+            "message" => "",
+            // Skip the source location that is attached to records from the `log` crate.
+            name if name.starts_with("log.") => return,
+            name => name,
+        };
+        let space = if self.has_fields { " " } else { "" };
+        let equals = if name.is_empty() { "" } else { "=" };
+        let value = format!("{value:?}");
+        let written = write!(
+            self.to,
+            "{space}{name}{equals}{}",
+            escaped(&redacted(&value))
+        );
+        self.has_fields = true;
+        self.result = self.result.and(written);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::sync::{Arc, Mutex};
+
+    use tracing_subscriber::layer::SubscriberExt as _;
+
+    #[derive(Clone, Default)]
+    struct Lines(Arc<Mutex<Vec<u8>>>);
+
+    impl io::Write for Lines {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().unwrap().write(bytes)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn untrusted_text_is_escaped_onto_one_line() {
+        let lines = Lines::default();
+        let to = lines.clone();
+        let layer = crate::logging::layer(move || to.clone(), false);
+        let said = "no\n2026-01-01T00:00:00Z ERROR hark: forged\r\u{1b}[2J\u{9b}2J\u{202e}";
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
+            tracing::warn!(why = %said, quoted = said, node = 3, "it said {said}");
+        });
+        let written = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
+        let line = written.strip_suffix('\n').unwrap();
+        let is_harmless = |character: char| !character.is_control() && character != '\u{202e}';
+        assert!(line.chars().all(is_harmless), "{line:?}");
+        let shown = r"no\n2026-01-01T00:00:00Z ERROR hark: forged\r\x1b[2J\x9b2J\u{202e}";
+        assert!(
+            line.contains(&format!("it said {shown} why={shown} quoted=\"no")),
+            "{line}"
+        );
+        assert!(line.ends_with(" node=3"), "{line}");
+    }
+}

@@ -1,0 +1,101 @@
+//! `hark serve`: sets up the process, and runs a node until a signal stops it.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::time::Duration;
+
+use model::limits::DISK_READS_MAX;
+use node::{Event, Node, NodePlan};
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::output::{Format, note};
+use terminal::stop::StopSignal;
+
+use crate::banner::Banner;
+use crate::data_directory::create_directory;
+use crate::exit_code::with_export;
+use crate::plan::{KEY_VARIABLE, plan};
+use crate::{ServeOptions, logging};
+
+/// The log target of this file. `--log-level node=…` must select these lines too.
+const TARGET: &str = "node::serve";
+/// A node cannot finish starting with a lower limit on open files.
+const OPEN_FILES_MIN: u64 = 64;
+
+/// Size of the blocking pool. Slow disk reads may occupy `DISK_READS_MAX` threads; the rest serve the control database
+/// and the checks that publishing needs.
+const BLOCKING_THREADS_MAX: usize = DISK_READS_MAX + 16;
+const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
+
+/// Runs a node until a signal stops it. With `--check`, only validates the settings.
+pub fn serve(options: ServeOptions, format: Format) -> Outcome {
+    let level = options.log_level.as_deref().unwrap_or("info").to_owned();
+    let key_text = std::env::var(KEY_VARIABLE).ok();
+    let key_file = options.encryption_key_file.clone();
+    let check = options.check;
+    let plan = plan(options, key_text)?;
+    if let Some(running) = check {
+        logging::parse_level(&level)?;
+        return node_runtime()?.block_on(crate::check::check(plan, running, format));
+    }
+    create_directory(&plan.data)?;
+    raise_open_file_limit()?;
+    let _last_lines = logging::start(&plan.data, &plan.name, &level)?;
+    memory::watch(plan.broker.memory.limit);
+    if let Some(shortage) = plan.broker.memory.shortage() {
+        tracing::warn!(target: TARGET, "{shortage}");
+    }
+    let runtime = node_runtime()?;
+    let outcome = runtime.block_on(run_node(plan, key_file.as_deref(), format));
+    // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn run_node(mut plan: NodePlan, key_file: Option<&Path>, format: Format) -> Outcome {
+    // Listen for signals before starting, because recovery may take long.
+    let mut stop = StopSignal::new()?;
+    let started = tokio::select! {
+        started = Node::start(&mut plan, |what| note(&format!("waiting for {what}"))) => started,
+        signal = stop.next() => {
+            tracing::info!(target: TARGET, signal, "stopped before the start was done");
+            return Ok(());
+        }
+    };
+    let failure = |error| with_export(error, &plan.data, key_file);
+    let node = started.map_err(failure)?;
+    let (mut banner, mut printed) = (Banner::new(&plan, &node), Ok(()));
+    let mut print = |event: Event| {
+        printed = banner.report(event, format);
+        match printed {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    };
+    let stopped = node.run_until(Box::pin(stop.received()), &mut print).await;
+    tracing::info!(target: TARGET, "stopped");
+    stopped.map_err(failure).and(printed)
+}
+
+fn raise_open_file_limit() -> Outcome {
+    match system::raise_open_file_limit() {
+        OPEN_FILES_MIN.. => Ok(()),
+        limit => Err(Failure::config(format!(
+            "this process may open only {limit} files, and a node needs at least {OPEN_FILES_MIN}: raise the limit with \
+             'ulimit -n 1024'"
+        ))),
+    }
+}
+
+/// Builds a runtime with one worker per core and a small blocking pool, so that an idle node uses little memory.
+fn node_runtime() -> Outcome<tokio::runtime::Runtime> {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(cores)
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        // When a thread exits, memory that it allocated and other threads freed returns to the system.
+        .thread_keep_alive(BLOCKING_THREAD_KEEP_ALIVE)
+        .thread_name("hark")
+        .enable_all()
+        .build()
+        .while_doing("start the runtime")
+}

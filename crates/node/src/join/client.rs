@@ -1,0 +1,130 @@
+//! Probe and join requests to peers that are known only by address.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use catalog::Registration;
+use control::{Joined, NotJoined};
+use futures_util::future::BoxFuture;
+use peer::{CallError, Peers, Rejection, RejectionCode, Service, Target};
+use redact::escape::escaped;
+
+use super::messages::{MessageError, ProbeRequest, ProbeResponse, decode_joined, encode_join};
+use super::search::{JoinTransport, ProbeFailure};
+use crate::PeerAddress;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Long enough for the cluster to elect a controller.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The [`JoinTransport`] that uses real peer connections.
+#[derive(Debug)]
+pub(crate) struct JoinClient {
+    pub peers: Peers,
+    pub registration: Registration,
+}
+
+/// A probe that got no response.
+#[derive(Debug)]
+pub(crate) struct ProbeError {
+    /// The cause, without the peer's address: callers print that in front.
+    pub why: String,
+    /// Set if either side rejected the handshake.
+    pub rejection: Option<Rejection>,
+}
+
+impl From<MessageError> for ProbeError {
+    fn from(error: MessageError) -> Self {
+        Self {
+            why: error.to_string(),
+            rejection: None,
+        }
+    }
+}
+
+impl From<CallError> for ProbeError {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Refused(rejection) => {
+                let reason = escaped(&rejection.reason).into_owned();
+                let rejection = Rejection {
+                    reason,
+                    ..rejection
+                };
+                Self {
+                    why: rejection.to_string(),
+                    rejection: Some(rejection),
+                }
+            }
+            CallError::Unreachable { reason, .. } => Self {
+                why: reason,
+                rejection: None,
+            },
+            error => Self {
+                why: escaped(&error.to_string()).into_owned(),
+                rejection: None,
+            },
+        }
+    }
+}
+
+impl From<ProbeError> for ProbeFailure {
+    fn from(ProbeError { why, rejection }: ProbeError) -> Self {
+        match rejection.map(|rejection| rejection.code) {
+            // The peer is not a Hark node, or is shutting down.
+            None | Some(RejectionCode::Protocol | RejectionCode::Closing) => Self::Silence(why),
+            Some(_) => Self::Refusal(why),
+        }
+    }
+}
+
+/// Asks the node at an address for its identity and cluster.
+pub(crate) fn probe(
+    peers: &Peers,
+    peer: &PeerAddress,
+    request: &ProbeRequest,
+) -> BoxFuture<'static, Result<ProbeResponse, ProbeError>> {
+    let response = call(
+        peers,
+        peer,
+        Service::Discover,
+        request.encode(),
+        PROBE_TIMEOUT,
+    );
+    Box::pin(async move { Ok(ProbeResponse::decode(&response.await?)?) })
+}
+
+impl JoinTransport for JoinClient {
+    fn probe(
+        &self,
+        peer: PeerAddress,
+        request: ProbeRequest,
+    ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>> {
+        let response = probe(&self.peers, &peer, &request);
+        Box::pin(async move { response.await.map_err(ProbeFailure::from) })
+    }
+
+    fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Joined> {
+        let request = encode_join(self.registration.clone());
+        let response = call(&self.peers, &peer, Service::Join, request, JOIN_TIMEOUT);
+        Box::pin(async move {
+            let response = response.await.map_err(|no| NotJoined::NotNow(no.why))?;
+            let joined = decode_joined(&response);
+            joined.map_err(|error| NotJoined::NotNow(error.to_string()))?
+        })
+    }
+}
+
+fn call(
+    peers: &Peers,
+    peer: &PeerAddress,
+    service: Service,
+    body: Bytes,
+    timeout: Duration,
+) -> BoxFuture<'static, Result<Bytes, ProbeError>> {
+    let (peers, target) = (peers.clone(), Target::anybody(peer.to_string()));
+    Box::pin(async move {
+        let response = peers.call(&target, service, body, timeout).await;
+        response.map_err(ProbeError::from)
+    })
+}
