@@ -17,29 +17,23 @@ mod sender;
 use std::fs::File;
 use std::io::{IsTerminal as _, Read, stdin};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use hark_client::batcher::{Batcher, Unfit};
-use hark_client::producer::{Acks, Producer, Retry};
-use http_api::Receipt;
+use hark_client::{Acks, Client, Error, ProducerBuilder, Receipt};
 use model::limits::BATCH_BYTES_MAX;
-use model::{Header, PartitionIndex, Record, TopicName};
+use model::{Header, Record, TopicName};
 use terminal::advice;
 use terminal::context::{Context, block_on};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Table, note_producer};
 use terminal::prompt::{prompt, prompt_topic};
-use terminal::time::timestamp;
+
 use terminal::units::Span;
 use tokio::sync::mpsc::Receiver;
 
 use crate::sealing::Sealing;
-
-/// How long to try again, where nobody says.
-const RETRY_DEFAULT: Duration = Duration::from_secs(60);
 
 /// Options of `hark pub`.
 #[derive(Debug, Default, Args)]
@@ -95,10 +89,25 @@ pub struct PublishArgs {
 }
 
 impl PublishArgs {
-    fn retry(&self) -> Retry {
-        Retry {
-            time: self.retry_for.map_or(RETRY_DEFAULT, |span| span.0),
-            is_asked_for: self.retry_for.is_some(),
+    fn producer(
+        &self,
+        topic: &TopicName,
+        client: &Client,
+        sealing: Option<&Sealing>,
+    ) -> ProducerBuilder {
+        let mut producer = client.producer(topic.as_str()).on_notice(note_producer);
+        if let Some(acks) = &self.acks {
+            producer = producer.acks(acks.clone());
+        }
+        if let Some(partition) = self.partition {
+            producer = producer.partition(partition);
+        }
+        if let Some(Span(time)) = self.retry_for {
+            producer = producer.retry_for(time);
+        }
+        match sealing {
+            Some(sealing) => producer.seal_for(sealing.recipients()),
+            None => producer,
         }
     }
 }
@@ -182,31 +191,31 @@ async fn publish_one(
             "--key-separator is for lines of standard input; use --key",
         ));
     }
-    let producer = Producer::new(
-        &context.client,
-        topic,
-        args.acks.clone(),
-        args.retry(),
-        note_producer,
-    )
-    .await?;
-    let mut batcher = Batcher::new(producer.terms(), args.partition.map(PartitionIndex));
-    if let Some(sealing) = sealing {
-        batcher.seal_for(sealing.recipients());
-    }
+    let producer = args.producer(topic, &context.client, sealing.as_ref());
+    let producer = producer.connect().await.map_err(|it| failure(topic, it))?;
     let record = Record {
         key: args.key.clone().map(Bytes::from),
         value: Some(message),
         headers: headers(args),
-        timestamp: timestamp(),
+        timestamp: None,
     };
-    let refused = |unfit: Unfit| Failure::new(Exit::Refused, advice::unfit(topic.as_str(), &unfit));
-    batcher.push(1, &record).map_err(refused)?;
-    let nothing = || Failure::failed("there is nothing to publish");
-    let load = batcher.next(true).ok_or_else(nothing)?;
-    let receipt = producer.deliver(&load).await?.receipt;
+    let receipt = producer
+        .send(record)
+        .await
+        .map_err(|it| failure(topic, it))?;
     context.out.show(&receipt, || receipt_line(&receipt))?;
     context.out.flush()
+}
+
+fn failure(topic: &TopicName, error: Error) -> Failure {
+    match error {
+        Error::Call(error) => error.into(),
+        Error::Undelivered(error) => error.into(),
+        Error::InvalidMessage(error) => {
+            Failure::new(Exit::Refused, advice::unfit(topic.as_str(), &error))
+        }
+        other => Failure::failed(other.to_string()),
+    }
 }
 
 fn receipt_line(receipt: &Receipt) -> Table {

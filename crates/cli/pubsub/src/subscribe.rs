@@ -16,16 +16,13 @@ mod heartbeat;
 mod idle;
 mod leave;
 mod member;
-mod membership;
 mod missing_topic;
 mod outlet;
 mod pattern;
 mod pipe_reader;
-mod progress;
 mod quota;
 mod reading;
 mod retry;
-mod revocations;
 mod several;
 mod show;
 
@@ -35,6 +32,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::consumer::Membership;
 use hark_client::{Backoff, Client};
 use model::{Timestamp, TopicName};
 use terminal::context::{Context, block_on};
@@ -56,7 +54,7 @@ pub use self::idle::Crowd;
 use self::missing_topic::MissingTopic;
 use self::outlet::Outlet;
 use self::pattern::Selector;
-use self::reading::{Origin, Reading, Servers};
+use self::reading::{Origin, Reading};
 use self::retry::{Retry, first_patience};
 pub(crate) use self::show::{Output, Printer, Style};
 use crate::sealing::Opening;
@@ -79,7 +77,6 @@ struct Following {
     program: String,
     output: Rc<Output>,
     outlet: Outlet,
-    servers: Rc<Servers>,
     troubled: Rc<Cell<usize>>,
     backlogs: Arc<Semaphore>,
     turns: Arc<Turns>,
@@ -109,11 +106,10 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         args.topics.push(Selector::Name(ask_topic(&context).await?));
     }
     args.check()?;
-    args.consumer.get_or_insert_with(membership::made_up_name);
+    args.consumer.get_or_insert_with(Membership::unique_name);
     let following = Following {
         output: Rc::new(Output::new(args.style(&context.out), opening, args.count)),
         outlet: Outlet::new()?,
-        servers: Rc::default(),
         troubled: Rc::default(),
         backlogs: Arc::new(Semaphore::new(BACKLOGS_MAX)),
         turns: Arc::new(Turns::new(&args)),
@@ -148,10 +144,6 @@ impl Following {
             },
         )?;
         Ending::new(self.args.timeout)
-    }
-
-    async fn learn_servers(&self) {
-        self.servers.learn(&self.client).await;
     }
 
     fn reading(&self, topic: &TopicName, origin: Origin, until: Option<Ends>) -> Outcome<Reading> {
@@ -189,7 +181,6 @@ impl Following {
                 _ => Unavailable::of(topic),
             },
             missing_topic: MissingTopic::default(),
-            servers: Rc::clone(&self.servers),
             backlogs: Arc::clone(&self.backlogs),
         })
     }

@@ -18,6 +18,8 @@ pub struct Backoff {
     busy: Duration,
     since: Option<Instant>,
     pause: Duration,
+    pause_first: Duration,
+    pause_max: Duration,
 }
 
 impl Backoff {
@@ -37,7 +39,25 @@ impl Backoff {
             busy,
             since: None,
             pause: PAUSE_FIRST,
+            pause_first: PAUSE_FIRST,
+            pause_max: PAUSE_MAX,
         }
+    }
+
+    /// Creates a backoff without a time limit whose delay doubles from `first` to `max`.
+    pub const fn exponential(first: Duration, max: Duration) -> Self {
+        Self {
+            pause: first,
+            pause_first: first,
+            pause_max: max,
+            ..Self::lasting(Duration::MAX)
+        }
+    }
+
+    /// Returns the current delay and doubles the next one.
+    pub fn next_delay(&mut self) -> Duration {
+        let next = self.pause.saturating_mul(2).min(self.pause_max);
+        std::mem::replace(&mut self.pause, next)
     }
 
     /// The same, with the time counted from this moment on.
@@ -51,7 +71,7 @@ impl Backoff {
     /// All is well again: the next trouble gets the whole time.
     pub fn renew(&mut self) {
         self.since = None;
-        self.pause = PAUSE_FIRST;
+        self.pause = self.pause_first;
     }
 
     /// Pauses before the next attempt. Returns `false` at once if there is no time for one.
@@ -60,7 +80,7 @@ impl Backoff {
             return false;
         };
         tokio::time::sleep(pause).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.next_delay();
         true
     }
 

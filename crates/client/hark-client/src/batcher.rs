@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use envelope::{BatchKey, Recipients, RecipientsError};
 use model::limits::PRODUCER_BATCHES_REMEMBERED;
-use model::{PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence};
+use model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence};
 use thiserror::Error;
 use wire::batch::Producer;
 use wire::{BatchBuilder, BatchError, Spread};
@@ -41,10 +41,10 @@ pub struct BatchSettings {
 }
 
 /// Why a line cannot be published.
-#[derive(Debug, PartialEq, Eq, Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Unfit {
     /// It exceeds the limit of the topic.
-    #[error("{bytes} bytes are too many: the topic accepts at most {max}; its max_message_bytes (--max-message-bytes) can be raised up to {most} [message_too_large]", most = model::limits::BATCH_BYTES_MAX)]
+    #[error("{bytes} bytes are too many: the topic accepts at most {max}; its max_message_bytes (--max-message-bytes) can be raised up to {most} [{code}]", code = ErrorCode::MessageTooLarge, most = model::limits::BATCH_BYTES_MAX)]
     TooLarge {
         /// Its size.
         bytes: usize,
@@ -52,7 +52,7 @@ pub enum Unfit {
         max: usize,
     },
     /// A batch cannot hold it.
-    #[error("{0} [invalid_batch]")]
+    #[error("{0} [{code}]", code = ErrorCode::InvalidBatch)]
     Invalid(#[from] BatchError),
     /// Its batch got no key.
     #[error("cannot seal it: {0}")]

@@ -4,10 +4,11 @@
 
 use parking_lot::Mutex;
 use reqwest::Response;
-use tls::{CLIENT_CERTIFICATE_REFUSED, Fingerprint};
+use tls::Fingerprint;
 
+use crate::client::CONNECT_TIMEOUT;
 use crate::url::ServerUrl;
-use crate::{Access, CONNECT_TIMEOUT, CallError, Client, InvalidServer, Login, Request};
+use crate::{Access, CallError, Client, ErrorCode, InvalidServer, Login, Request};
 
 /// The credentials that all clones of a client share.
 #[derive(Debug)]
@@ -82,9 +83,9 @@ impl Credentials {
     /// Adds the likely cause to a refusal, where only the client can know it.
     fn explain(&self, mut error: CallError) -> CallError {
         match (&mut error, &self.access.identity) {
-            (CallError::Insecure(why), Some(own)) if why.contains(CLIENT_CERTIFICATE_REFUSED) => {
+            (CallError::Insecure(why), Some(own)) if why.is_client_certificate_rejected => {
                 for problem in own.problems_as_client() {
-                    *why += &format!("\nNote: {problem}");
+                    why.message += &format!("\nNote: {problem}");
                 }
             }
             (CallError::Refused { message, .. }, _) => {
@@ -130,7 +131,7 @@ impl Client {
 }
 
 fn is_about_credentials(error: &CallError) -> bool {
-    matches!(error, CallError::Insecure(_)) || error.code() == Some("not_authenticated")
+    matches!(error, CallError::Insecure(_)) || error.code() == Some(ErrorCode::NotAuthenticated)
 }
 
 fn http(access: &Access, uses_tls: bool) -> Result<reqwest::Client, InvalidServer> {

@@ -1,238 +1,88 @@
-//! What can go wrong between a command and a node.
+//! The error type of the producer, the consumers and topic administration.
 
-use http_api::{ErrorAnswer, ErrorBody};
-use reqwest::StatusCode;
-use reqwest::header::HeaderMap;
-use thiserror::Error;
+use model::{ErrorCode, TopicName};
 
-use super::Request;
-use crate::escape::escaped;
-use crate::proxy::{ProxyError, is_gateway_status};
-use crate::url::ServerUrl;
+use crate::batcher::Unfit;
+use crate::producer::Undelivered;
+use crate::{CallError, InvalidServer};
 
-/// Why there is no answer to work with.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum CallError {
-    /// No server took the connection: nothing was sent.
+/// The failure of a client operation. Match on [`Error::code`], not on the text.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A server address or a certificate file is invalid.
+    #[error(transparent)]
+    Config(#[from] InvalidServer),
+    /// A topic name is invalid.
+    #[error("{0} [{code}]", code = ErrorCode::InvalidTopicName)]
+    InvalidTopicName(String),
+    /// A request failed, after any retries.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The producer rejected a message without sending it.
+    #[error(transparent)]
+    InvalidMessage(#[from] Unfit),
+    /// A message was not acknowledged.
+    #[error(transparent)]
+    Undelivered(#[from] Undelivered),
+    /// A publisher wrote a batch that cannot be decoded. The consumer continues after it.
     #[error(
-        "no server answers: {0}\nStart one with `hark serve`, or name yours with --server URL."
+        "partition {partition}: records up to offset {last_offset} cannot be decoded: {reason}"
     )]
-    Unreachable(String),
-    /// The connection broke, or the answer did not come in time: it may have been done.
-    #[error("the connection was lost before the answer: {0}")]
-    Lost(String),
-    /// The server said no.
-    #[error("{message} [{code}]")]
-    Refused {
-        /// HTTP status.
-        status: StatusCode,
-        /// The stable code.
-        code: String,
-        /// The server's words.
-        message: String,
+    Undecodable {
+        /// The partition of the batch.
+        partition: u32,
+        /// The offset of the batch's last record.
+        last_offset: u64,
+        /// The decoder's error message.
+        reason: String,
     },
-    /// TLS has refused a certificate, or a secret would travel in clear. Nothing was done.
-    #[error("{0}")]
-    Insecure(String),
-    /// A reverse proxy, or another server that is no node, has answered.
-    #[error("{0}")]
-    Proxy(Box<ProxyError>),
-    /// An answer that no Hark node gives.
-    #[error("the server's answer is invalid: {0}\nIs it a Hark node of the same version?")]
-    Strange(String),
+    /// The background task has stopped because its runtime shut down.
+    #[error("the client's background task has stopped")]
+    Stopped,
 }
 
-/// The list of servers cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub struct InvalidServer(pub String);
-
-/// Codes of a node that cannot say whether it was done.
-const UNCERTAIN: [&str; 3] = ["cluster_unavailable", "outcome_unknown", "partly_published"];
-/// Codes with which a stream ends that another node, or the same one later, takes up again.
-const PASSING: [&str; 5] = [
-    "cluster_unavailable",
-    "coordinator_unavailable",
-    "leader_unavailable",
-    "not_registered",
-    "shutting_down",
-];
-
-impl CallError {
-    /// Whether the same request may be sent again.
-    pub fn may_repeat(&self, request: &Request) -> bool {
+impl Error {
+    /// Returns the error code. Connection failures have none, and neither have codes that this release does not know.
+    pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Unreachable(_) => true,
-            Self::Lost(_) => request.repeatable,
-            Self::Refused { .. } | Self::Proxy(_) => {
-                self.is_passing() && (request.repeatable || !self.may_be_done())
-            }
-            Self::Strange(_) | Self::Insecure(_) => false,
+            Self::InvalidTopicName(_) => Some(ErrorCode::InvalidTopicName),
+            Self::InvalidMessage(Unfit::TooLarge { .. }) => Some(ErrorCode::MessageTooLarge),
+            Self::InvalidMessage(Unfit::Invalid(_)) => Some(ErrorCode::InvalidBatch),
+            Self::Undecodable { .. } => Some(ErrorCode::Undecodable),
+            _ => self.call_error()?.code(),
         }
     }
 
-    /// Returns whether some servers are unreachable and TLS has refused a certificate at others. A caller that retries
-    /// should report this, because waiting will not help with the latter.
-    pub fn has_refused_certificate(&self) -> bool {
-        matches!(self, Self::Unreachable(why) if why.contains(" certificate"))
+    /// Returns the error code as text, which also covers the codes of newer servers.
+    pub fn raw_code(&self) -> Option<&str> {
+        let sent = self.call_error().and_then(CallError::raw_code);
+        sent.or_else(|| self.code().map(ErrorCode::as_str))
     }
 
-    /// Whether the client has to log in, or lacks a right.
-    pub fn is_about_login(&self) -> bool {
-        matches!(self.code(), Some("not_authenticated" | "not_authorized"))
+    /// Returns whether the operation may succeed if it is tried again later.
+    pub fn is_transient(&self) -> bool {
+        self.call_error().is_some_and(CallError::is_passing)
     }
 
-    /// Whether the trouble may be over soon.
-    pub fn is_passing(&self) -> bool {
+    /// Returns whether the operation may have taken effect in spite of this error.
+    pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Self::Unreachable(_) | Self::Lost(_) => true,
-            Self::Refused { status, .. } => is_busy(*status),
-            Self::Proxy(error) => error.is_transient(),
-            Self::Strange(_) | Self::Insecure(_) => false,
+            Self::Call(error) => error.may_be_done(),
+            Self::Undelivered(undelivered) => undelivered.perhaps_there,
+            other => matches!(other, Self::Stopped),
         }
     }
 
-    /// Whether to send again what does no harm when it is done twice: after everything but a plain
-    /// no. A node that failed may be started again.
-    pub fn may_pass(&self) -> bool {
+    const fn call_error(&self) -> Option<&CallError> {
         match self {
-            Self::Refused { status, .. } => {
-                status.is_server_error()
-                    || is_busy(*status)
-                    || *status == StatusCode::REQUEST_TIMEOUT
-            }
-            other => other.is_passing(),
-        }
-    }
-
-    /// Whether the server may have done what it was asked.
-    pub fn may_be_done(&self) -> bool {
-        match self {
-            Self::Unreachable(_) | Self::Insecure(_) => false,
-            Self::Lost(_) | Self::Strange(_) => true,
-            Self::Proxy(error) => error.may_be_forwarded(),
-            Self::Refused { status, code, .. } => {
-                let is_uncertain = UNCERTAIN.contains(&code.as_str());
-                status.is_server_error() && (is_uncertain || !is_busy(*status))
-            }
-        }
-    }
-
-    /// The server's stable code, if it gave one.
-    pub fn code(&self) -> Option<&str> {
-        match self {
-            Self::Refused { code, .. } => Some(code),
+            Self::Call(error) | Self::Undelivered(Undelivered { error, .. }) => Some(error),
             _ => None,
         }
     }
-
-    /// A broken or silent connection in the middle of an answer.
-    pub fn lost(error: &reqwest::Error) -> Self {
-        Self::Lost(innermost(error))
-    }
-
-    /// What ended a stream that had begun well: there is a code, and no status.
-    pub fn ended(error: ErrorBody) -> Self {
-        let status = match &*error.code {
-            code if PASSING.contains(&code) => StatusCode::SERVICE_UNAVAILABLE,
-            "not_authenticated" => StatusCode::UNAUTHORIZED,
-            "not_authorized" => StatusCode::FORBIDDEN,
-            code if code.starts_with("unknown_") => StatusCode::NOT_FOUND,
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        Self::from_answer(status, error)
-    }
-
-    pub(super) fn from_transport(server: &ServerUrl, error: &reqwest::Error) -> Self {
-        if let Some(why) = tls::explain(error) {
-            return Self::Insecure(format!("{server}: {why}"));
-        }
-        if error.is_connect() {
-            return Self::Unreachable(format!("{server}: {}", innermost(error)));
-        }
-        if error.is_builder() || error.is_request() && error.is_redirect() {
-            return Self::Strange(innermost(error));
-        }
-        Self::lost(error)
-    }
-
-    /// Classifies a response that is not the requested answer.
-    pub(super) fn from_response(
-        server: &ServerUrl,
-        status: StatusCode,
-        headers: &HeaderMap,
-        body: &[u8],
-    ) -> Self {
-        match serde_json::from_slice::<ErrorAnswer>(body) {
-            Ok(answer) if !is_gateway_status(status) => Self::from_answer(status, answer.error),
-            _ => Self::Proxy(Box::new(ProxyError::new(server, status, headers, body))),
-        }
-    }
-
-    fn from_answer(status: StatusCode, error: ErrorBody) -> Self {
-        Self::Refused {
-            status,
-            code: error.code.into_owned(),
-            message: escaped(&error.message).into_owned(),
-        }
-    }
 }
 
-fn is_busy(status: StatusCode) -> bool {
-    [
-        StatusCode::SERVICE_UNAVAILABLE,
-        StatusCode::TOO_MANY_REQUESTS,
-        StatusCode::INSUFFICIENT_STORAGE,
-    ]
-    .contains(&status)
-}
-
-/// The cause at the bottom says most: `Connection refused`.
-fn innermost(error: &reqwest::Error) -> String {
-    let mut deepest: &dyn std::error::Error = error;
-    while let Some(cause) = deepest.source() {
-        deepest = cause;
-    }
-    if error.is_timeout() {
-        "no answer in time".to_owned()
-    } else {
-        deepest.to_string()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn refused(status: u16, code: &str) -> CallError {
-        CallError::Refused {
-            status: StatusCode::from_u16(status).unwrap(),
-            code: code.to_owned(),
-            message: String::new(),
-        }
-    }
-
-    #[test]
-    fn what_may_have_been_done_is_not_done_again() {
-        let (read, change) = (Request::get(&["a"]), Request::post(&["a"]));
-        let lost = || CallError::Lost(String::new());
-        // The error; whether it may be done; whether a read, and a change, is sent again.
-        let cases = [
-            (CallError::Unreachable(String::new()), false, true, true),
-            (lost(), true, true, false),
-            (CallError::Strange(String::new()), true, false, false),
-            (refused(503, "shutting_down"), false, true, true),
-            (refused(503, "leader_unavailable"), false, true, true),
-            (refused(503, "not_registered"), false, true, true),
-            (refused(503, "cluster_unavailable"), true, true, false),
-            (refused(503, "outcome_unknown"), true, true, false),
-            (refused(500, "store_stopped"), true, false, false),
-            (refused(409, "topic_exists"), false, false, false),
-        ];
-        for (error, may_be_done, read_again, change_again) in cases {
-            assert_eq!(error.may_be_done(), may_be_done, "{error:?}");
-            assert_eq!(error.may_repeat(&read), read_again, "{error:?}");
-            assert_eq!(error.may_repeat(&change), change_again, "{error:?}");
-        }
-    }
+pub(crate) fn topic_name(name: &str) -> Result<TopicName, Error> {
+    name.parse::<TopicName>()
+        .map_err(|error| Error::InvalidTopicName(error.to_string()))
 }

@@ -11,7 +11,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde::de::DeserializeOwned;
 
 use super::servers::Server;
-use super::{CallError, Client, Request, decode};
+use super::{CallError, Client, Request};
+use crate::client::decode;
 use crate::url::ServerUrl;
 
 /// A server that takes longer is not waited for alone.

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use super::{CallError, Client};
+use super::{Backoff, CallError, Client};
 use crate::request::url_of;
 use crate::url::ServerUrl;
 
@@ -33,10 +33,9 @@ impl Client {
 
     /// Returns when the server stands still.
     async fn silence(&self, server: &ServerUrl) {
-        let mut pause = LOOK_AFTER;
+        let mut backoff = Backoff::exponential(LOOK_AFTER, LOOK_EVERY_MAX);
         loop {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LOOK_EVERY_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
             if self.servers.lock().has_others() && !self.is_alive(server).await {
                 return;
             }

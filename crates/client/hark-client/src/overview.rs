@@ -2,8 +2,9 @@
 
 use http_api::{StatusAnswer, WhoamiAnswer};
 
+use crate::client::{LEARN_TIMEOUT, decode, read_body};
 use crate::url::ServerUrl;
-use crate::{CallError, Client, LEARN_TIMEOUT, Request, decode, read_body};
+use crate::{CallError, Client, Request};
 
 /// What every client may know of a cluster.
 #[derive(Debug, Clone)]
@@ -20,7 +21,7 @@ impl Client {
     /// What every client may know of the cluster, from the server whose turn it is.
     pub async fn overview(&self) -> Result<Overview, CallError> {
         let first = self.servers.lock().in_turn().into_iter().next();
-        let none = || CallError::Unreachable("no server is named".to_owned());
+        let none = || CallError::Unreachable("no server is named".to_owned().into());
         self.overview_at(&first.ok_or_else(none)?.url).await
     }
 
@@ -56,7 +57,7 @@ impl Client {
         };
         overview.map_err(|error| match error {
             error @ (CallError::Unreachable(_) | CallError::Insecure(_)) => error,
-            error => CallError::Unreachable(format!("{server}: {error}")),
+            error => CallError::Unreachable(format!("{server}: {error}").into()),
         })
     }
 }

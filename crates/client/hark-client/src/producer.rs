@@ -1,271 +1,185 @@
-//! Takes batches to the topic: each as often as it must be, so that it is there once.
+//! Idempotent publishing.
+//!
+//! Applications use [`Producer`]. It runs a [`Batcher`] and a [`BatchSender`] in a background task. Programs that track
+//! whole batches, such as `hark pub`, drive those two themselves.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
-use std::str::FromStr;
-use std::time::Duration;
+mod sender;
+mod task;
 
-use bytes::Bytes;
-use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
-use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
-use tokio::time::Instant;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, SystemTime};
 
-use super::batcher::{BatchSettings, ClosedBatch};
-use super::{Backoff, CallError, Client, Request};
+use envelope::Recipients;
+use model::{PartitionIndex, Timestamp};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
-/// Time that a server has to acknowledge a batch, before the same is sent to another.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time that a server has at least to give an identity, and to make the topic: with less, one that is busy
-/// would never be heard.
-const INTRODUCTION_MIN: Duration = Duration::from_secs(5);
+pub use self::sender::{Acks, BatchSender, Notice, Retry, Undelivered};
+use self::task::{Queued, Reply};
+use crate::batcher::Batcher;
+use crate::error::topic_name;
+use crate::{Client, Error, Message, Receipt};
 
-/// A batch that came before its turn is sent again after this time.
-const EARLY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DEFAULT: Duration = Duration::from_secs(60);
+/// The maximum size of all unacknowledged messages.
+const BUFFER_BYTES: u32 = 32 << 20;
+/// The memory charged for each message in addition to its size.
+const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
-/// How long to try again.
-#[derive(Debug, Clone, Copy)]
-pub struct Retry {
-    /// Counted from the first failed attempt.
-    pub time: Duration,
-    /// Whether a server that was never there is waited for as long, too.
-    pub is_asked_for: bool,
-}
-
-/// What a message waits for, as servers read it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Acks(pub String);
-
-impl FromStr for Acks {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let count = text.strip_prefix("copies=");
-        let is_count = count.is_some_and(|count| count.parse::<u16>().is_ok_and(|it| it > 0));
-        let is_known = is_count || ["all", "1", "local"].contains(&text);
-        is_known
-            .then(|| Self(text.to_owned()))
-            .ok_or("write all, 1, local or copies=N")
-    }
-}
-
-/// What a producer's user may want to show.
-#[derive(Debug)]
-pub enum Notice<'a> {
-    /// The topic did not exist. Its name may have been mistyped.
-    Created(&'a ProducerTopic),
-    /// A request failed and is retried. Given once until one succeeds.
-    Retrying(&'a CallError),
-}
-
-/// A publisher with an identity. The cluster that gave it recognises batches that it took before.
-#[derive(Debug)]
-pub struct Producer<'a> {
-    client: &'a Client,
-    topic: ProducerTopic,
-    terms: BatchSettings,
+/// The options of a [`Producer`]. Created by [`Client::producer`].
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct ProducerBuilder {
+    client: Client,
+    topic: String,
     acks: Option<Acks>,
+    partition: Option<PartitionIndex>,
+    recipients: Option<Recipients>,
     retry: Retry,
-    /// Whether the person knows that something is being tried again.
-    warned: Cell<bool>,
-    warned_of_certificate: Cell<bool>,
     notify: fn(Notice<'_>),
-    /// Nothing is tried again any more.
-    stopped: Cell<bool>,
-    /// Batches without an answer, by partition and first line.
-    under_way: RefCell<BTreeSet<(PartitionIndex, u64)>>,
 }
 
-/// A batch is under way for as long as this lives.
-struct UnderWay<'a> {
-    producer: &'a Producer<'a>,
-    batch: (PartitionIndex, u64),
+/// An idempotent producer for one topic. Clones share one queue.
+///
+/// Messages are batched and retried in the background. A retry never duplicates or reorders messages. If a batch fails
+/// for good, all messages queued at that time fail too, so that none of them overtakes it. The producer remains usable.
+///
+/// Queued messages are still sent after the producer is dropped, but only while the runtime runs: call
+/// [`flush`](Self::flush) before the program exits.
+#[derive(Debug, Clone)]
+pub struct Producer {
+    queue: mpsc::UnboundedSender<Queued>,
+    /// One permit for each free byte of the buffer.
+    buffer: Arc<Semaphore>,
+    first_error: Arc<Mutex<Option<Error>>>,
 }
 
-/// A batch without an acknowledgement.
+/// The future receipt of a queued message. Dropping it does not cancel the message.
 #[derive(Debug)]
-pub struct Undelivered {
-    /// The last error.
-    pub error: CallError,
-    /// Whether it may be in the topic all the same.
-    pub perhaps_there: bool,
+pub struct PendingReceipt(oneshot::Receiver<Result<Receipt, Error>>);
+
+impl Client {
+    /// Starts to configure a producer for this topic.
+    pub fn producer(&self, topic: &str) -> ProducerBuilder {
+        ProducerBuilder {
+            client: self.clone(),
+            topic: topic.to_owned(),
+            acks: None,
+            partition: None,
+            recipients: None,
+            retry: Retry {
+                time: RETRY_DEFAULT,
+                is_asked_for: false,
+            },
+            notify: |_| {},
+        }
+    }
 }
 
-impl<'a> Producer<'a> {
-    /// Asks for an identity, and for what there is to know of the topic, which is made if need be.
-    pub async fn new(
-        client: &'a Client,
-        topic: &TopicName,
-        acks: Option<Acks>,
-        retry: Retry,
-        notify: fn(Notice<'_>),
-    ) -> Result<Self, CallError> {
-        let request = Request::post(&["producers"])
-            .query("topic", topic)
-            .answers_within(retry.time.clamp(INTRODUCTION_MIN, ANSWER_TIMEOUT));
-        let answer = introduce(client, &request, retry, notify).await?;
-        client.learn().await;
-        client.keep_learning();
-        let strange = || CallError::Strange("it says nothing of the topic".to_owned());
-        let topic = answer.topic.ok_or_else(strange)?;
-        if topic.is_new {
-            notify(Notice::Created(&topic));
-        }
-        let terms = BatchSettings {
-            producer: ProducerId(answer.producer_id),
-            epoch: ProducerEpoch(answer.epoch),
-            partitions: topic.partitions,
-            max_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX),
-        };
-        Ok(Self {
-            client,
-            topic,
-            terms,
-            acks,
-            retry,
-            warned: Cell::new(false),
-            warned_of_certificate: Cell::new(false),
-            notify,
-            stopped: Cell::new(false),
-            under_way: RefCell::default(),
-        })
-    }
-
-    /// Tries again without telling.
-    pub const fn quietly(mut self) -> Self {
-        self.notify = |_| {};
+impl ProducerBuilder {
+    /// Sets how many replicas must store a message before it is acknowledged.
+    pub fn acks(mut self, acks: Acks) -> Self {
+        self.acks = Some(acks);
         self
     }
 
-    /// What its batches must be built with.
-    pub const fn terms(&self) -> BatchSettings {
-        self.terms
+    /// Sends all messages to this partition. By default the key selects it, and messages without a key are spread.
+    pub const fn partition(mut self, partition: u32) -> Self {
+        self.partition = Some(PartitionIndex(partition));
+        self
     }
 
-    /// Sends a batch until it is acknowledged or refused, or the time for trying again is over.
-    pub async fn deliver(&self, load: &ClosedBatch) -> Result<BatchReceipt, Undelivered> {
-        let request = self.request(load);
-        let mut backoff = None;
-        let mut perhaps_there = false;
-        let under_way = UnderWay::new(self, load);
-        loop {
-            let tried = Instant::now();
-            let answer: Result<BatchReceipt, CallError> = match self.topic.mode {
-                // Sent again, it is recognised by the leader.
-                Some(ModeName::Leader) => self.client.ask_anyone(&request).await,
-                // Two nodes would both keep it.
-                _ => self.client.ask(&request).await,
-            };
-            let error = match answer {
-                Ok(receipt) => {
-                    self.warned.set(false);
-                    self.warned_of_certificate.set(false);
-                    return Ok(receipt);
-                }
-                Err(error) => error,
-            };
-            if under_way.is_early(&error) && !self.stopped.get() {
-                tokio::time::sleep(EARLY_PAUSE).await;
-                continue;
-            }
-            perhaps_there |= error.may_be_done();
-            // Waiting for the first failure counts as time for trying.
-            let backoff =
-                backoff.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
-            if !self.try_again(&error, backoff).await {
-                return Err(Undelivered {
-                    error,
-                    perhaps_there,
-                });
-            }
-        }
+    /// Seals (encrypts) all payloads for these recipients.
+    pub fn seal_for(mut self, recipients: Recipients) -> Self {
+        self.recipients = Some(recipients);
+        self
     }
 
-    /// Lets every delivery end with the answer it waits for.
-    pub fn stop(&self) {
-        self.stopped.set(true);
-    }
-
-    fn request(&self, load: &ClosedBatch) -> Request {
-        let body: Bytes = load.bytes.clone();
-        let request = Request::post(&["topics", &self.topic.name, "batches"]);
-        let request = match &self.acks {
-            Some(Acks(acks)) => request.query("acks", acks),
-            None => request,
+    /// Sets how long a batch is retried. The default is one minute.
+    pub const fn retry_for(mut self, time: Duration) -> Self {
+        self.retry = Retry {
+            time,
+            is_asked_for: true,
         };
-        request
-            .query("partition", load.partition)
-            .query("topic_id", &self.topic.id)
-            .body("application/octet-stream", body)
-            .answers_within(ANSWER_TIMEOUT)
+        self
     }
 
-    async fn try_again(&self, error: &CallError, backoff: &mut Backoff) -> bool {
-        if self.stopped.get() || !error.may_pass() || !backoff.has_time_after(error) {
-            return false;
+    /// Sets a callback for events worth logging, such as the start of retries.
+    pub const fn on_notice(mut self, notify: fn(Notice<'_>)) -> Self {
+        self.notify = notify;
+        self
+    }
+
+    /// Obtains a producer id and starts the producer. A missing topic is created, if the cluster allows that.
+    pub async fn connect(self) -> Result<Producer, Error> {
+        let parts = self.connect_parts().await?;
+        let (queue, queued) = mpsc::unbounded_channel();
+        tokio::spawn(task::run(self, parts, queued));
+        Ok(Producer {
+            queue,
+            buffer: Arc::new(Semaphore::new(BUFFER_BYTES as usize)),
+            first_error: Arc::default(),
+        })
+    }
+
+    /// Obtains a producer id like [`connect`](Self::connect), but leaves batching and sending to the caller.
+    pub async fn connect_parts(&self) -> Result<(Batcher, BatchSender), Error> {
+        let (topic, acks) = (topic_name(&self.topic)?, self.acks.clone());
+        let sender = BatchSender::new(&self.client, &topic, acks, self.retry, self.notify).await?;
+        let mut batcher = Batcher::new(sender.terms(), self.partition);
+        if let Some(recipients) = &self.recipients {
+            batcher.seal_for(recipients.clone());
         }
-        let is_new_cause =
-            error.has_refused_certificate() && !self.warned_of_certificate.replace(true);
-        if !self.warned.replace(true) || is_new_cause {
-            (self.notify)(Notice::Retrying(error));
-        }
-        backoff.pause(error).await && !self.stopped.get()
+        Ok((batcher, sender))
     }
 }
 
-impl<'a> UnderWay<'a> {
-    fn new(producer: &'a Producer<'a>, load: &ClosedBatch) -> Self {
-        let batch = (load.partition, load.lines.first());
-        producer.under_way.borrow_mut().insert(batch);
-        Self { producer, batch }
+impl Producer {
+    /// Publishes a message and waits for its receipt. If the future is dropped, the message may still be published.
+    pub async fn send(&self, message: impl Into<Message>) -> Result<Receipt, Error> {
+        self.enqueue(message).await.await
     }
 
-    /// Whether the batch was refused only because the one before it is still under way.
-    fn is_early(&self, error: &CallError) -> bool {
-        let (partition, _) = self.batch;
-        let under_way = self.producer.under_way.borrow();
-        let before = under_way.range((partition, 0)..self.batch).next();
-        error.code() == Some("out_of_order_sequence") && before.is_some()
-    }
-}
-
-impl Drop for UnderWay<'_> {
-    fn drop(&mut self) {
-        self.producer.under_way.borrow_mut().remove(&self.batch);
-    }
-}
-
-/// A node that is not there now may be starting; but a person who never had one is told soon, unless a time was asked
-/// for. What a node takes to say that it cannot counts as time for trying.
-async fn introduce(
-    client: &Client,
-    request: &Request,
-    retry: Retry,
-    notify: fn(Notice<'_>),
-) -> Result<ProducerAnswer, CallError> {
-    let begun = Instant::now();
-    let lasting = || Backoff::lasting(retry.time).since(begun);
-    let mut was_there = retry.is_asked_for;
-    let mut backoff = if was_there {
-        lasting()
-    } else {
-        Backoff::brief()
-    };
-    let mut is_told = false;
-    loop {
-        let error = match client.ask_anyone(request).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
+    /// Queues a message without waiting for its receipt, which lets one task fill large batches. Waits only while the
+    /// buffer of 32 MiB is full. If the future is dropped before it completes, the message is not queued.
+    pub async fn enqueue(&self, message: impl Into<Message>) -> PendingReceipt {
+        let Message(mut record) = message.into();
+        record.timestamp = record.timestamp.or_else(now);
+        let bytes = (record.size() + MESSAGE_OVERHEAD_BYTES).min(BUFFER_BYTES as usize) as u32;
+        let permit = Arc::clone(&self.buffer).acquire_many_owned(bytes).await;
+        let (receipt, pending) = oneshot::channel();
+        let reply = Reply {
+            receipt,
+            timestamp: record.timestamp,
+            first_error: Arc::clone(&self.first_error),
+            _permit: permit.ok(),
         };
-        if !was_there && !matches!(error, CallError::Unreachable(_)) {
-            was_there = true;
-            backoff = lasting();
+        if let Err(unsent) = self.queue.send(Queued { record, reply }) {
+            unsent.0.reply.send(Err(Error::Stopped));
         }
-        let is_worth_a_notice = retry.is_asked_for || matches!(error, CallError::Proxy(_));
-        if is_worth_a_notice && error.may_pass() && !std::mem::replace(&mut is_told, true) {
-            notify(Notice::Retrying(&error));
-        }
-        if !(error.may_pass() && backoff.pause(&error).await) {
-            return Err(error);
-        }
+        PendingReceipt(pending)
     }
+
+    /// Waits until every queued message is acknowledged or has failed. Returns the first failure since the last flush.
+    pub async fn flush(&self) -> Result<(), Error> {
+        let _whole_buffer = self.buffer.acquire_many(BUFFER_BYTES).await;
+        self.first_error.lock().take().map_or(Ok(()), Err)
+    }
+}
+
+impl Future for PendingReceipt {
+    type Output = Result<Receipt, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0)
+            .poll(context)
+            .map(|reply| reply.unwrap_or(Err(Error::Stopped)))
+    }
+}
+
+fn now() -> Option<Timestamp> {
+    let elapsed = SystemTime::UNIX_EPOCH.elapsed().ok()?;
+    Timestamp::from_millis(elapsed.as_millis().try_into().ok()?)
 }

@@ -58,6 +58,16 @@ impl Request {
         Self::new(Method::DELETE, path, false)
     }
 
+    /// Creates a long poll for up to `max` records of a topic, as JSON.
+    pub fn poll(topic: &model::TopicName, max: u64, wait: Duration) -> Self {
+        Self::get(&["poll"])
+            .or_post(&["poll"])
+            .query("topic", topic)
+            .query("max", max)
+            .query("timeout_ms", wait.as_millis())
+            .waits(wait)
+    }
+
     fn new(method: Method, path: &[&str], repeatable: bool) -> Self {
         Self {
             method,

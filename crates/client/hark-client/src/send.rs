@@ -5,9 +5,10 @@ use reqwest::{Response, StatusCode};
 use tokio::time::{Instant, timeout};
 
 use crate::access::keeps_secrets;
+use crate::client::{STREAM_TIMEOUT, read_body};
 use crate::proxy::is_html;
 use crate::url::ServerUrl;
-use crate::{CallError, Client, Request, STREAM_TIMEOUT, read_body};
+use crate::{CallError, Client, Request};
 
 impl Client {
     pub(crate) async fn send_once(
@@ -21,7 +22,7 @@ impl Client {
         let mut response = match server.has_login() {
             _ if !is_exposed => self.send_to(server, request).await?,
             true if !request.has_secret => Box::pin(self.send_to_proxy(server, request)).await?,
-            _ => return Err(CallError::Insecure(in_clear(server))),
+            _ => return Err(CallError::Insecure(in_clear(server).into())),
         };
         let status = response.status();
         if status.is_success() && !is_html(response.headers()) {
@@ -55,7 +56,7 @@ impl Client {
             .await?;
         let mut challenges = response.headers().get_all(WWW_AUTHENTICATE).iter();
         if challenges.any(|it| it == r#"Bearer realm="hark""#) {
-            return Err(CallError::Insecure(in_clear(server)));
+            return Err(CallError::Insecure(in_clear(server).into()));
         }
         match response.status() {
             StatusCode::UNAUTHORIZED => self.send_to(server, request).await,

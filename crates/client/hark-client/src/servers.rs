@@ -24,6 +24,8 @@ pub(super) struct Servers {
     cluster: Option<String>,
     /// Something has changed since a server was last asked for the others.
     is_stale: bool,
+    /// Whether a background task refreshes this list.
+    is_refreshing: bool,
 }
 
 /// One of them.
@@ -46,6 +48,7 @@ impl Servers {
             current: 0,
             cluster: None,
             is_stale: true,
+            is_refreshing: false,
         };
         for url in named {
             servers.add(url, true);
@@ -141,6 +144,11 @@ impl Servers {
     /// Whether it is time to ask who there is.
     pub(super) const fn is_stale(&self) -> bool {
         self.is_stale
+    }
+
+    /// Returns true for the first caller, which must start the refresh task.
+    pub(super) const fn start_refreshing(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_refreshing, true)
     }
 
     fn add(&mut self, url: ServerUrl, is_named: bool) {

@@ -21,6 +21,7 @@ mod forming;
 mod guards;
 mod handover;
 mod harmless;
+mod library;
 mod load;
 mod local;
 mod lossy;

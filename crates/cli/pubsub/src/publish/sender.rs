@@ -6,15 +6,15 @@ use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hark_client::batcher::{Batcher, ClosedBatch};
-use hark_client::producer::{Producer, Undelivered};
+use hark_client::producer::{BatchSender, Undelivered};
 use hark_client::ranges::Ranges;
 use http_api::BatchReceipt;
-use model::{PartitionIndex, Record, TopicName};
+use model::{Record, TopicName};
 use serde::Serialize;
 use terminal::advice;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::{Table, note_producer};
+use terminal::output::Table;
 use terminal::stop::StopSignal;
 use terminal::text::counted;
 use terminal::time::timestamp;
@@ -134,14 +134,11 @@ async fn send_all(
         }
     };
     progress.read(first.len());
-    let producer = tokio::select! {
+    let options = args.producer(topic, &context.client, sealing.as_ref());
+    let (batcher, producer) = tokio::select! {
         _ = &mut interrupt => return interrupted(),
-        producer = Producer::new(&context.client, topic, args.acks.clone(), args.retry(), note_producer) => producer?,
+        parts = options.connect_parts() => parts.map_err(|it| super::failure(topic, it))?,
     };
-    let mut batcher = Batcher::new(producer.terms(), args.partition.map(PartitionIndex));
-    if let Some(sealing) = &sealing {
-        batcher.seal_for(sealing.recipients());
-    }
     let mut sender = Sender {
         topic,
         producer: &producer,
@@ -171,7 +168,7 @@ type Delivery = (ClosedBatch, Result<BatchReceipt, Undelivered>);
 /// The state of one run.
 struct Sender<'a> {
     topic: &'a TopicName,
-    producer: &'a Producer<'a>,
+    producer: &'a BatchSender,
     batcher: Batcher,
     sealing: Option<Sealing>,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use hark_client::consumer::Membership;
 use http_api::{NodeRef, STARTS, StartAt, parse_start};
 use model::{Timestamp, TopicName};
 use terminal::exit::{Failure, Outcome};
@@ -180,6 +181,14 @@ impl SubscribeArgs {
     /// Whether it stands on the command line itself.
     pub(super) fn names(&self, topic: &TopicName) -> bool {
         self.topics.iter().any(|it| it.name() == Some(topic))
+    }
+
+    pub(super) fn membership(&self, group: &str) -> Membership {
+        Membership {
+            session_timeout: self.session_timeout.map(|span| span.0),
+            never_commits: self.no_commit,
+            ..Membership::new(group, self.consumer.clone().unwrap_or_default())
+        }
     }
 
     pub(super) fn style(&self, out: &Out) -> Style {

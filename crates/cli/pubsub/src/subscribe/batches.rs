@@ -1,210 +1,109 @@
-//! Reads batches as they are stored, and decodes them here: much less work for the server than JSON.
-//!
-//! While an answer is shown, the next one is on its way.
+//! Prints a topic from its stored batches. The next fetch runs while the current response is printed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes};
-use hark_client::{CallError, Client, Request};
-use http_api::{BatchesAnswer, BatchesPart};
-use memchr::memchr;
-use model::{Delivered, Offset, PartitionIndex};
-use terminal::exit::Outcome;
+use hark_client::consumer::{Fetch, FetchRequest, FetchedBatches, POLL_WAIT, Position};
+use hark_client::{CallError, Error};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::{JoinHandle, yield_now};
-use wire::Batch;
+use tokio::task::yield_now;
 
 use super::Reading;
-use super::follow::Position;
 
-/// About how many bytes of messages are written at once.
+/// The approximate size of one write to standard output.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// After an answer of this size another large one is likely to follow.
+/// A response of this size indicates a backlog: the next one is probably large too.
 const BACKLOG_BYTES: usize = 256 * 1024;
-/// How long the server waits for something to deliver.
-const WAIT: Duration = Duration::from_secs(20);
-/// The same for a reader that only wants what is there.
+/// The long poll duration with `--until end`.
 const WAIT_BEFORE_END: Duration = Duration::from_millis(100);
 
-/// Reads until the end is reached or the server fails.
+/// Prints messages until the reader is done or a request fails.
 pub(super) async fn read(
     reading: &mut Reading,
     position: &mut Position,
 ) -> Outcome<Result<(), CallError>> {
-    let client = reading.context.client.clone();
-    let mut next = Ahead::ask(&client, reading, position, true);
+    let mut next = fetch(reading, position.clone(), true);
     while !reading.is_done() {
-        let answer = reading.printer.quota().unless_used_up(next.answer()).await;
-        let (head, batches, _room) = match answer {
-            Some(Ok(answer)) => answer,
+        let response = reading
+            .printer
+            .quota()
+            .unless_used_up(next.response())
+            .await;
+        let mut fetched = match response {
+            Some(Ok(fetched)) => fetched,
             Some(Err(error)) => return Ok(Err(error)),
             None => break,
         };
         reading.reached().await;
-        reading.enter(&head.cursor);
-        let after = Position::After(head.cursor.clone());
-        next = Ahead::ask(&client, reading, &after, batches.len() >= BACKLOG_BYTES);
-        if let Err(error) = show(reading, &head, batches).await? {
+        reading.enter(&fetched.head.cursor);
+        let after = Position::After(fetched.head.cursor.clone());
+        next = fetch(
+            reading,
+            after.clone(),
+            fetched.unread_bytes() >= BACKLOG_BYTES,
+        );
+        if let Err(error) = print(reading, &mut fetched).await? {
             return Ok(Err(error));
         }
         *position = after;
-        reading.came_to(&head.cursor);
+        reading.came_to(&fetched.head.cursor);
         reading.pass_on().await?;
-        reading.unavailable.hear(head.unavailable);
+        reading.unavailable.hear(fetched.head.unavailable);
         reading.retry.succeeded();
     }
     Ok(Ok(()))
 }
 
-/// Its first line, its batches, and its place among the large answers.
-type Answer = (BatchesAnswer, Bytes, Option<OwnedSemaphorePermit>);
-
-/// An answer that is on its way.
-struct Ahead(JoinHandle<Result<Answer, CallError>>);
-
-impl Ahead {
-    /// Only a few topics read a backlog at once, and none of them waits for messages meanwhile.
-    fn ask(client: &Client, reading: &Reading, position: &Position, is_backlog: bool) -> Self {
-        let topic = reading.topic.as_str();
-        let wait = match reading.until {
+/// Starts a fetch. Only a few topics may read a backlog at once, so such a fetch does not wait for new messages.
+fn fetch(reading: &Reading, position: Position, is_backlog: bool) -> Fetch {
+    let request = FetchRequest {
+        topic: reading.topic.clone(),
+        partitions: reading.partition_list(),
+        position,
+        wait: match reading.until {
             _ if is_backlog => Duration::ZERO,
             Some(_) => WAIT_BEFORE_END,
-            None => client.poll_wait(WAIT),
-        };
-        let request = Request::get(&["topics", topic, "batches"])
-            .or_post(&["topics", topic, "fetch"])
-            .query_opt("partition", reading.partition_list());
-        let request = match position {
-            // It is answered at once, with a cursor that keeps the place.
-            Position::From(from) => request.query("from", from).query("timeout_ms", 0),
-            Position::After(cursor) => request
-                .query("cursor", cursor)
-                .query("timeout_ms", wait.as_millis())
-                .waits(wait),
-        };
-        let (client, backlogs) = (client.clone(), Arc::clone(&reading.backlogs));
-        Self(tokio::spawn(async move {
-            let room = match is_backlog {
-                true => backlogs.acquire_owned().await.ok(),
-                false => None,
-            };
-            let (head, batches) = split(client.ask_bytes(&request).await?)?;
-            Ok((head, batches, room))
-        }))
-    }
-
-    async fn answer(&mut self) -> Result<Answer, CallError> {
-        let ended = |error: tokio::task::JoinError| Err(CallError::Lost(error.to_string()));
-        (&mut self.0).await.unwrap_or_else(ended)
-    }
+            None => POLL_WAIT,
+        },
+    };
+    let limit = is_backlog.then(|| Arc::clone(&reading.backlogs));
+    // The caller retries, because it reports outages to the user.
+    request.start(&reading.context.client, Duration::ZERO, limit)
 }
 
-impl Drop for Ahead {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-/// The first line, and the batches after it.
-fn split(mut answer: Bytes) -> Result<(BatchesAnswer, Bytes), CallError> {
-    let line = memchr(b'\n', &answer).ok_or_else(|| strange("an answer without a first line"))?;
-    let head = serde_json::from_slice(&answer.split_to(line));
-    answer.advance(1);
-    Ok((head.map_err(strange)?, answer))
-}
-
-async fn show(
+async fn print(
     reading: &mut Reading,
-    head: &BatchesAnswer,
-    mut batches: Bytes,
+    fetched: &mut FetchedBatches,
 ) -> Outcome<Result<(), CallError>> {
-    head.gaps.iter().for_each(|gap| reading.printer.gap(gap));
-    for part in &head.batches {
-        let size = usize::try_from(part.bytes).unwrap_or(usize::MAX);
-        if size > batches.len() {
-            return Ok(Err(strange("an answer that is shorter than it says")));
+    fetched
+        .head
+        .gaps
+        .iter()
+        .for_each(|gap| reading.printer.gap(gap));
+    for record in fetched {
+        if reading.context.out.kept().len() >= CHUNK_BYTES {
+            reading.pass_on().await?;
+            // Lets signal handlers and timers run.
+            yield_now().await;
         }
-        let mut of_part = batches.split_to(size);
-        while !of_part.is_empty() {
-            let batch = match Batch::parse_first(&of_part) {
-                Ok(batch) => batch,
-                Err(error) => return Ok(Err(strange(error))),
-            };
-            of_part.advance(batch.bytes().len());
-            show_batch(reading, part, &batch).await?;
+        match record {
+            _ if reading.printer.is_done() => break,
+            Ok(record) if reading.is_beyond_end(record.partition.0, record.offset.get()) => {}
+            Ok(record) => reading
+                .printer
+                .delivered(&mut reading.context.out, record)?,
+            Err(Error::Undecodable {
+                partition,
+                last_offset,
+                reason,
+            }) => note(&format!(
+                "hark: {}: records up to offset {last_offset} cannot be decoded: {reason}",
+                reading.printer.partition(partition)
+            )),
+            Err(Error::Call(error)) => return Ok(Err(error)),
+            Err(error) => return Err(Failure::failed(error.to_string())),
         }
     }
     Ok(Ok(()))
-}
-
-/// Shows the records of a batch that were not delivered before.
-async fn show_batch(reading: &mut Reading, part: &BatchesPart, batch: &Batch) -> Outcome {
-    let records = match compress::records(batch) {
-        Ok(records) => records,
-        Err(error) => return pass_over(reading, part, batch, &error),
-    };
-    for item in records {
-        if reading.context.out.kept().len() >= CHUNK_BYTES {
-            reading.pass_on().await?;
-            // Signals and timers get their turn.
-            yield_now().await;
-        }
-        if reading.printer.is_done() {
-            return Ok(());
-        }
-        let (offset, record) = match item {
-            Ok(item) => item,
-            Err(error) => return pass_over(reading, part, batch, &error),
-        };
-        if offset.get() < part.from || reading.is_beyond_end(part.partition, offset.get()) {
-            continue;
-        }
-        let delivered = Delivered {
-            partition: PartitionIndex(part.partition),
-            offset,
-            record,
-        };
-        reading
-            .printer
-            .delivered(&mut reading.context.out, delivered)?;
-    }
-    Ok(())
-}
-
-/// What its publisher encoded in a way that nobody can undo never comes.
-fn pass_over(
-    reading: &Reading,
-    part: &BatchesPart,
-    batch: &Batch,
-    why: &impl std::fmt::Display,
-) -> Outcome {
-    let last: Offset = batch.header().last_offset;
-    note(&format!(
-        "hark: {}: records up to offset {last} cannot be decoded: {why}",
-        reading.printer.partition(part.partition)
-    ));
-    Ok(())
-}
-
-fn strange(why: impl ToString) -> CallError {
-    CallError::Strange(why.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_line_tells_what_follows() {
-        let answer =
-            b"{\"batches\":[{\"partition\":1,\"from\":2,\"bytes\":3}],\"cursor\":\"c\"}\n\nab";
-        let (head, batches) = split(Bytes::from_static(answer)).unwrap();
-        assert_eq!((head.cursor.as_str(), head.batches[0].bytes), ("c", 3));
-        assert_eq!(batches, "\nab");
-        for bad in ["", "{}", "{}\n", "x\n"] {
-            assert!(split(Bytes::from(bad)).is_err(), "{bad:?}");
-        }
-    }
 }

@@ -6,14 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use hark_client::{Client, Request};
+use hark_client::{CallError, Client, Request};
 use model::TopicName;
 use tokio::time::Instant;
 
-use super::membership::is_of_deleted_topic;
-
 /// Between two probes of a topic.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBES_AT_ONCE: usize = 16;
 
 /// The cursor at which a reading without a group has stopped, shared with the reading that resumes it.
@@ -80,14 +79,11 @@ impl DeniedTopics {
 /// Returns the topics that may be read now. A probe does not join the group, so it causes no rebalance.
 pub(super) async fn readable(client: &Client, due: Vec<(TopicName, Bookmark)>) -> Vec<TopicName> {
     let probe = async |(topic, bookmark): (TopicName, Bookmark)| {
-        let request = Request::get(&["poll"])
-            .or_post(&["poll"])
-            .query("topic", &topic)
-            .query("max", 1)
-            .query("timeout_ms", 0)
+        let request = Request::poll(&topic, 1, Duration::ZERO)
+            .answers_within(PROBE_TIMEOUT)
             .query_opt("cursor", bookmark.get());
         let answer = client.ask_bytes(&request).await;
-        if answer.as_ref().is_err_and(is_of_deleted_topic) {
+        if answer.as_ref().is_err_and(CallError::is_stale_cursor) {
             bookmark.set(None);
         }
         answer.is_ok().then_some(topic)

@@ -13,6 +13,7 @@ mod turns;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::consumer::{Membership, Revocations};
 use hark_client::{CallError, Request};
 use http_api::{GroupAnswer, PollAnswer};
 use terminal::exit::{Failure, Outcome, While as _};
@@ -30,8 +31,6 @@ use self::polling::Committing;
 use self::queue::{Job, JobEnd, Queue};
 pub(super) use self::turns::Turns;
 use super::idle::Idle;
-use super::membership::Membership;
-use super::revocations::Revocations;
 use super::{DRAIN_TIMEOUT, End, Ending, Reading, SubscribeArgs};
 use crate::group_request;
 use crate::sealing::Opened;
@@ -121,7 +120,7 @@ impl Runner {
             member: args
                 .group
                 .as_deref()
-                .map(|group| Arc::new(Membership::of(&reading, group, args))),
+                .map(|group| Arc::new(reading.membership(group, args))),
             work: Arc::new(work),
             phase,
             jobs: args.jobs.map_or(1, usize::from),

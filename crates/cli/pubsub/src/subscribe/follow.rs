@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use hark_client::consumer::Position;
 use hark_client::sse::{Event, Parser};
-use hark_client::{CallError, Request};
+use hark_client::{CallError, ErrorCode, Request};
 use http_api::{GapAnswer, RecordAnswer, SocketFrame};
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
@@ -16,16 +17,6 @@ use super::{End, Ending, Reading, batches};
 const SILENCE_MAX: Duration = Duration::from_secs(35);
 /// A stream that is cut after this time has worked: a proxy with a short timeout cuts every idle one.
 const WORKED_AFTER: Duration = Duration::from_secs(1);
-
-/// Where to go on.
-#[derive(Debug, Clone)]
-pub(super) enum Position {
-    /// Nothing was read yet.
-    From(String),
-    /// The cursor that the server gave last. It gives one at the beginning, so "latest" stays where it was
-    /// although nothing was read yet.
-    After(String),
-}
 
 /// Shows messages until the end.
 pub(super) async fn run(mut reading: Reading, mut ending: Ending) -> Outcome {
@@ -50,7 +41,7 @@ async fn follow(reading: &mut Reading, position: &mut Position) -> Outcome<End> 
         };
         match read {
             Ok(()) => {}
-            Err(error) if error.code() == Some("method_not_allowed") => has_batches = false,
+            Err(error) if error.code() == Some(ErrorCode::MethodNotAllowed) => has_batches = false,
             Err(error) => reading.retry.pause(error).await?,
         }
     }

@@ -28,17 +28,17 @@ impl Member {
     /// Lets the group continue, one session timeout after the worker took its last message or was last seen working.
     pub(super) async fn end_overdue_handover(&mut self) {
         // A worker that keeps up needs no look.
-        let taken = self.progress.in_hand_since();
+        let taken = self.group.progress.in_hand_since();
         let Some(taken) = taken.filter(|taken| taken.elapsed() >= DOUBT_MIN) else {
             return;
         };
         let doing = self.reading.outlet.doing().await;
         let (now, limit) = (
             Instant::now(),
-            self.membership.session().max(READER_PATIENCE),
+            self.group.membership.session().max(READER_PATIENCE),
         );
         let at = match (doing, self.handover) {
-            (Doing::Asks, _) => return self.progress.finish(),
+            (Doing::Asks, _) => return self.group.progress.finish(),
             (Doing::Works, _) => now + limit,
             (_, Some(deadline)) if deadline.taken == taken => deadline.at,
             _ => (taken + limit).max(now + DOUBT_MIN),
@@ -51,22 +51,22 @@ impl Member {
         self.handover = Some(HandoverDeadline { taken, at });
         if self.has_successor().await {
             // Without this commit no member would ever get another message.
-            self.progress.finish();
-        } else if self.progress.has_revoked() {
+            self.group.progress.finish();
+        } else if self.group.progress.has_revoked() {
             note(
                 "hark: the last message of a partition goes to another member: nobody can tell whether it was finished",
             );
-            self.progress.abandon_revoked();
+            self.group.progress.abandon_revoked();
         }
     }
 
     /// Returns whether the topic being read has changed its mode or its number of partitions.
     async fn has_successor(&self) -> bool {
         let request = Request::get(&["admin", "topics", self.reading.topic.as_str()]);
-        let request = request.answers_within(self.membership.session() / 2);
+        let request = request.answers_within(self.group.membership.session() / 2);
         let described = self.reading.context.client.ask::<TopicAnswer>(&request);
         let current = described.await.ok().and_then(|it| it.id.parse().ok());
-        let read = self.progress.fetched.as_ref().map(Cursor::topic);
+        let read = self.group.progress.fetched.as_ref().map(Cursor::topic);
         current.is_some() && current != read
     }
 }

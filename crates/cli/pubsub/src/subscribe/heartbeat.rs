@@ -9,9 +9,6 @@ use http_api::PollAnswer;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-/// Between two signs of life. Members that join wait for as long, at most, until they get their share.
-const INTERVAL_MAX: Duration = Duration::from_secs(1);
-
 /// What a node answers to one.
 type Answer = Result<PollAnswer<'static>, CallError>;
 
@@ -30,8 +27,7 @@ pub(super) enum Beat {
 }
 
 impl Heartbeat {
-    pub(super) fn new(session: Duration) -> Self {
-        let interval = INTERVAL_MAX.min(session / 4);
+    pub(super) fn new(interval: Duration) -> Self {
         Self {
             interval,
             due: Instant::now() + interval,

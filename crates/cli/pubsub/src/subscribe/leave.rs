@@ -9,7 +9,6 @@ use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::member::Member;
-use super::membership::is_of_deleted_topic;
 use super::outlet::Reader;
 use super::pipe_reader::Doing;
 use super::reading::LAST_LINES_MAX;
@@ -24,16 +23,20 @@ impl Member {
     /// Commits and leaves. Without an `end` the reading has failed, and the group is only left.
     pub(super) async fn say_goodbye(&mut self, end: Option<&End>, reader: &Reader) {
         if !self.reading.context.out.kept().is_empty() {
-            self.progress.withdraw();
+            self.group.progress.withdraw();
         }
         if let Some(end) = end {
             if self.has_reader_finished(*end, reader).await {
-                self.progress.finish();
+                self.group.progress.finish();
             }
             let (client, topic) = (&self.reading.context.client, &self.reading.topic);
-            if let Some(place) = self.progress.news()
-                && let Err(error) = self.membership.commit_last(client, topic, place).await
-                && !is_of_deleted_topic(&error)
+            if let Some(place) = self.group.progress.news()
+                && let Err(error) = self
+                    .group
+                    .membership
+                    .commit_last(client, topic, place)
+                    .await
+                && !error.is_stale_cursor()
             {
                 note(&format!(
                     "hark: the last messages of '{topic}' were not committed, and will be delivered again: {error}"
@@ -46,10 +49,10 @@ impl Member {
         if !self.reading.retry.has_reached() {
             // The first one may not have come that far yet. Polls of one consumer join one after the other, so it has when
             // another one is answered.
-            let poll = self.request(1, Duration::ZERO);
+            let (poll, _) = self.group.poll(1, Duration::ZERO);
             let _ = timeout(HURRY * 2, client.ask::<PollAnswer<'_>>(&poll)).await;
         }
-        let leave = self.membership.leave(client);
+        let leave = self.group.membership.leave(client);
         if !self.reading.retry.has_reached() {
             let _ = timeout(HURRY, leave).await;
         } else if let Err(error) = leave.await
@@ -72,10 +75,10 @@ impl Member {
         let (mut has_taken, mut is_announced) = (false, false);
         loop {
             // A worker that leaves offered lines in the pipe is busy with those before.
-            let mut is_working = self.progress.in_hand_since().is_some();
+            let mut is_working = self.group.progress.in_hand_since().is_some();
             if self.reading.outlet.is_taken() {
                 self.note_taken();
-                if self.progress.in_hand_since().is_none() {
+                if self.group.progress.in_hand_since().is_none() {
                     return true;
                 }
                 match self.reading.outlet.doing().await {
@@ -120,12 +123,12 @@ impl Member {
 
     /// Commits what is finished and was not committed yet.
     pub(super) async fn commit(&mut self) -> Result<(), CallError> {
-        let Some(news) = self.progress.news().cloned() else {
+        let Some(news) = self.group.progress.news().cloned() else {
             return Ok(());
         };
         let client = &self.reading.context.client;
-        self.membership.commit(client, &news).await?;
-        self.progress.committed(Some(news));
+        self.group.membership.commit(client, &news).await?;
+        self.group.progress.committed(Some(news));
         Ok(())
     }
 }

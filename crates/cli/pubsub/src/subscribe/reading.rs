@@ -1,11 +1,9 @@
 //! The reading of one topic: where it is, when it is done, and how it ends.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::Client;
+use hark_client::consumer::Membership;
 use http_api::NodeRef;
 use model::TopicName;
 use terminal::context::Context;
@@ -15,6 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use wire::cursor::Cursor;
 
+use super::SubscribeArgs;
 use super::denied::Bookmark;
 use super::ending::{End, Ending};
 use super::ends::Ends;
@@ -52,7 +51,6 @@ pub(super) struct Reading {
     /// Partitions that cannot be read for now.
     pub unavailable: Unavailable,
     pub missing_topic: MissingTopic,
-    pub servers: Rc<Servers>,
     /// Limits the large answers that all readings hold at once.
     pub backlogs: Arc<Semaphore>,
 }
@@ -70,23 +68,9 @@ pub(super) enum Origin {
     New,
 }
 
-/// Whether the client watches which servers there are.
-#[derive(Debug, Default)]
-pub(super) struct Servers(Cell<bool>);
-
 impl Origin {
     pub(super) const fn is_matched(self) -> bool {
         matches!(self, Self::Matched | Self::New)
-    }
-}
-
-impl Servers {
-    /// Only the first call does anything.
-    pub(super) async fn learn(&self, client: &Client) {
-        if !self.0.replace(true) {
-            client.learn().await;
-            client.keep_learning();
-        }
     }
 }
 
@@ -94,7 +78,17 @@ impl Reading {
     /// There is a server. Before anything is shown, it tells of the others: it may die at any time.
     pub(super) async fn reached(&mut self) {
         if self.retry.reached() {
-            self.servers.learn(&self.context.client).await;
+            self.context.client.discover_servers().await;
+        }
+    }
+
+    pub(super) fn membership(&self, group: &str, args: &SubscribeArgs) -> Membership {
+        let member = args.membership(group);
+        Membership {
+            from: self.from.clone().unwrap_or(member.from),
+            prefer: self.prefer.clone(),
+            is_shared: self.origin != Origin::Alone,
+            ..member
         }
     }
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use hark_client::{Backoff, CallError, Client, Request};
+use hark_client::consumer::Membership;
+use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
 use http_api::{GroupAnswer, TopicAnswer, TopicNamesAnswer, TopicsAnswer};
 use model::TopicName;
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
@@ -19,7 +20,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::denied::{Bookmark, DeniedTopics, readable};
 use super::ending::{End, Ending};
-use super::membership::Membership;
 use super::pattern::Selector;
 use super::retry::first_patience;
 use super::{Ends, Following, Origin, time_of_cluster};
@@ -70,7 +70,7 @@ pub(super) async fn run(following: &Following) -> Outcome {
     let ends = stream::iter(&topics).map(|topic| following.ends(topic));
     let ends: Vec<Option<Ends>> = ends.buffered(ASKED_AT_ONCE).try_collect().await?;
     let young = young_topics(following, &topics).await;
-    let member = args.group.as_deref().map(|it| Membership::new(it, args));
+    let member = args.group.as_deref().map(|it| args.membership(it));
     let mut several = Several {
         following,
         member: member.as_ref(),
@@ -278,7 +278,7 @@ async fn look_again(following: &Following, pause: &mut Duration) -> Outcome<BTre
 /// The topics that match a pattern now. Messages whose command has failed are not read again.
 async fn matching(following: &Following, backoff: Backoff) -> Outcome<BTreeSet<TopicName>> {
     let names = names(&following.client, backoff).await?;
-    following.learn_servers().await;
+    following.client.discover_servers().await;
     let args = &following.args;
     let names = names
         .iter()
@@ -304,7 +304,7 @@ async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
     match client.ask(&Request::get(&["topic-names"])).await {
         Ok(TopicNamesAnswer { topics }) => Ok(topics),
         // Earlier releases have only the full list.
-        Err(error) if error.code() == Some("not_found") => {
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => {
             let answer: TopicsAnswer = client.ask(&Request::get(&["admin", "topics"])).await?;
             Ok(answer.topics.into_iter().map(|it| it.name).collect())
         }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use hark_client::consumer::decode_field;
 use http_api::{Encoding, GapAnswer, RecordAnswer, record_answer};
 use model::{Delivered, TopicName};
 use serde::Serialize;
@@ -203,20 +204,9 @@ type Content<'a> = Option<Cow<'a, [u8]>>;
 /// The bytes of its key and of its message.
 pub(super) fn contents<'a>(record: &'a RecordAnswer<'_>) -> Outcome<(Content<'a>, Content<'a>)> {
     Ok((
-        decoded(record.key.as_deref(), record.key_encoding)?,
-        decoded(record.message.as_deref(), record.message_encoding)?,
+        decode_field(record.key.as_deref(), record.key_encoding)?,
+        decode_field(record.message.as_deref(), record.message_encoding)?,
     ))
-}
-
-fn decoded(text: Option<&str>, encoding: Encoding) -> Outcome<Content<'_>> {
-    let broken = |error| Failure::failed(format!("the server sent broken base64: {error}"));
-    Ok(match (text, encoding) {
-        (None, _) => None,
-        (Some(text), Encoding::Utf8) => Some(text.as_bytes().into()),
-        (Some(text), Encoding::Base64) => {
-            Some(BASE64_STANDARD.decode(text).map_err(broken)?.into())
-        }
-    })
 }
 
 fn with_message<'a>(record: &RecordAnswer<'a>, message: Vec<u8>) -> RecordAnswer<'a> {

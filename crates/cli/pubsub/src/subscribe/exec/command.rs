@@ -7,6 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::Backoff;
 use http_api::RecordAnswer;
 use model::TopicName;
 use terminal::exit::{Failure, Outcome, While as _};
@@ -78,7 +79,7 @@ impl Work {
     }
 
     async fn run_until_done(&self, message: &RecordAnswer<'_>, bytes: &[u8]) -> Outcome<JobEnd> {
-        let (mut runs, mut pause) = (0, PAUSE_FIRST);
+        let (mut runs, mut backoff) = (0, Backoff::exponential(PAUSE_FIRST, PAUSE_MAX));
         loop {
             runs += 1;
             let mut process = self.spawn(message, bytes, runs)?;
@@ -93,6 +94,7 @@ impl Work {
             if runs > self.retries {
                 return self.give_up(message, &Cause::Command { code, runs }).await;
             }
+            let pause = backoff.next_delay();
             note(&format!(
                 "hark: the command ended with {code} for {}: it runs again in {} s",
                 place(message),
@@ -101,7 +103,6 @@ impl Work {
             if self.during(Phase::Running, sleep(pause)).await.is_none() {
                 return Ok(JobEnd::Unfinished);
             }
-            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 

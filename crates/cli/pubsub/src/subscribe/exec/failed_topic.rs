@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use envelope::OpenError;
-use hark_client::{Backoff, CallError, Client, Request};
+use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
 use http_api::{
     ConfigRequest, Encoding, HeaderValue, Headers, PublishRequest, Receipt, RecordAnswer,
     TopicAnswer,
@@ -81,7 +81,10 @@ impl FailedTopic {
             };
             attempts += 1;
             let may_raise = form == Form::Whole && attempts < ATTEMPTS_AFTER_RAISE;
-            if may_raise && error.code() == Some("message_too_large") && self.raise_limit().await {
+            if may_raise
+                && error.code() == Some(ErrorCode::MessageTooLarge)
+                && self.raise_limit().await
+            {
                 sleep(PAUSE_AFTER_RAISE * (attempts - 1)).await;
                 continue;
             }

@@ -3,22 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::{CallError, Request};
+use hark_client::consumer::{POLL_WAIT, keep_alive};
+use hark_client::{CallError, ErrorCode, Request};
 use http_api::{PollAnswer, RecordAnswer};
 use terminal::exit::Outcome;
 use tokio::time::sleep;
 use wire::cursor::Cursor;
 
 use super::{Event, Runner};
-use crate::subscribe::membership::{is_of_deleted_topic, is_out, keep_alive};
 
-const POLL_WAIT: Duration = Duration::from_secs(20);
 /// The wait of the first poll, whose answer resolves "latest"; also with `--until` and during a hand-over.
 const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
 /// Most messages in an answer.
 const RECORDS_MAX: usize = 100;
-/// Longest interval between two polls while the queue is full.
-const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The commit in flight. There is at most one, because `POST /commit` can move a group back.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,7 +54,7 @@ impl Runner {
                 self.queue.committed(place);
                 self.may_commit = true;
             }
-            Err(error) if is_out(&error) => self.committing = Committing::Refused,
+            Err(error) if error.is_membership_lost() => self.committing = Committing::Refused,
             // Retried after the next successful poll or command.
             Err(_) => {}
         }
@@ -73,10 +70,7 @@ impl Runner {
             || self.reading.until.is_some()
             || self.queue.is_handing_over();
         let (pause, most, wait) = match &self.member {
-            Some(member) if is_full => {
-                let interval = HEARTBEAT_INTERVAL_MAX.min(member.session() / 4);
-                (interval, 1, Duration::ZERO)
-            }
+            Some(member) if is_full => (member.heartbeat_interval(), 1, Duration::ZERO),
             _ if commit.is_some() => (self.pause, RECORDS_MAX, Duration::ZERO),
             _ if is_brief => (self.pause, RECORDS_MAX, POLL_WAIT_BRIEF),
             _ => (
@@ -120,15 +114,10 @@ impl Runner {
 
     fn poll(&self, most: usize, wait: Duration) -> Request {
         let wait = self.reading.context.client.poll_wait(wait);
-        let request = Request::get(&["poll"])
-            .or_post(&["poll"])
-            .query("topic", &self.reading.topic)
-            .query("max", most)
-            .query("timeout_ms", wait.as_millis())
-            .waits(wait);
+        let request = Request::poll(&self.reading.topic, most as u64, wait);
         if let Some(member) = &self.member {
             return member
-                .introduce(request)
+                .identify(request)
                 .query_opt("after", self.after.as_ref());
         }
         let request = request
@@ -198,9 +187,11 @@ impl Runner {
 
     async fn recover(&mut self, error: CallError) -> Outcome {
         match (&self.member, &self.fetched) {
-            (Some(_), Some(_)) if is_out(&error) => self.queue.rewind(),
-            (Some(_), Some(_)) if is_of_deleted_topic(&error) => self.queue.clear(),
-            (Some(_), _) if error.code() == Some("invalid_query") && self.after.is_some() => {
+            (Some(_), Some(_)) if error.is_membership_lost() => self.queue.rewind(),
+            (Some(_), Some(_)) if error.is_stale_cursor() => self.queue.clear(),
+            (Some(_), _)
+                if error.code() == Some(ErrorCode::InvalidQuery) && self.after.is_some() =>
+            {
                 self.reads_at_commits = true;
                 return Ok(());
             }

@@ -15,8 +15,6 @@ use model::{Offset, PartitionIndex};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-use super::membership::go_on;
-
 /// A reader that comes back so soon gets twice as much next time. One that lets a burst lie for longer gets one message.
 const QUICK: Duration = Duration::from_millis(10);
 /// Most messages at once.
@@ -24,9 +22,9 @@ const BURST_MAX: usize = 4096;
 
 /// Places in the topic, each further than the next.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub struct Progress {
     /// Behind all that was fetched.
-    pub(super) fetched: Option<Cursor>,
+    pub fetched: Option<Cursor>,
     /// Behind what the reader was offered, and since when.
     offered: Option<(Cursor, Instant)>,
     /// Behind what it has taken, and since when it holds that.
@@ -58,18 +56,18 @@ impl Progress {
     }
 
     /// How many messages the reader is offered next at most.
-    pub(super) const fn burst(&self) -> usize {
+    pub const fn burst(&self) -> usize {
         self.burst
     }
 
     /// The same while it has these many to come. The last one goes alone: when that is taken, only that is in hand, however
     /// long nothing follows.
-    pub(super) fn burst_of(&self, count: usize) -> usize {
+    pub fn burst_of(&self, count: usize) -> usize {
         self.burst.min(count.saturating_sub(1)).max(1)
     }
 
     /// The place behind everything offered before, to be moved on by the next burst.
-    pub(super) fn last_offered(&self) -> Option<Cursor> {
+    pub fn last_offered(&self) -> Option<Cursor> {
         let topic = self.fetched.as_ref()?.topic();
         let known = self.offered.as_ref().or(self.in_hand.as_ref());
         let known = known.map(|(place, _)| place).or(self.finished.as_ref());
@@ -83,7 +81,13 @@ impl Progress {
             // The previous topic is fully committed, or deleted.
             self.pending.clear();
         }
-        go_on(&mut up_to, after);
+        // A coordinator of an earlier release may respond from before the requested position.
+        let after = after.filter(|after| after.topic() == up_to.topic());
+        for (index, next) in after.into_iter().flat_map(Cursor::positions) {
+            if up_to.position(*index).is_some_and(|at| at < *next) {
+                up_to.set(*index, *next);
+            }
+        }
         self.fetched = Some(up_to);
     }
 
@@ -113,17 +117,17 @@ impl Progress {
     }
 
     /// The reader is given everything before this place.
-    pub(super) fn offer(&mut self, up_to: Cursor, now: Instant) {
+    pub fn offer(&mut self, up_to: Cursor, now: Instant) {
         self.offered = Some((up_to, now));
     }
 
     /// Takes back an offer that was never written.
-    pub(super) fn withdraw(&mut self) {
+    pub fn withdraw(&mut self) {
         self.offered = None;
     }
 
     /// It has taken everything offered.
-    pub(super) fn taken(&mut self, now: Instant) {
+    pub fn taken(&mut self, now: Instant) {
         let Some((taken, offered)) = self.offered.take() else {
             return;
         };
@@ -140,26 +144,31 @@ impl Progress {
         }
     }
 
+    /// Records a delivery to an application that reports completion itself, by calling [`finish`](Self::finish).
+    pub(super) fn deliver(&mut self, up_to: Cursor) {
+        self.in_hand = Some((up_to, Instant::now()));
+    }
+
     /// Since when the reader has held what it has not finished.
-    pub(super) fn in_hand_since(&self) -> Option<Instant> {
+    pub fn in_hand_since(&self) -> Option<Instant> {
         self.in_hand.as_ref().map(|(_, since)| *since)
     }
 
     /// Everything taken is finished.
-    pub(super) fn finish(&mut self) {
+    pub fn finish(&mut self) {
         if let Some((taken, _)) = self.in_hand.take() {
             self.finished = Some(taken);
         }
     }
 
     /// What the group is to be told.
-    pub(super) fn news(&self) -> Option<&Cursor> {
+    pub fn news(&self) -> Option<&Cursor> {
         let finished = self.finished.as_ref();
         finished.filter(|_| self.finished != self.committed)
     }
 
     /// Records a commit, and drops the revoked partitions that it completes.
-    pub(super) fn committed(&mut self, what: Option<Cursor>) {
+    pub fn committed(&mut self, what: Option<Cursor>) {
         let Some(what) = what else {
             return;
         };
@@ -201,13 +210,13 @@ impl Progress {
     }
 
     /// Returns whether offered messages of a revoked partition are not committed yet.
-    pub(super) fn has_revoked(&self) -> bool {
+    pub fn has_revoked(&self) -> bool {
         let owned = self.owned();
         self.pending.keys().any(|index| !owned.contains(index))
     }
 
     /// Leaves the unfinished messages of revoked partitions to their new owners.
-    pub(super) fn abandon_revoked(&mut self) {
+    pub fn abandon_revoked(&mut self) {
         let owned = self.owned();
         self.pending.retain(|index, _| owned.contains(index));
         self.keep(&owned);

@@ -8,14 +8,15 @@ use std::collections::BTreeSet;
 
 use http_api::PollAnswer;
 use model::{PartitionIndex, TopicName};
-use terminal::exit::Outcome;
+
 use wire::cursor::Cursor;
 
-use super::membership::cursor;
+use super::membership::parse_cursor;
+use crate::CallError;
 
 /// The revoked partitions that answers still name.
 #[derive(Debug, Default)]
-pub(super) struct Revocations {
+pub struct Revocations {
     /// Whether the member never commits. It holds no partitions then, so answers name no revoked ones.
     never_commits: bool,
     generation: Option<u32>,
@@ -23,7 +24,8 @@ pub(super) struct Revocations {
 }
 
 impl Revocations {
-    pub(super) fn new(never_commits: bool) -> Self {
+    /// Creates the state of a member that has not polled yet.
+    pub fn new(never_commits: bool) -> Self {
         Self {
             never_commits,
             ..Self::default()
@@ -31,13 +33,13 @@ impl Revocations {
     }
 
     /// Returns the cursor of the answer to a poll with this `after`, without the revoked partitions.
-    pub(super) fn owned(
+    pub fn owned(
         &mut self,
         topic: &TopicName,
         answer: &PollAnswer<'_>,
         after: Option<&Cursor>,
-    ) -> Outcome<Cursor> {
-        let places = cursor(&answer.cursor)?;
+    ) -> Result<Cursor, CallError> {
+        let places = parse_cursor(&answer.cursor)?;
         if self.never_commits {
             return Ok(places);
         }

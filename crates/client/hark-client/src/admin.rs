@@ -1,0 +1,59 @@
+//! Topic administration.
+
+use std::time::Duration;
+
+use http_api::{DeletedAnswer, TopicsAnswer};
+use serde::de::DeserializeOwned;
+
+use crate::error::topic_name;
+use crate::{
+    Backoff, Client, Error, NewTopic, Request, TopicDescription, TopicSummary, TopicUpdate,
+};
+
+/// The retry period, which covers the election of a new controller.
+const RETRY_FOR: Duration = Duration::from_secs(30);
+
+impl Client {
+    /// Creates a topic. Options that are `None` get the node's defaults.
+    pub async fn create_topic(&self, topic: &NewTopic) -> Result<TopicDescription, Error> {
+        self.administer(Request::post(&["admin", "topics"]).json(topic))
+            .await
+    }
+
+    /// Returns a topic's settings, and the leader and offsets of each partition.
+    pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
+        self.administer(topic_request(Request::get, name)?).await
+    }
+
+    /// Lists the topics that the user may see, sorted by name.
+    pub async fn list_topics(&self) -> Result<Vec<TopicSummary>, Error> {
+        let response: TopicsAnswer = self.administer(Request::get(&["admin", "topics"])).await?;
+        Ok(response.topics)
+    }
+
+    /// Changes a topic's settings. `None` keeps a setting, and `Some(None)` restores its default.
+    pub async fn configure_topic(
+        &self,
+        name: &str,
+        update: &TopicUpdate,
+    ) -> Result<TopicDescription, Error> {
+        self.administer(topic_request(Request::patch, name)?.json(update))
+            .await
+    }
+
+    /// Deletes a topic and all its messages.
+    pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
+        let request = topic_request(Request::delete, name)?;
+        self.administer::<DeletedAnswer>(request).await.map(drop)
+    }
+
+    async fn administer<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
+        Ok(self
+            .call_with(&request, Backoff::lasting(RETRY_FOR))
+            .await?)
+    }
+}
+
+fn topic_request(method: fn(&[&str]) -> Request, name: &str) -> Result<Request, Error> {
+    Ok(method(&["admin", "topics", topic_name(name)?.as_str()]))
+}

@@ -1,0 +1,112 @@
+//! Consuming a topic, standalone or in a consumer group.
+//!
+//! Applications use [`Consumer`] and [`GroupConsumer`]. The other items are their building blocks, for programs that need
+//! their own flow control, such as `hark sub`.
+
+mod fetch;
+mod group;
+mod member;
+mod membership;
+mod progress;
+mod revocations;
+mod standalone;
+
+use std::time::Duration;
+
+pub use self::fetch::{Fetch, FetchRequest, FetchedBatches, Position};
+pub use self::group::GroupConsumer;
+pub use self::member::{GroupMember, PollCursors};
+pub use self::membership::{Membership, keep_alive};
+pub use self::progress::Progress;
+pub use self::revocations::Revocations;
+pub use self::standalone::Consumer;
+pub use crate::message::decode_field;
+use crate::{Client, Gap};
+
+/// The duration of a long poll: short enough to detect a dead connection, long enough to keep idle traffic low.
+pub const POLL_WAIT: Duration = Duration::from_secs(20);
+/// The number of gaps kept for an application that does not collect them.
+const GAPS_MAX: usize = 1024;
+
+/// The position at which a consumer starts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Start {
+    /// The oldest retained message.
+    Earliest,
+    /// The next message to be published.
+    Latest,
+    /// This offset, in every partition that is read.
+    Offset(u64),
+    /// The first message at or after this time, in milliseconds since 1970.
+    TimestampMs(i64),
+}
+
+/// The options of a [`Consumer`] or a [`GroupConsumer`]. Created by [`Client::consumer`].
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct ConsumerBuilder {
+    client: Client,
+    topic: String,
+    start: Option<Start>,
+    retry_for: Duration,
+    member_name: Option<String>,
+    session_timeout: Option<Duration>,
+}
+
+impl Client {
+    /// Starts to configure a consumer of this topic. The topic need not exist yet.
+    pub fn consumer(&self, topic: &str) -> ConsumerBuilder {
+        ConsumerBuilder {
+            client: self.clone(),
+            topic: topic.to_owned(),
+            start: None,
+            retry_for: Duration::MAX,
+            member_name: None,
+            session_timeout: None,
+        }
+    }
+}
+
+impl ConsumerBuilder {
+    /// Sets the start position. The default is [`Start::Latest`]. A group uses it only for partitions without a commit, and
+    /// defaults to [`Start::Earliest`].
+    pub const fn start(mut self, start: Start) -> Self {
+        self.start = Some(start);
+        self
+    }
+
+    /// Sets how long an outage may last before the consumer returns an error. By default it retries forever.
+    pub const fn retry_for(mut self, time: Duration) -> Self {
+        self.retry_for = time;
+        self
+    }
+
+    /// Names the group member, so that it gets its partitions back after a restart. The default is a unique name.
+    pub fn member_name(mut self, name: impl Into<String>) -> Self {
+        self.member_name = Some(name.into());
+        self
+    }
+
+    /// Sets how long a group waits for a heartbeat before it removes the member. The default is 10 seconds.
+    pub const fn session_timeout(mut self, timeout: Duration) -> Self {
+        self.session_timeout = Some(timeout);
+        self
+    }
+}
+
+impl Start {
+    /// Returns the value of the `from` parameter.
+    fn to_query(&self) -> String {
+        match self {
+            Self::Earliest => "earliest".to_owned(),
+            Self::Latest => "latest".to_owned(),
+            Self::Offset(offset) => offset.to_string(),
+            Self::TimestampMs(millis) => format!("@{millis}"),
+        }
+    }
+}
+
+fn record_gaps(gaps: &mut Vec<Gap>, new: Vec<Gap>) {
+    gaps.extend(new);
+    gaps.truncate(GAPS_MAX);
+}

@@ -1,0 +1,300 @@
+//! The group consumer: a [`GroupMember`] that a background task keeps polling.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_api::PollAnswer;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::{ConsumerBuilder, GroupMember, Membership, POLL_WAIT, PollCursors, Start, record_gaps};
+use crate::error::topic_name;
+use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage};
+
+/// The maximum number of records in a poll response.
+const RECORDS_MAX: u64 = 500;
+/// The long poll duration while the member joins or has something to commit.
+const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
+/// The longest retry period of a commit, which covers the failover of the coordinator.
+const COMMIT_RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// A member of a consumer group. The members share the topic's partitions, and each message is processed at least once.
+///
+/// A background task sends heartbeats, so processing may take any length of time. After processing, call
+/// [`mark_processed`](Self::mark_processed) or [`commit`](Self::commit): a rebalance moves a partition only after its
+/// received messages are committed.
+///
+/// [`close`](Self::close) commits and leaves the group. Dropping the consumer does the same in the background, without
+/// reporting errors, if the runtime keeps running.
+#[derive(Debug)]
+pub struct GroupConsumer {
+    driver: Arc<Driver>,
+    task: Option<JoinHandle<()>>,
+    is_closed: bool,
+}
+
+/// The part of a [`GroupConsumer`] that it shares with its task.
+#[derive(Debug)]
+struct Driver {
+    client: Client,
+    membership: Membership,
+    retry_for: Duration,
+    state: Mutex<State>,
+    /// Wakes `recv` when there are records or an error.
+    filled: Notify,
+    /// Wakes the task when `recv` has taken the last record or the error.
+    drained: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    member: GroupMember,
+    gaps: Vec<Gap>,
+    /// The poll error for `recv` to return. Polling pauses until then.
+    error: Option<CallError>,
+    /// The error with which the member lost its uncommitted messages, for `commit` to return.
+    lost: Option<CallError>,
+}
+
+impl ConsumerBuilder {
+    /// Joins a consumer group, and waits for the rebalance.
+    pub async fn join(self, group: &str) -> Result<GroupConsumer, Error> {
+        let membership = Membership {
+            from: self.start.unwrap_or(Start::Earliest).to_query(),
+            session_timeout: self.session_timeout,
+            ..Membership::new(
+                group,
+                self.member_name.unwrap_or_else(Membership::unique_name),
+            )
+        };
+        let state = State {
+            member: GroupMember::new(topic_name(&self.topic)?, membership.clone()),
+            gaps: Vec::new(),
+            error: None,
+            lost: None,
+        };
+        let driver = Arc::new(Driver {
+            client: self.client,
+            membership,
+            retry_for: self.retry_for,
+            state: Mutex::new(state),
+            filled: Notify::new(),
+            drained: Notify::new(),
+        });
+        // Created before the first poll, so that a cancelled join leaves the group.
+        let mut consumer = GroupConsumer {
+            driver: Arc::clone(&driver),
+            task: None,
+            is_closed: false,
+        };
+        while driver.state.lock().member.progress.fetched.is_none() {
+            driver.fetch().await?;
+        }
+        driver.client.discover_servers().await;
+        consumer.task = Some(tokio::spawn(async move { driver.run().await }));
+        Ok(consumer)
+    }
+}
+
+impl GroupConsumer {
+    /// Waits for the next message. Cancel safe: no message is lost if the future is dropped. May be called again after an
+    /// error.
+    pub async fn recv(&mut self) -> Result<ReceivedMessage, Error> {
+        tokio::task::coop::consume_budget().await;
+        loop {
+            if let Some(result) = self.driver.next_message() {
+                return Ok(result?);
+            }
+            if self.task.as_ref().is_none_or(JoinHandle::is_finished) {
+                return Err(Error::Stopped);
+            }
+            self.driver.filled.notified().await;
+        }
+    }
+
+    /// Marks all received messages as processed. The background task commits them, usually within a second.
+    pub fn mark_processed(&mut self) {
+        self.driver.state.lock().member.progress.finish();
+    }
+
+    /// Marks all received messages as processed, and waits until they are committed. Fails with
+    /// [`Rebalanced`](crate::ErrorCode::Rebalanced) or [`NotAMember`](crate::ErrorCode::NotAMember) if the group has
+    /// given them to another member. The consumer then rejoins by itself.
+    pub async fn commit(&mut self) -> Result<(), Error> {
+        self.mark_processed();
+        let mut backoff = Backoff::lasting(self.driver.retry_for.min(COMMIT_RETRY_MAX));
+        loop {
+            match self.driver.commit().await {
+                Err(error) if error.is_passing() && backoff.pause(&error).await => {}
+                result => return Ok(result?),
+            }
+        }
+    }
+
+    /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
+    pub fn take_gaps(&mut self) -> Vec<Gap> {
+        std::mem::take(&mut self.driver.state.lock().gaps)
+    }
+
+    /// Commits the messages marked as processed, and leaves the group. Other members receive the remaining messages. Does not
+    /// retry, so it returns soon during an outage.
+    pub async fn close(mut self) -> Result<(), Error> {
+        let result = self.driver.leave(self.task.take()).await;
+        self.is_closed = true;
+        Ok(result?)
+    }
+}
+
+impl Drop for GroupConsumer {
+    fn drop(&mut self) {
+        let (driver, task) = (Arc::clone(&self.driver), self.task.take());
+        task.iter().for_each(JoinHandle::abort);
+        if let (false, Ok(runtime)) = (self.is_closed, Handle::try_current()) {
+            runtime.spawn(async move { driver.leave(task).await });
+        }
+    }
+}
+
+impl Driver {
+    async fn run(&self) {
+        let interval = self.membership.heartbeat_interval();
+        loop {
+            let (has_error, has_records) = {
+                let state = self.state.lock();
+                (state.error.is_some(), !state.member.buffered().is_empty())
+            };
+            if has_error {
+                self.drained.notified().await;
+            } else if has_records {
+                if timeout(interval, self.drained.notified()).await.is_err() {
+                    self.heartbeat().await;
+                }
+            } else {
+                if let Err(error) = self.fetch().await {
+                    self.state.lock().error = Some(error);
+                }
+                self.filled.notify_one();
+            }
+        }
+    }
+
+    /// Polls until the buffer is refilled or the long poll ends, retrying transient errors.
+    async fn fetch(&self) -> Result<(), CallError> {
+        let mut backoff = Backoff::lasting(self.retry_for);
+        let mut is_retry = false;
+        loop {
+            let (request, sent) = {
+                let member = &self.state.lock().member;
+                let is_idle =
+                    member.progress.fetched.is_some() && member.progress.in_hand_since().is_none();
+                let wait = if is_idle && !is_retry {
+                    POLL_WAIT
+                } else {
+                    POLL_WAIT_BRIEF
+                };
+                member.poll(RECORDS_MAX, self.client.poll_wait(wait))
+            };
+            let error = match self.client.ask::<PollAnswer<'static>>(&request).await {
+                Ok(mut response) => {
+                    let has_only_duplicates = {
+                        let mut state = self.state.lock();
+                        record_gaps(&mut state.gaps, std::mem::take(&mut response.gaps));
+                        state.member.on_records(sent, &mut response)?
+                    };
+                    if has_only_duplicates {
+                        sleep(POLL_WAIT_BRIEF).await;
+                    }
+                    return Ok(());
+                }
+                Err(error) => error,
+            };
+            if self.state.lock().recover(&sent, &error) {
+                continue;
+            }
+            is_retry = true;
+            if !(error.is_passing() && backoff.pause(&error).await) {
+                return Err(error);
+            }
+        }
+    }
+
+    async fn heartbeat(&self) {
+        let (request, sent) = self.state.lock().member.poll(1, Duration::ZERO);
+        let response = self.client.ask::<PollAnswer<'static>>(&request).await;
+        let mut state = self.state.lock();
+        match &response {
+            Ok(_) => state.member.on_heartbeat(sent, &response),
+            Err(error) => drop(state.recover(&sent, error)),
+        }
+    }
+
+    fn next_message(&self) -> Option<Result<ReceivedMessage, CallError>> {
+        let mut state = self.state.lock();
+        if let Some(error) = state.error.take() {
+            self.drained.notify_one();
+            return Some(Err(error));
+        }
+        let mut up_to = state.member.progress.last_offered()?;
+        let record = state.member.pop(&mut up_to)?;
+        state.member.progress.deliver(up_to);
+        state.lost = None;
+        if state.member.buffered().is_empty() {
+            self.drained.notify_one();
+        }
+        Some(ReceivedMessage::from_json(record))
+    }
+
+    async fn commit(&self) -> Result<(), CallError> {
+        let (poll, sent) = {
+            let mut state = self.state.lock();
+            state.lost.take().map_or(Ok(()), Err)?;
+            state.member.poll(1, Duration::ZERO)
+        };
+        let Some(cursor) = sent.commit else {
+            return Ok(());
+        };
+        match self.membership.commit(&self.client, &cursor).await {
+            // A commit request is rejected if it names a revoked partition, but the commit of a poll is not.
+            Err(error) if error.is_membership_lost() => drop(self.client.ask_bytes(&poll).await?),
+            result => result?,
+        }
+        self.state.lock().member.progress.committed(Some(cursor));
+        Ok(())
+    }
+
+    async fn leave(&self, task: Option<JoinHandle<()>>) -> Result<(), CallError> {
+        // A poll that arrived after the leave request would join again.
+        if let Some(task) = task {
+            task.abort();
+            let _ = task.await;
+        }
+        let (topic, cursor) = {
+            let member = &self.state.lock().member;
+            (member.topic.clone(), member.progress.news().cloned())
+        };
+        let committed = match &cursor {
+            Some(cursor) => {
+                self.membership
+                    .commit_last(&self.client, &topic, cursor)
+                    .await
+            }
+            None => Ok(()),
+        };
+        committed.and(self.membership.leave(&self.client).await)
+    }
+}
+
+impl State {
+    fn recover(&mut self, sent: &PollCursors, error: &CallError) -> bool {
+        let progress = &self.member.progress;
+        if error.is_membership_lost()
+            && (progress.in_hand_since().is_some() || progress.news().is_some())
+        {
+            self.lost = Some(error.clone());
+        }
+        self.member.recover(sent, error)
+    }
+}

@@ -1,0 +1,159 @@
+//! The requests of a consumer group member: join, poll, commit and leave.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use http_api::{CommitAnswer, CommitRequest, NodeRef, SubscribeRequest, UnsubscribeRequest};
+use model::TopicName;
+use model::limits::SESSION_TIMEOUT_DEFAULT;
+use wire::cursor::Cursor;
+
+use crate::{CallError, Client, Request};
+
+/// The timeout of a commit or a leave request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest heartbeat interval. A rebalance waits up to this long for a busy member.
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// The identity and settings of a group member.
+#[derive(Debug, Clone)]
+pub struct Membership {
+    /// The group's name.
+    pub group: String,
+    /// The member's name.
+    pub consumer: String,
+    /// The start position in partitions without a commit.
+    pub from: String,
+    /// The session timeout, or `None` for the server's default.
+    pub session_timeout: Option<Duration>,
+    /// The node whose replicas are read instead of the leaders.
+    pub prefer: Option<NodeRef>,
+    /// Whether the member leaves the group's commits unchanged. Every poll then needs an `after` cursor.
+    pub never_commits: bool,
+    /// Whether readers of other topics share this membership. Its owner then leaves the group after all have stopped.
+    pub is_shared: bool,
+}
+
+impl Membership {
+    /// Creates a membership with default settings.
+    pub fn new(group: &str, consumer: String) -> Self {
+        Self {
+            group: group.to_owned(),
+            consumer,
+            from: "earliest".to_owned(),
+            session_timeout: None,
+            prefer: None,
+            never_commits: false,
+            is_shared: false,
+        }
+    }
+
+    /// Generates a member name from the process id and a random number.
+    pub fn unique_name() -> String {
+        let random = RandomState::new().hash_one(()) as u32;
+        format!("hark-{}-{random:x}", std::process::id())
+    }
+
+    /// Joins the group for exactly these topics.
+    pub async fn join(
+        &self,
+        client: &Client,
+        topics: &BTreeSet<TopicName>,
+    ) -> Result<(), CallError> {
+        let request = Request::post(&["subscribe"]).json(&SubscribeRequest {
+            group: Some(self.group.clone()),
+            consumer: Some(self.consumer.clone()),
+            topics: topics.iter().map(TopicName::to_string).collect(),
+            session_timeout_ms: self
+                .session_timeout
+                .and_then(|it| it.as_millis().try_into().ok()),
+            ..SubscribeRequest::default()
+        });
+        client
+            .ask_bytes(&request.waits(self.session()))
+            .await
+            .map(drop)
+    }
+
+    /// Returns the effective session timeout.
+    pub fn session(&self) -> Duration {
+        self.session_timeout.unwrap_or(SESSION_TIMEOUT_DEFAULT)
+    }
+
+    /// Returns the interval between heartbeats.
+    pub fn heartbeat_interval(&self) -> Duration {
+        HEARTBEAT_INTERVAL_MAX.min(self.session() / 4)
+    }
+
+    /// Adds this member's parameters to a poll.
+    pub fn identify(&self, poll: Request) -> Request {
+        poll.query("group", &self.group)
+            .query("consumer", &self.consumer)
+            .query("from", &self.from)
+            .query_opt("prefer", self.prefer.as_ref())
+            .query_opt("commit", self.never_commits.then_some(false))
+            .query_opt(
+                "session_timeout_ms",
+                self.session_timeout.map(|time| time.as_millis()),
+            )
+    }
+
+    /// Commits all records before `cursor`, without retries.
+    pub async fn commit(&self, client: &Client, cursor: &Cursor) -> Result<(), CallError> {
+        if self.never_commits {
+            return Ok(());
+        }
+        let request = Request::post(&["commit"]).json(&CommitRequest {
+            group: self.group.clone(),
+            consumer: Some(self.consumer.clone()),
+            cursor: cursor.encode(),
+        });
+        send(client, request).await
+    }
+
+    /// Commits before leaving. If the commit is rejected because it names a revoked partition, a poll commits the rest.
+    pub async fn commit_last(
+        &self,
+        client: &Client,
+        topic: &TopicName,
+        cursor: &Cursor,
+    ) -> Result<(), CallError> {
+        match self.commit(client, cursor).await {
+            Err(error) if error.is_membership_lost() => {}
+            result => return result,
+        }
+        let poll = Request::poll(topic, 1, Duration::ZERO).query("cursor", cursor);
+        let poll = self.identify(poll).answers_within(REQUEST_TIMEOUT);
+        client.ask_bytes(&poll).await.map(drop)
+    }
+
+    /// Leaves the group, so that the other members need not wait for the session timeout. Does nothing if `is_shared`.
+    pub async fn leave(&self, client: &Client) -> Result<(), CallError> {
+        if self.is_shared {
+            return Ok(());
+        }
+        let request = Request::post(&["unsubscribe"]).json(&UnsubscribeRequest {
+            group: Some(self.group.clone()),
+            consumer: Some(self.consumer.clone()),
+            ..UnsubscribeRequest::default()
+        });
+        send(client, request).await
+    }
+}
+
+async fn send(client: &Client, request: Request) -> Result<(), CallError> {
+    let request = request.answers_within(REQUEST_TIMEOUT);
+    client.ask::<CommitAnswer>(&request).await.map(drop)
+}
+
+/// Returns an empty commit. It shows the coordinator that the member is still processing the records before `after`, so the
+/// new owners of revoked partitions keep waiting.
+pub fn keep_alive(after: &Cursor) -> Cursor {
+    Cursor::new(after.topic(), [])
+}
+
+pub(super) fn parse_cursor(text: &str) -> Result<Cursor, CallError> {
+    text.parse()
+        .map_err(|error| CallError::Strange(format!("broken cursor: {error}")))
+}

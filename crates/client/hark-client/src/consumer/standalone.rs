@@ -1,0 +1,96 @@
+//! The consumer without a group.
+
+use std::time::Duration;
+
+use super::{
+    ConsumerBuilder, Fetch, FetchRequest, FetchedBatches, POLL_WAIT, Position, Start, record_gaps,
+};
+use crate::error::topic_name;
+use crate::{Client, Error, Gap, ReceivedMessage};
+
+/// A consumer that reads all partitions of a topic, each in order, and stores no position on the server.
+#[derive(Debug)]
+pub struct Consumer {
+    client: Client,
+    retry_for: Duration,
+    /// The request of `prefetch`, kept to repeat it after an error.
+    request: FetchRequest,
+    current: FetchedBatches,
+    prefetch: Fetch,
+    gaps: Vec<Gap>,
+}
+
+impl ConsumerBuilder {
+    /// Starts a consumer without a group. It receives every message that is published after this call returns.
+    pub async fn subscribe(self) -> Result<Consumer, Error> {
+        let from = self.start.as_ref().unwrap_or(&Start::Latest).to_query();
+        self.subscribe_at(Position::From(from)).await
+    }
+
+    /// Starts a consumer without a group at a position that [`Consumer::cursor`] has returned.
+    pub async fn resume(self, cursor: &str) -> Result<Consumer, Error> {
+        self.subscribe_at(Position::After(cursor.to_owned())).await
+    }
+
+    async fn subscribe_at(self, position: Position) -> Result<Consumer, Error> {
+        let Self {
+            client, retry_for, ..
+        } = self;
+        let mut request = FetchRequest {
+            topic: topic_name(&self.topic)?,
+            partitions: None,
+            position,
+            wait: Duration::ZERO,
+        };
+        let mut current = request
+            .clone()
+            .start(&client, retry_for, None)
+            .response()
+            .await?;
+        client.discover_servers().await;
+        request.position = Position::After(current.head.cursor.clone());
+        request.wait = POLL_WAIT;
+        Ok(Consumer {
+            prefetch: request.clone().start(&client, retry_for, None),
+            gaps: std::mem::take(&mut current.head.gaps),
+            client,
+            retry_for,
+            request,
+            current,
+        })
+    }
+}
+
+impl Consumer {
+    /// Waits for the next message. Cancel safe: no message is lost if the future is dropped. May be called again after an
+    /// error.
+    pub async fn recv(&mut self) -> Result<ReceivedMessage, Error> {
+        // Without this, a backlog would keep the task from ever yielding.
+        tokio::task::coop::consume_budget().await;
+        loop {
+            if let Some(record) = self.current.next() {
+                return record.map(ReceivedMessage::from_stored);
+            }
+            let response = self.prefetch.response().await;
+            if let Ok(fetched) = &response {
+                self.request.position = Position::After(fetched.head.cursor.clone());
+            }
+            self.prefetch = self
+                .request
+                .clone()
+                .start(&self.client, self.retry_for, None);
+            self.current = response?;
+            record_gaps(&mut self.gaps, std::mem::take(&mut self.current.head.gaps));
+        }
+    }
+
+    /// Returns the position after the last received message, for [`ConsumerBuilder::resume`].
+    pub fn cursor(&self) -> Result<String, Error> {
+        Ok(self.current.cursor()?.encode())
+    }
+
+    /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
+    pub fn take_gaps(&mut self) -> Vec<Gap> {
+        std::mem::take(&mut self.gaps)
+    }
+}

@@ -1,0 +1,168 @@
+//! The background task of a [`Producer`](super::Producer).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use http_api::BatchReceipt;
+use model::{Record, Timestamp};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+
+use super::{BatchSender, ProducerBuilder, Undelivered};
+use crate::batcher::{Batcher, ClosedBatch};
+use crate::{Error, Receipt};
+
+/// The maximum number of batches in flight, over all partitions.
+const IN_FLIGHT_MAX: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Queued {
+    pub record: Record,
+    pub reply: Reply,
+}
+
+/// The destination of one message's result.
+#[derive(Debug)]
+pub(super) struct Reply {
+    pub receipt: oneshot::Sender<Result<Receipt, Error>>,
+    pub timestamp: Option<Timestamp>,
+    pub first_error: Arc<Mutex<Option<Error>>>,
+    /// The message's share of the buffer. It is released after the result is sent, which `flush` relies on.
+    pub _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// The unacknowledged messages of one producer id.
+struct Session {
+    batcher: Batcher,
+    replies: BTreeMap<u64, Reply>,
+    last_number: u64,
+    /// The messages of failed batches. No batch is sent after the first failure.
+    failed: Vec<(Reply, Error)>,
+}
+
+/// Publishes queued messages until all producer handles are dropped.
+pub(super) async fn run(
+    options: ProducerBuilder,
+    parts: (Batcher, BatchSender),
+    mut queue: mpsc::UnboundedReceiver<Queued>,
+) {
+    let mut parts = Some(parts);
+    while let Some(first) = queue.recv().await {
+        let connected = match parts.take() {
+            Some(parts) => Ok(parts),
+            // A failed batch leaves a gap in the sequence numbers, so the next message needs a new producer id.
+            None => options.connect_parts().await,
+        };
+        let (mut failed, mut unsent) = match connected {
+            Ok((batcher, sender)) => {
+                let mut session = Session {
+                    batcher,
+                    replies: BTreeMap::new(),
+                    last_number: 0,
+                    failed: Vec::new(),
+                };
+                session.push(first);
+                session.run(&sender, &mut queue).await;
+                (
+                    session.failed,
+                    Vec::from_iter(session.replies.into_values()),
+                )
+            }
+            Err(error) => (vec![(first.reply, not_sent(&error))], Vec::new()),
+        };
+        let Some(cause) = failed.first().map(|(_, error)| not_sent(error)) else {
+            return;
+        };
+        // The queue is drained before any error is reported, so that a message sent in reaction to one is not failed too.
+        while let Ok(queued) = queue.try_recv() {
+            unsent.push(queued.reply);
+        }
+        failed.extend(unsent.into_iter().map(|reply| (reply, cause.clone())));
+        for (reply, error) in failed {
+            reply.send(Err(error));
+        }
+    }
+}
+
+/// Returns the error for a message that was never sent because of `cause`.
+fn not_sent(cause: &Error) -> Error {
+    match cause.clone() {
+        Error::Call(error) | Error::Undelivered(Undelivered { error, .. }) => Undelivered {
+            error,
+            perhaps_there: false,
+        }
+        .into(),
+        other => other,
+    }
+}
+
+impl Session {
+    /// Sends batches until one fails or the queue is closed and empty.
+    async fn run(&mut self, sender: &BatchSender, queue: &mut mpsc::UnboundedReceiver<Queued>) {
+        let (mut in_flight, mut is_open) = (FuturesUnordered::new(), true);
+        let mut received = Vec::new();
+        loop {
+            while self.failed.is_empty()
+                && in_flight.len() < IN_FLIGHT_MAX
+                && let Some(batch) = self.batcher.next(true)
+            {
+                in_flight.push(async move { (sender.deliver(&batch).await, batch) });
+            }
+            tokio::select! {
+                biased;
+                Some((result, batch)) = in_flight.next() => self.complete(&batch, result),
+                count = queue.recv_many(&mut received, 4096), if is_open && self.failed.is_empty() => {
+                    is_open = count > 0;
+                    received.drain(..).for_each(|queued| self.push(queued));
+                }
+                else => return,
+            }
+            if !self.failed.is_empty() {
+                sender.stop();
+            }
+        }
+    }
+
+    fn push(&mut self, Queued { record, reply }: Queued) {
+        self.last_number += 1;
+        match self.batcher.push(self.last_number, &record) {
+            Ok(()) => drop(self.replies.insert(self.last_number, reply)),
+            Err(error) => reply.send(Err(error.into())),
+        }
+    }
+
+    fn complete(&mut self, batch: &ClosedBatch, result: Result<BatchReceipt, Undelivered>) {
+        self.batcher.done(batch);
+        let numbers = batch.lines.runs().flat_map(|(first, last)| first..=last);
+        let replies = numbers.filter_map(|number| self.replies.remove(&number));
+        match result {
+            Ok(BatchReceipt { receipt, .. }) => {
+                for (offset, reply) in (receipt.offset..).zip(replies) {
+                    // The receipt of a batch has only the newest timestamp.
+                    let own = reply.timestamp.filter(|_| batch.lines.count() > 1);
+                    let timestamp = own.map_or(receipt.timestamp, Timestamp::as_millis);
+                    reply.send(Ok(Receipt {
+                        offset,
+                        timestamp,
+                        ..receipt.clone()
+                    }));
+                }
+            }
+            Err(failure) => {
+                self.failed
+                    .extend(replies.map(|reply| (reply, failure.clone().into())));
+            }
+        }
+    }
+}
+
+impl Reply {
+    pub(super) fn send(self, result: Result<Receipt, Error>) {
+        if let Err(error) = &result {
+            self.first_error.lock().get_or_insert_with(|| error.clone());
+        }
+        // The application may have dropped the pending receipt.
+        let _ = self.receipt.send(result);
+    }
+}

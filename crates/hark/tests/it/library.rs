@@ -1,0 +1,406 @@
+//! The `hark-client` library, used as an application would use it, against real nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hark_client::{
+    Client, ConsumerBuilder, ErrorCode, GroupConsumer, Message, NewTopic, Producer,
+    ReceivedMessage, Request, Start, TopicUpdate,
+};
+use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
+
+use crate::support::{hark, run};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+mod front_page {
+    include!("../../../client/hark-client/doc/hello.rs");
+
+    #[tokio::test]
+    async fn the_example_runs() {
+        let (_dir, node) = e2e::single(&[], None).await.unwrap();
+        hello(&node.url()).await.unwrap();
+    }
+}
+
+/// Fails the test if the future hangs, and fails to compile if it is not `Send`.
+async fn soon<T>(future: impl Future<Output = T> + Send) -> T {
+    timeout(DEADLINE, future).await.unwrap()
+}
+
+async fn start() -> (TempDir, e2e::Node, Client) {
+    let (dir, node) = e2e::single(&[], None).await.unwrap();
+    let client = soon(Client::connect(&node.url())).await.unwrap();
+    (dir, node, client)
+}
+
+/// Creates the topic `t` and a producer for it.
+async fn create(client: &Client, partitions: u32) -> Producer {
+    let topic = NewTopic {
+        name: "t".to_owned(),
+        partitions: Some(partitions),
+        ..NewTopic::default()
+    };
+    soon(client.create_topic(&topic)).await.unwrap();
+    soon(client.producer("t").connect()).await.unwrap()
+}
+
+async fn publish(producer: &Producer, numbers: std::ops::Range<u32>) {
+    for number in numbers {
+        producer.enqueue(number.to_string()).await;
+    }
+    soon(producer.flush()).await.unwrap();
+}
+
+fn number(message: &ReceivedMessage) -> u32 {
+    message.text().unwrap().parse().unwrap()
+}
+
+fn from_start(client: &Client) -> ConsumerBuilder {
+    client.consumer("t").start(Start::Earliest)
+}
+
+async fn join(client: &Client) -> GroupConsumer {
+    let member = from_start(client).session_timeout(Duration::from_secs(3));
+    soon(member.join("g")).await.unwrap()
+}
+
+#[tokio::test]
+async fn keys_headers_and_tombstones_arrive_unchanged() {
+    let (_dir, _node, client) = start().await;
+    let producer = create(&client, 1).await;
+    let binary = Message::new(vec![0xff, 0])
+        .key(vec![0xfe])
+        .header("h", vec![0xfd])
+        .timestamp_ms(7);
+    let mut pending = Vec::new();
+    for message in [binary, Message::new("").key(""), Message::tombstone("k")] {
+        pending.push(producer.enqueue(message).await);
+    }
+    // Queued messages outlive their producer.
+    drop(producer);
+    let mut alone = soon(from_start(&client).subscribe()).await.unwrap();
+    let mut member = join(&client).await;
+    let expected: [(&[u8], Option<&[u8]>); 3] =
+        [(&[0xfe], Some(&[0xff, 0])), (b"", Some(b"")), (b"k", None)];
+    for (receipt, (key, value)) in pending.into_iter().zip(expected) {
+        let receipt = soon(receipt).await.unwrap();
+        let message = soon(alone.recv()).await.unwrap();
+        assert_eq!(
+            (message.key.as_deref(), message.value.as_deref()),
+            (Some(key), value)
+        );
+        assert_eq!(
+            (receipt.offset, receipt.timestamp, receipt.copies),
+            (message.offset, message.timestamp_ms, 1)
+        );
+        assert_eq!(
+            message.header("h"),
+            (message.timestamp_ms == 7).then_some(&[0xfd][..])
+        );
+        assert_eq!(soon(member.recv()).await.unwrap(), message);
+    }
+}
+
+#[tokio::test]
+async fn a_consumer_resumes_at_its_cursor_and_survives_cancellation() {
+    let (_dir, _node, client) = start().await;
+    let producer = create(&client, 3).await;
+    publish(&producer, 9000..9010).await;
+    let mut latest = soon(client.consumer("t").subscribe()).await.unwrap();
+    publish(&producer, 0..3000).await;
+    let mut seen = Vec::new();
+    soon(async {
+        while seen.len() < 3000 {
+            tokio::select! {
+                biased;
+                message = latest.recv() => seen.push(number(&message.unwrap())),
+                () = tokio::task::yield_now() => continue,
+            }
+            if seen.len() % 700 == 0 {
+                let cursor = latest.cursor().unwrap();
+                latest = client.consumer("t").resume(&cursor).await.unwrap();
+            }
+        }
+    })
+    .await;
+    seen.sort_unstable();
+    assert_eq!(seen, Vec::from_iter(0..3000));
+}
+
+#[tokio::test]
+async fn a_consumer_decodes_a_compressed_batch_from_its_middle() {
+    let (_dir, _node, client) = start().await;
+    create(&client, 1).await;
+    let mut batch = wire::BatchBuilder::new(model::Timestamp::default());
+    for number in 0..3 {
+        let value = Some(number.to_string().into());
+        batch
+            .push(&model::Record {
+                value,
+                ..model::Record::default()
+            })
+            .unwrap();
+    }
+    let batch = compress::build(batch, wire::Compression::Gzip).unwrap();
+    let request = Request::post(&["topics", "t", "batches"]).query("partition", 0);
+    let request = request.body("application/octet-stream", batch.bytes().clone());
+    client.ask_bytes(&request).await.unwrap();
+    let mut consumer = client
+        .consumer("t")
+        .start(Start::Offset(1))
+        .subscribe()
+        .await
+        .unwrap();
+    for expected in [1, 2] {
+        assert_eq!(number(&soon(consumer.recv()).await.unwrap()), expected);
+    }
+}
+
+#[tokio::test]
+async fn two_members_share_a_topic_and_process_each_message_once() {
+    let (_dir, _node, client) = start().await;
+    let producer = create(&client, 4).await;
+    publish(&producer, 0..200).await;
+    let mut first = join(&client).await;
+    let mut seen = vec![number(&soon(first.recv()).await.unwrap())];
+    // The first member holds a message through a rebalance, for longer than its session.
+    let mut second = join(&client).await;
+    sleep(Duration::from_secs(4)).await;
+    soon(first.commit()).await.unwrap();
+    publish(&producer, 200..400).await;
+    let mut partitions = [BTreeSet::new(), BTreeSet::new()];
+    while seen.len() < 400 {
+        let (index, message) = tokio::select! {
+            message = soon(first.recv()) => (0, message.unwrap()),
+            message = soon(second.recv()) => (1, message.unwrap()),
+        };
+        seen.push(number(&message));
+        partitions[index].insert(message.partition);
+        [&mut first, &mut second][index].mark_processed();
+    }
+    seen.sort_unstable();
+    assert_eq!(seen, Vec::from_iter(0..400));
+    assert!(
+        partitions[0].len() >= 2 && partitions[1].len() == 2,
+        "{partitions:?}"
+    );
+
+    soon(second.close()).await.unwrap();
+    publish(&producer, 400..440).await;
+    for _ in 0..40 {
+        assert!(number(&soon(first.recv()).await.unwrap()) >= 400);
+    }
+}
+
+#[tokio::test]
+async fn the_next_member_gets_only_the_unprocessed_messages() {
+    let (_dir, _node, client) = start().await;
+    publish(&create(&client, 1).await, 0..5).await;
+    for next in 0..3 {
+        // With this session timeout, a member that did not leave would block its successor.
+        let member = from_start(&client).session_timeout(DEADLINE * 5);
+        let mut member = soon(member.join("g")).await.unwrap();
+        assert_eq!(number(&soon(member.recv()).await.unwrap()), next);
+        member.mark_processed();
+        soon(member.recv()).await.unwrap();
+        match next {
+            0 => soon(member.close()).await.unwrap(),
+            _ => drop(member),
+        }
+    }
+}
+
+#[tokio::test]
+async fn topics_are_administered_and_errors_have_codes() {
+    let (_dir, _node, client) = start().await;
+    let producer = create(&client, 2).await;
+    let again = NewTopic {
+        name: "t".to_owned(),
+        ..NewTopic::default()
+    };
+    let exists = client.create_topic(&again).await.unwrap_err();
+    assert_eq!(exists.code(), Some(ErrorCode::TopicExists));
+    let update = TopicUpdate {
+        max_message_bytes: Some(Some(2000)),
+        ..TopicUpdate::default()
+    };
+    soon(client.configure_topic("t", &update)).await.unwrap();
+    let described = soon(client.describe_topic("t")).await.unwrap();
+    assert_eq!(
+        (
+            described.partitions.len(),
+            described.config.max_message_bytes
+        ),
+        (2, Some(2000))
+    );
+    assert_eq!(soon(client.list_topics()).await.unwrap()[0].name, "t");
+
+    // The server rejects the first message. The producer then knows the limit, and rejects the second itself.
+    for _ in 0..2 {
+        let error = soon(producer.send(vec![0; 3000])).await.unwrap_err();
+        assert_eq!(
+            (error.code(), error.is_outcome_unknown()),
+            (Some(ErrorCode::MessageTooLarge), false)
+        );
+        soon(producer.send("small")).await.unwrap();
+    }
+    assert!(producer.flush().await.is_err() && producer.flush().await.is_ok());
+
+    soon(client.delete_topic("t")).await.unwrap();
+    for (name, code) in [
+        ("t", ErrorCode::UnknownTopic),
+        ("a/b", ErrorCode::InvalidTopicName),
+    ] {
+        assert_eq!(
+            client.describe_topic(name).await.unwrap_err().code(),
+            Some(code)
+        );
+    }
+}
+
+#[tokio::test]
+async fn clients_follow_a_topic_that_gains_partitions() {
+    let (_dir, _node, client) = start().await;
+    let producer = create(&client, 1).await;
+    let mut alone = from_start(&client).subscribe().await.unwrap();
+    let mut member = join(&client).await;
+    publish(&producer, 0..10).await;
+    let update = TopicUpdate {
+        partitions: Some(3),
+        ..TopicUpdate::default()
+    };
+    client.configure_topic("t", &update).await.unwrap();
+    publish(&producer, 10..20).await;
+    let mut seen = [BTreeSet::new(), BTreeSet::new()];
+    for _ in 0..20 {
+        seen[0].insert(number(&soon(alone.recv()).await.unwrap()));
+        seen[1].insert(number(&soon(member.recv()).await.unwrap()));
+        member.mark_processed();
+    }
+    assert_eq!(seen, [(); 2].map(|()| BTreeSet::from_iter(0..20)));
+}
+
+#[tokio::test]
+async fn nothing_hangs_during_an_outage_and_the_producer_recovers() {
+    let (_dir, mut node, client) = start().await;
+    create(&client, 1).await;
+    let producer = client.producer("t").retry_for(Duration::from_secs(1));
+    let producer = producer.connect().await.unwrap();
+    producer.send("0").await.unwrap();
+    let member = join(&client).await;
+    let mut alone = from_start(&client).subscribe().await.unwrap();
+    node.kill();
+    producer.enqueue("lost").await;
+    assert!(soon(producer.flush()).await.unwrap_err().is_transient());
+    assert!(soon(member.close()).await.is_err());
+    node.up().await.unwrap();
+    soon(producer.send("1")).await.unwrap();
+    for expected in [0, 1] {
+        assert_eq!(number(&soon(alone.recv()).await.unwrap()), expected);
+    }
+}
+
+#[tokio::test]
+async fn clients_fail_over_when_their_only_configured_node_is_killed() {
+    let mut cluster = e2e::Cluster::form(3).await.unwrap();
+    let client = Client::connect(&cluster.node(0).url()).await.unwrap();
+    let producer = create(&client, 3).await;
+    let mut alone = from_start(&client).subscribe().await.unwrap();
+    let mut member = join(&client).await;
+    assert!(producer.send("0").await.unwrap().copies >= 2);
+    for number in 1..2000 {
+        producer.enqueue(number.to_string()).await;
+        if number % 100 == 0 {
+            sleep(Duration::from_millis(2)).await;
+        }
+        if number == 1000 {
+            cluster.node(0).kill();
+        }
+    }
+    soon(producer.flush()).await.unwrap();
+    let mut seen = BTreeSet::new();
+    for _ in 0..2000 {
+        assert!(seen.insert(number(&soon(alone.recv()).await.unwrap())));
+    }
+    while !seen.is_empty() {
+        seen.remove(&number(&soon(member.recv()).await.unwrap()));
+        member.mark_processed();
+    }
+    assert_eq!(
+        client.describe_topic("t").await.unwrap().records,
+        Some(2000)
+    );
+}
+
+#[tokio::test]
+async fn a_client_logs_in_over_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let (pki, ca) = (path("pki"), path("pki/ca.crt"));
+    run(&mut hark(&[
+        "init",
+        "--hosts",
+        "node.example",
+        "--users",
+        "ann",
+        "--dir",
+        &pki,
+    ]))
+    .exits(0);
+    let mut node = e2e::node(&dir.path().join("node")).unwrap();
+    let server = |end| path(&format!("pki/server-node.example/server.{end}"));
+    node.options([
+        "--tls-cert",
+        &server("crt"),
+        "--tls-key",
+        &server("key"),
+        "--tls-client-ca",
+        &ca,
+    ]);
+    node.start().unwrap();
+    soon(async {
+        while !node.printed().contains("listens on") {
+            sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+    let (url, token_file) = (format!("https://{}", node.http), path("node/admin.token"));
+    for words in ["user add ann --password-file -", "acl allow ann write t"] {
+        let mut command = hark(&Vec::from_iter(words.split(' ')));
+        command
+            .env("HARK_SERVER", &url)
+            .env("HARK_CA", &ca)
+            .env("HARK_TOKEN_FILE", &token_file);
+        crate::support::run_with_input(&mut command, "correct horse").exits(0);
+    }
+
+    let builder = || Client::builder(&node.http.to_string()).ca_file(&ca);
+    let token = std::fs::read_to_string(token_file).unwrap();
+    create(&builder().token(token.trim()).connect().await.unwrap(), 1).await;
+    for login in [
+        builder().password("ann", "correct horse"),
+        builder().client_certificate(
+            path("pki/client-ann/client.crt"),
+            path("pki/client-ann/client.key"),
+        ),
+    ] {
+        let client = login.connect().await.unwrap();
+        assert!(!format!("{client:?}").contains("horse"));
+        let producer = client.producer("t").connect().await.unwrap();
+        producer.send("hello").await.unwrap();
+        assert_eq!(
+            client.delete_topic("t").await.unwrap_err().code(),
+            Some(ErrorCode::NotAuthorized)
+        );
+    }
+    for login in [builder(), builder().password("ann", "wrong")] {
+        assert_eq!(
+            login.connect().await.unwrap_err().code(),
+            Some(ErrorCode::NotAuthenticated)
+        );
+    }
+    let untrusted = Client::connect(&url).await.unwrap_err();
+    assert!(untrusted.to_string().contains("certificate"), "{untrusted}");
+}
