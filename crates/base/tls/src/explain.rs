@@ -9,7 +9,7 @@ use crate::report::date;
 use crate::verifier::reason;
 
 /// The words with which [`explain`] reports that a server has refused the client's certificate.
-pub const CLIENT_CERTIFICATE_REFUSED: &str = "it refuses the client certificate";
+const CLIENT_CERTIFICATE_REFUSED: &str = "it refuses the client certificate";
 
 /// Explains to a client what is wrong with its server, if TLS is the cause of this error.
 #[must_use]
@@ -141,7 +141,7 @@ fn wrong_name(expected: &str, presented: &[String]) -> String {
     }
 }
 
-fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+pub(crate) fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     // The source of an `io::Error` skips the error that it wraps.
     let wrapped = error.downcast_ref().and_then(std::io::Error::get_ref);
     match (error.downcast_ref(), wrapped) {

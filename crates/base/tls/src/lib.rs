@@ -10,6 +10,7 @@ mod explain;
 mod files;
 mod key;
 mod pem;
+mod rejected;
 mod report;
 mod server;
 mod verifier;
@@ -22,7 +23,8 @@ pub use self::files::{Authorities, Fingerprint, Identity, KeyedChain, TlsError};
 pub use certificate::{Certificate, Purpose, Subject};
 pub use client::{Trust, client_config};
 pub use contents::Contents;
-pub use explain::{CLIENT_CERTIFICATE_REFUSED, describe, explain};
+pub use explain::{describe, explain};
+pub use rejected::{RejectedCertificate, rejected_certificate};
 pub use report::Report;
 pub use server::{ServerFiles, ServerTls};
 

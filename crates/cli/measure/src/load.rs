@@ -17,7 +17,7 @@ use analysis::Tally;
 use analysis::event::Event;
 use futures_util::future::{join, try_join_all};
 use hark_client::Client;
-use hark_client::producer::{Producer, Retry};
+use hark_client::producer::{BatchSender, Retry};
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note_producer;
@@ -108,7 +108,7 @@ impl Run {
         let partitions = match args.senders {
             0 => 1,
             _ => {
-                Producer::new(client, &args.topic, None, retry, note_producer)
+                BatchSender::new(client, &args.topic, None, retry, note_producer)
                     .await?
                     .terms()
                     .partitions

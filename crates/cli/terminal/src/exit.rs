@@ -129,14 +129,16 @@ impl From<CallError> for Failure {
             CallError::Unreachable(_) => Exit::Unreachable,
             CallError::Insecure(_) => Exit::Denied,
             CallError::Proxy(error) => exit_of_proxy(error),
-            _ if error.is_about_login() || error.code() == Some("tls_required") => Exit::Denied,
+            _ if error.is_about_login() || error.code() == Some(model::ErrorCode::TlsRequired) => {
+                Exit::Denied
+            }
             CallError::Refused { status, .. } if *status == 404 => Exit::NotFound,
             CallError::Refused { .. } if error.is_passing() => Exit::Busy,
             CallError::Refused { status, .. } if status.is_client_error() => Exit::Refused,
             _ => Exit::Failed,
         };
         let advice = match error.code() {
-            Some("not_authenticated") => LOGIN_ADVICE,
+            Some(model::ErrorCode::NotAuthenticated) => LOGIN_ADVICE,
             _ => "",
         };
         Self::new(exit, format!("{error}{advice}"))

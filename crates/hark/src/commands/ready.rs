@@ -111,7 +111,7 @@ async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, Ca
     })?;
     let Some(&address) = ports.clients.first() else {
         let why = format!("process {pid} does not listen for clients yet");
-        return Ok(Err(CallError::Unreachable(why)));
+        return Ok(Err(CallError::Unreachable(why.into())));
     };
     ask_own(
         &[false, true].map(|it| node::local_url(address, it)),
@@ -134,7 +134,9 @@ async fn ask_own(
         Client::with_access(&url.into(), access)
     };
     Ok(match ask(&client(plain)?, in_sync).await {
-        Err(error) if error.code() == Some("tls_required") => ask(&client(secure)?, in_sync).await,
+        Err(error) if error.code() == Some(model::ErrorCode::TlsRequired) => {
+            ask(&client(secure)?, in_sync).await
+        }
         answer => answer,
     })
 }
@@ -144,7 +146,9 @@ async fn ask(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> 
     let asked = request().query_opt("in_sync", in_sync.then_some(true));
     match client.ask(&asked).await {
         // An earlier release can only say that it is ready.
-        Err(error) if error.code() == Some("invalid_query") => client.ask(&request()).await,
+        Err(error) if error.code() == Some(model::ErrorCode::InvalidQuery) => {
+            client.ask(&request()).await
+        }
         answer => answer,
     }
 }

@@ -22,7 +22,9 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
     let status: StatusAnswer = match context.client.ask(&request).await {
         Ok(status) => status,
         // Somebody who looks why a node does not start must not have to wait for it.
-        Err(error) if error.code() == Some("not_registered") => return Err(error.into()),
+        Err(error) if error.code() == Some(model::ErrorCode::NotRegistered) => {
+            return Err(error.into());
+        }
         Err(_) => context.client.call(&request).await?,
     };
     if context.out.format == Format::Json {

@@ -253,7 +253,7 @@ pub(super) async fn call<T: DeserializeOwned>(context: &Context, request: &Reque
 /// Explains the answer of a release that lacks those routes.
 pub(super) fn with_users<T>(answer: Result<T, CallError>) -> Outcome<T> {
     match answer {
-        Err(error) if error.code() == Some("not_found") => Err(Failure::failed(
+        Err(error) if error.code() == Some(model::ErrorCode::NotFound) => Err(Failure::failed(
             "the node runs a release without users; upgrade all nodes first",
         )),
         answer => Ok(answer?),

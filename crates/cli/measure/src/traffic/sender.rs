@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hark_client::Client;
 use hark_client::batcher::{Batcher, ClosedBatch};
-use hark_client::producer::{Producer, Retry, Undelivered};
+use hark_client::producer::{BatchSender, Retry, Undelivered};
 use http_api::BatchReceipt;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note_producer;
@@ -39,7 +39,7 @@ struct Sender<'a> {
     /// Messages that it is to make, at most.
     share: u64,
     tell: &'a dyn Fn(&Event),
-    producer: &'a Producer<'a>,
+    producer: &'a BatchSender,
     lanes: Batcher,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     /// Messages made, over all partitions.
@@ -78,7 +78,7 @@ pub(crate) async fn send(
         time: DRAIN,
         is_asked_for: false,
     };
-    let producer = Producer::new(client, &run.topic, run.acks.clone(), retry, note_producer)
+    let producer = BatchSender::new(client, &run.topic, run.acks.clone(), retry, note_producer)
         .await?
         .quietly();
     let mut sender = Sender {

@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
         };
         match self.nodes.get(self.current) {
             Some(node) => node.client.ask(&request).await,
-            None => Err(CallError::Unreachable("no node is known".to_owned())),
+            None => Err(CallError::Unreachable("no node is known".to_owned().into())),
         }
     }
 
@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
 
     /// Turns to the next node, for as long as there is hope.
     async fn recover(&mut self, error: CallError) -> Outcome {
-        let has_moved = matches!(error.code(), Some("rebalanced" | "not_a_member"));
+        let has_moved = error.is_membership_lost();
         if has_moved && self.cursor.take().is_some() {
             return Ok(());
         }

@@ -63,7 +63,7 @@ pub(super) async fn remove_group(args: &VerifyArgs, name: &str, context: &Contex
     }
     let request = Request::delete(&["admin", "groups", name]);
     match context.client.ask::<DeletedAnswer>(&request).await {
-        Err(error) if error.code() != Some("unknown_group") => {
+        Err(error) if error.code() != Some(model::ErrorCode::UnknownGroup) => {
             note(&format!("hark: the group {name} is still there: {error}"));
         }
         _ => {}

@@ -88,7 +88,7 @@ async fn state(client: &Client, cluster: &str) -> State {
             let ready = client.ask::<HealthAnswer>(&Request::get(&["readyz"])).await;
             ready.map_or(State::Runs, |_| State::Ready)
         }
-        Err(error) if error.code() == Some("tls_required") => State::Closed,
+        Err(error) if error.code() == Some(model::ErrorCode::TlsRequired) => State::Closed,
         Err(CallError::Insecure(_)) => State::Closed,
         Err(_) => State::Absent,
     }
