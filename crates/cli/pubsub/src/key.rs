@@ -1,4 +1,4 @@
-//! `hark key`: the keys of sealed messages. No node ever sees them.
+//! `hark key`: creates and rotates the keys for sealed messages. Nodes never see these keys.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,10 +13,10 @@ use terminal::time::{now, rfc3339};
 
 use crate::sealing::{FILE_BYTES_MAX, read_keys, read_secret_keys};
 
-/// The commands.
+/// The subcommands of `hark key`.
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Make a secret key for readers in FILE, and its public key for publishers in FILE.pub.
+    /// Create a secret key for readers in FILE, and its public key for publishers in FILE.pub.
     New(KeyFile),
     /// Add a new secret key to FILE, which keeps the old ones, and put its public key in FILE.pub.
     Rotate(KeyFile),
@@ -24,7 +24,6 @@ pub enum KeyCommand {
     Show(KeyFile),
 }
 
-/// The argument of each.
 #[derive(Debug, Args)]
 pub struct KeyFile {
     /// The file with the keys.
@@ -32,26 +31,25 @@ pub struct KeyFile {
     file: PathBuf,
 }
 
-/// Runs one.
 pub fn run(command: &KeyCommand, format: Format) -> Outcome {
     let mut out = Out::new(format)?;
     match command {
         KeyCommand::New(KeyFile { file }) => {
             let key = create(file)?;
-            let (secret, public) = (typed(file), typed(&public_file(file)));
+            let (secret, public) = (shell_argument(file), shell_argument(&public_file(file)));
             let advice = format!(
                 "For publishers:  hark pub TOPIC --seal {public}\n\
                  For readers:     hark sub TOPIC --open {secret}\n\n\
                  Keep a copy of {secret}: without it nobody can read the messages."
             );
-            tell(&mut out, file, &key, &advice)?;
+            print_key(&mut out, file, &key, &advice)?;
         }
         KeyCommand::Rotate(KeyFile { file }) => {
             let key = rotate(file)?;
-            let (secret, public) = (typed(file), typed(&public_file(file)));
+            let (secret, public) = (shell_argument(file), shell_argument(&public_file(file)));
             let advice =
                 format!("Give {secret} to all readers first, and then {public} to the publishers.");
-            tell(&mut out, file, &key, &advice)?;
+            print_key(&mut out, file, &key, &advice)?;
         }
         KeyCommand::Show(KeyFile { file }) => show(&mut out, file)?,
     }
@@ -59,11 +57,11 @@ pub fn run(command: &KeyCommand, format: Format) -> Outcome {
 }
 
 fn create(file: &Path) -> Outcome<PublicKey> {
-    let is_there = |path: &Path| {
+    let already_exists = |path: &Path| {
         let why = format!(
             "{} exists; `hark key rotate {}` adds a key to it",
             path.display(),
-            typed(file)
+            shell_argument(file)
         );
         Failure::new(Exit::Refused, why)
     };
@@ -74,17 +72,18 @@ fn create(file: &Path) -> Outcome<PublicKey> {
     }
     let key = SecretKey::generate();
     match files::durable::create(file, entry(&key).as_bytes(), 0o600) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(is_there(file)),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(already_exists(file)),
         written => written.while_doing(format!("write {}", file.display()))?,
     }
-    publish(file, &key, "")
+    write_public_key(file, &key, "")
 }
 
-/// The secret key is on disk before anybody can seal for it.
+/// Adds a key. The secret key is written before the public key, so nothing is sealed for a key that could be lost.
 fn rotate(file: &Path) -> Outcome<PublicKey> {
     let doing = || format!("change {}", file.display());
     read_secret_keys(file)?;
-    // A link stays a link. Of two rotations at once, neither may lose its key.
+    // Resolves symbolic links so that they survive the replacement. The lock keeps concurrent rotations from losing a
+    // key.
     let real = file.canonicalize().while_doing(doing())?;
     let directory = std::fs::File::open(real.parent().unwrap_or(&real)).while_doing(doing())?;
     directory.lock().while_doing(doing())?;
@@ -101,10 +100,10 @@ fn rotate(file: &Path) -> Outcome<PublicKey> {
     }
     let others = other_recipients(&public_file(file), &old)?;
     files::durable::replace(&real, text.as_bytes(), 0o600).while_doing(doing())?;
-    publish(file, &key, &others)
+    write_public_key(file, &key, &others)
 }
 
-/// The lines that somebody has added to the file, so that other readers can open the messages too.
+/// Returns the lines of the public key file that belong to other readers, which a rotation must keep.
 fn other_recipients(public: &Path, own: &[SecretKey]) -> Outcome<String> {
     if !public.exists() {
         return Ok(String::new());
@@ -122,7 +121,7 @@ fn entry(key: &SecretKey) -> String {
     format!("# {id}, made {time}\n{}\n", *key.exposed())
 }
 
-fn publish(file: &Path, key: &SecretKey, others: &str) -> Outcome<PublicKey> {
+fn write_public_key(file: &Path, key: &SecretKey, others: &str) -> Outcome<PublicKey> {
     let (path, key) = (public_file(file), key.public());
     let path = path.canonicalize().unwrap_or(path);
     let written = files::durable::replace(&path, format!("{key}\n{others}").as_bytes(), 0o644);
@@ -134,8 +133,8 @@ fn public_file(file: &Path) -> PathBuf {
     file.with_added_extension("pub")
 }
 
-fn typed(path: &Path) -> String {
-    // Otherwise it would be taken for an option.
+fn shell_argument(path: &Path) -> String {
+    // A path that starts with `-` would be parsed as an option.
     let prefix = if path.to_string_lossy().starts_with('-') {
         "./"
     } else {
@@ -144,7 +143,7 @@ fn typed(path: &Path) -> String {
     quoted(&format!("{prefix}{}", path.display()))
 }
 
-fn tell(out: &mut Out, file: &Path, key: &PublicKey, advice: &str) -> Outcome {
+fn print_key(out: &mut Out, file: &Path, key: &PublicKey, advice: &str) -> Outcome {
     match out.format {
         Format::Json => out.json(&json!({
             "id": key.id().to_string(),

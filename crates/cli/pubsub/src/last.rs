@@ -12,10 +12,10 @@ use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
 
-use crate::sealing::{OpenArgs, Opening};
+use crate::sealing::{OpenArgs, OpeningKeys};
 use crate::subscribe::{Output, Printer, Style};
 
-/// A key that was written long ago takes its time to be found.
+/// The search timeout. Finding a key that was last written long ago scans much of the topic.
 const SEARCH_MAX: Duration = Duration::from_secs(600);
 
 /// Options of `hark last`.
@@ -33,9 +33,8 @@ pub struct LastArgs {
     open: OpenArgs,
 }
 
-/// Fetches the message and prints it.
 pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
-    let opening = Opening::new(&args.open)?;
+    let opening = OpeningKeys::new(&args.open)?;
     let topic = args.topic.as_str();
     let mut request = Request::get(&["topics", topic, "last"]);
     if let Some(key) = &args.key {

@@ -11,7 +11,7 @@ pub mod unavailable;
 use hark_client::Request;
 use terminal::exit::{Failure, Outcome};
 
-/// A request about a group. Dots alone would mean another path, so they go in the query.
+/// Builds an admin request for a group. The names `.` and `..` are not valid path segments, so they go in the query.
 pub fn group_request(
     name: &str,
     method: fn(&[&str]) -> Request,

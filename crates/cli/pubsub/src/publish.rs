@@ -1,11 +1,10 @@
-//! `hark pub`: one message, a file as one message, or the lines of standard input.
+//! `hark pub`: publishes one message, a file as one message, or the lines of standard input.
 //!
-//! Exactly once: every batch carries the publisher's identity and a number, and is sent again, the
-//! same bytes, until there is an answer; the node appends what it has not taken before, in the order of the
-//! numbers, so lines with the same key keep their order.
+//! Publishing is idempotent. Every batch carries a producer id and a sequence number, and is retried until the node
+//! responds. The node drops duplicates and appends in sequence order, so lines with the same key keep their order.
 //!
 //! ```text
-//! input (a thread) ─► batcher: a batch for each partition ─► producer ─► node ─► progress
+//! input (a thread) ─► batcher: a batch for each partition ─► sender ─► node ─► progress
 //! ```
 
 mod input;
@@ -33,7 +32,7 @@ use terminal::prompt::{prompt, prompt_topic};
 use terminal::units::Span;
 use tokio::sync::mpsc::Receiver;
 
-use crate::sealing::Sealing;
+use crate::sealing::SealingKeys;
 
 /// Options of `hark pub`.
 #[derive(Debug, Default, Args)]
@@ -73,12 +72,12 @@ pub struct PublishArgs {
     /// can be repeated. Keys of messages and headers stay readable.
     #[arg(long, env = "HARK_SEAL", value_name = "KEY", hide_env_values = true)]
     seal: Vec<String>,
-    /// Who must have a message on disk before it counts as published: `all` in-sync copies, only
+    /// Nodes that must store a message before it is acknowledged: `all` in-sync copies, only
     /// the node that accepts it (`1` or `local`), or N nodes (`copies=N`, gossiped topics only)
     /// [default: all; for gossiped topics local].
     #[arg(long, env = "HARK_PUB_ACKS", value_name = "ACKS")]
     acks: Option<Acks>,
-    /// How long to retry when no server answers; retries never publish a message twice [default:
+    /// Retry period when no server responds; retries never publish a message twice [default:
     /// 60s; a server that is not there at the start is not waited for].
     #[arg(long, env = "HARK_PUB_RETRY_FOR", value_name = "DURATION")]
     retry_for: Option<Span>,
@@ -93,7 +92,7 @@ impl PublishArgs {
         &self,
         topic: &TopicName,
         client: &Client,
-        sealing: Option<&Sealing>,
+        sealing: Option<&SealingKeys>,
     ) -> ProducerBuilder {
         let mut producer = client.producer(topic.as_str()).on_notice(note_producer);
         if let Some(acks) = &self.acks {
@@ -112,23 +111,22 @@ impl PublishArgs {
     }
 }
 
-/// What all lines of one run have in common.
+/// The options that turn input lines into records.
 #[derive(Debug, Clone)]
-struct Shape {
+struct LineOptions {
     key: Option<Bytes>,
     key_separator: Option<Vec<u8>>,
     headers: Vec<Header>,
-    /// Whether lines keep every byte.
+    /// Disables the detection of JSON and the conversion of encodings and line ends.
     is_raw: bool,
 }
 
-/// Publishes.
 pub fn run(args: PublishArgs, context: Context) -> Outcome {
     block_on(Box::pin(publish(args, context)))
 }
 
 async fn publish(args: PublishArgs, context: Context) -> Outcome {
-    let sealing = Sealing::new(&args.seal)?;
+    let sealing = SealingKeys::new(&args.seal)?;
     let at_terminal = stdin().is_terminal();
     let topic = match &args.topic {
         Some(topic) => topic.clone(),
@@ -136,21 +134,21 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
         None => return Err(Failure::usage("name the topic: hark pub TOPIC [MESSAGE]")),
     };
     let message = match (&args.file, &args.message) {
-        (Some(path), _) => Some(whole(path)?),
+        (Some(path), _) => Some(read_whole(path)?),
         (None, None) if at_terminal => Some(prompt("Message:")?.into()),
         (None, given) => given.clone().map(Bytes::from),
     };
     match message {
         Some(message) => publish_one(&topic, message, &args, sealing, context).await,
         None => {
-            let shape = shape(&args)?;
-            let lines = input::read(stdin(), shape);
+            let line_options = line_options(&args)?;
+            let lines = input::read(stdin(), line_options);
             sender::run(topic, &args, sealing, context, lines).await
         }
     }
 }
 
-/// Publishes records of any source as lines are published. Those that have a time keep it.
+/// Publishes records from a channel in the same way as input lines. Records keep their timestamps.
 pub(crate) async fn publish_records(
     topic: TopicName,
     context: Context,
@@ -159,8 +157,8 @@ pub(crate) async fn publish_records(
     sender::run(topic, &PublishArgs::default(), None, context, records).await
 }
 
-/// A file as one message.
-fn whole(path: &Path) -> Outcome<Bytes> {
+/// Reads a whole file, or standard input for `-`, as one message.
+fn read_whole(path: &Path) -> Outcome<Bytes> {
     let doing = || format!("read {}", path.display());
     let input: Box<dyn Read> = match path.as_os_str() == "-" {
         true => Box::new(stdin()),
@@ -183,7 +181,7 @@ async fn publish_one(
     topic: &TopicName,
     message: Bytes,
     args: &PublishArgs,
-    sealing: Option<Sealing>,
+    sealing: Option<SealingKeys>,
     mut context: Context,
 ) -> Outcome {
     if args.key_separator.is_some() {
@@ -210,7 +208,7 @@ async fn publish_one(
 fn failure(topic: &TopicName, error: Error) -> Failure {
     match error {
         Error::Call(error) => error.into(),
-        Error::Undelivered(error) => error.into(),
+        Error::DeliveryError(error) => error.into(),
         Error::InvalidMessage(error) => {
             Failure::new(Exit::Refused, advice::unfit(topic.as_str(), &error))
         }
@@ -227,7 +225,7 @@ fn receipt_line(receipt: &Receipt) -> Table {
     table
 }
 
-fn shape(args: &PublishArgs) -> Outcome<Shape> {
+fn line_options(args: &PublishArgs) -> Outcome<LineOptions> {
     let key_separator = args
         .key_separator
         .as_ref()
@@ -235,7 +233,7 @@ fn shape(args: &PublishArgs) -> Outcome<Shape> {
     if key_separator.as_ref().is_some_and(String::is_empty) {
         return Err(Failure::usage("--key-separator must not be empty"));
     }
-    Ok(Shape {
+    Ok(LineOptions {
         key: args.key.clone().map(Bytes::from),
         key_separator: key_separator.map(String::into_bytes),
         headers: headers(args),

@@ -1,5 +1,4 @@
-//! The keys that `--seal` and `--open` name. Their files are read again when they may have changed, so that a rotation
-//! restarts nothing.
+//! The keys of `--seal` and `--open`. Their files are reloaded, so that a key rotation needs no restart.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -9,27 +8,27 @@ use envelope::{Keys, OpenError, Opener, PublicKey, Recipients, SecretKey};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
-/// Room for 2,000 keys with their comments.
+/// The size limit of a key file, enough for 2,000 keys with comments.
 pub(crate) const FILE_BYTES_MAX: usize = 256 * 1024;
-/// Between two looks at the files.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum interval between reloads.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// For whom a publisher seals.
+/// The recipients of `--seal`.
 #[derive(Debug)]
-pub(crate) struct Sealing {
+pub(crate) struct SealingKeys {
     sources: Vec<String>,
     recipients: Recipients,
-    looked: Instant,
+    reloaded: Instant,
     is_warned: bool,
 }
 
-/// Options of the commands that read.
+/// The decryption options of `hark sub` and `hark last`.
 #[derive(Debug, Args)]
 pub(crate) struct OpenArgs {
     /// Open sealed messages with the secret keys in this file (see `hark key new`); can be repeated.
     #[arg(long, env = "HARK_OPEN", value_name = "KEY", hide_env_values = true)]
     open: Vec<PathBuf>,
-    /// What to do with a message that is not sealed, sealed for other keys, or changed [default: fail;
+    /// Action for a message that is not sealed, sealed for other keys, or changed [default: fail;
     /// with --failed-topic it goes there].
     #[arg(long, env = "HARK_UNOPENED", value_name = "ACTION", requires = "open")]
     unopened: Option<Unopened>,
@@ -37,7 +36,7 @@ pub(crate) struct OpenArgs {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 enum Unopened {
-    /// End before it; a group gets it again
+    /// Exit before it; a group receives it again
     #[default]
     Fail,
     /// Leave it out, with a warning
@@ -49,28 +48,28 @@ enum Unopened {
     SetAside,
 }
 
-/// With what a reader opens.
+/// The secret keys of `--open`, and the policy for messages that they cannot decrypt.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct OpeningKeys {
     files: Vec<PathBuf>,
     opener: Opener,
     unopened: Unopened,
-    /// Why the last message stayed closed. Another one like it is no reason to read the files again at once.
-    last_refusal: Option<(OpenError, Instant)>,
+    /// The error and time of the last reload. The same error triggers another reload only after an interval.
+    last_reload: Option<(OpenError, Instant)>,
 }
 
-/// What a reader is given of a message.
+/// The result of trying to decrypt a message.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Opened {
+pub(crate) enum OpenResult {
     Message(Vec<u8>),
-    AsItIs,
-    Nothing,
+    Unchanged,
+    Skipped,
     /// The message belongs in the failed topic.
     Unopenable(OpenError),
 }
 
-impl Sealing {
-    /// Each source is a public key, or a file of keys. `None` without any.
+impl SealingKeys {
+    /// Loads the recipients. Each source is a public key or a key file. Returns `None` without sources.
     pub(crate) fn new(sources: &[String]) -> Outcome<Option<Self>> {
         if sources.is_empty() {
             return Ok(None);
@@ -78,7 +77,7 @@ impl Sealing {
         Ok(Some(Self {
             sources: sources.to_vec(),
             recipients: recipients(sources)?,
-            looked: Instant::now(),
+            reloaded: Instant::now(),
             is_warned: false,
         }))
     }
@@ -87,14 +86,14 @@ impl Sealing {
         self.recipients.clone()
     }
 
-    /// The recipients, if they are others by now. Files that cannot be used change nothing.
+    /// Reloads the key files, and returns the recipients if they have changed. After an error the old keys stay in use.
     pub(crate) fn changed(&mut self) -> Option<Recipients> {
-        if self.looked.elapsed() < LOOK_INTERVAL {
+        if self.reloaded.elapsed() < RELOAD_INTERVAL {
             return None;
         }
-        self.looked = Instant::now();
+        self.reloaded = Instant::now();
         // A pipe, as in `--seal <(…)`, can be read only once.
-        let is_lasting = |it: &String| PublicKey::is_meant(it) || Path::new(it).is_file();
+        let is_lasting = |it: &String| PublicKey::looks_like_key(it) || Path::new(it).is_file();
         if !self.sources.iter().all(is_lasting) {
             return None;
         }
@@ -119,8 +118,8 @@ impl OpenArgs {
     }
 }
 
-impl Opening {
-    /// `None` without `--open`.
+impl OpeningKeys {
+    /// Loads the secret keys. Returns `None` without `--open`.
     pub(crate) fn new(args: &OpenArgs) -> Outcome<Option<Self>> {
         if args.open.is_empty() {
             return Ok(None);
@@ -129,51 +128,51 @@ impl Opening {
             files: args.open.clone(),
             opener: opener(&args.open)?,
             unopened: args.unopened.unwrap_or_default(),
-            last_refusal: None,
+            last_reload: None,
         }))
     }
 
-    /// Opens the message of a record with this key. `place` names it for a person.
+    /// Decrypts a record's payload. `place` describes the record in error messages.
     pub(crate) fn open(
         &mut self,
         key: Option<&[u8]>,
         message: &[u8],
         place: impl FnOnce() -> String,
-    ) -> Outcome<Opened> {
+    ) -> Outcome<OpenResult> {
         let mut opened = self.opener.open(key, message);
-        if opened.as_ref().is_err_and(|why| self.look_again(why)) {
+        if opened.as_ref().is_err_and(|why| self.reload(why)) {
             opened = self.opener.open(key, message);
         }
         match (opened, self.unopened) {
-            (Ok(message), _) => Ok(Opened::Message(message)),
-            (Err(_), Unopened::Show) => Ok(Opened::AsItIs),
-            (Err(why), Unopened::SetAside) => Ok(Opened::Unopenable(why)),
+            (Ok(message), _) => Ok(OpenResult::Message(message)),
+            (Err(_), Unopened::Show) => Ok(OpenResult::Unchanged),
+            (Err(why), Unopened::SetAside) => Ok(OpenResult::Unopenable(why)),
             (Err(why), Unopened::Skip) => {
                 note(&format!("hark: left out {}: {why}", place()));
-                Ok(Opened::Nothing)
+                Ok(OpenResult::Skipped)
             }
             (Err(why), Unopened::Fail) => Err(Failure::failed(format!(
-                "cannot open {}: {why}\nWith --unopened skip or --unopened show the command goes on.",
+                "cannot open {}: {why}\nUse --unopened skip or --unopened show to continue past such messages.",
                 place()
             ))),
         }
     }
 
-    /// Reads the files again if they may have the missing key by now; whether it did.
-    fn look_again(&mut self, why: &OpenError) -> bool {
-        let last = self.last_refusal.as_ref();
-        let is_known = last.is_some_and(|(last, at)| last == why && at.elapsed() < LOOK_INTERVAL);
+    /// Reloads the key files if the error indicates a missing key. Returns whether they were reloaded.
+    fn reload(&mut self, why: &OpenError) -> bool {
+        let last = self.last_reload.as_ref();
+        let is_known = last.is_some_and(|(last, at)| last == why && at.elapsed() < RELOAD_INTERVAL);
         let has_pipe = || self.files.iter().any(|file| !file.is_file());
         if is_known || has_pipe() || !matches!(why, OpenError::OtherKeys(_)) {
             return false;
         }
-        self.last_refusal = Some((why.clone(), Instant::now()));
+        self.last_reload = Some((why.clone(), Instant::now()));
         let now = opener(&self.files).inspect_err(|why| note(&format!("hark: {why}")));
         now.map(|now| self.opener = now).is_ok()
     }
 }
 
-/// The keys in a file. One with secret keys must be closed to other users.
+/// Reads a key file. A file with secret keys must not be readable by other users.
 pub(crate) fn read_keys(path: &Path) -> Outcome<Keys> {
     if SecretKey::appears_in(&path.to_string_lossy()) {
         let why =
@@ -188,7 +187,7 @@ pub(crate) fn read_keys(path: &Path) -> Outcome<Keys> {
     Ok(keys)
 }
 
-/// The same for a file that must have secret keys.
+/// Reads a key file that must contain secret keys.
 pub(crate) fn read_secret_keys(path: &Path) -> Outcome<Vec<SecretKey>> {
     match read_keys(path)?.secret {
         none if none.is_empty() => Err(unusable(
@@ -203,12 +202,12 @@ fn unusable(path: &Path, why: impl std::fmt::Display) -> Failure {
     Failure::config(format!("key file {}: {why}", path.display()))
 }
 
-/// All public keys of each source, and that of its newest secret key.
+/// Collects the public keys of each source, and the public key of its newest secret key.
 fn recipients(sources: &[String]) -> Outcome<Recipients> {
     let wrong = |why: &dyn std::fmt::Display| Failure::config(format!("--seal: {why}"));
     let mut all = Vec::new();
     for source in sources {
-        let keys = match PublicKey::is_meant(source) {
+        let keys = match PublicKey::looks_like_key(source) {
             true => source
                 .parse()
                 .map_err(|_| wrong(&"the key is incomplete or mistyped"))?,

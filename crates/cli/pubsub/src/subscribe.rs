@@ -1,14 +1,13 @@
-//! `hark sub`: follow topics, alone or as a member of a group.
+//! `hark sub`: prints the messages of topics, standalone or as a member of a consumer group.
 //!
-//! Alone it reads stored batches, and after a broken connection it continues after the last message shown. In a group it
-//! polls, and commits what the program that reads its output has finished: at least once. With `--exec` it runs a command for
-//! each message. Each topic has a [`Reading`] of its own.
+//! Standalone, it fetches stored batches and resumes after the last printed message when a connection breaks. In a
+//! group it polls, and commits the messages that the program reading its output has finished (at least once). With
+//! `--exec` it runs a command for each message. Each topic has its own [`TopicReader`].
 
 mod args;
 mod batches;
 mod denied;
-mod ending;
-mod ends;
+mod end_offsets;
 mod exec;
 mod follow;
 mod handover;
@@ -17,14 +16,15 @@ mod idle;
 mod leave;
 mod member;
 mod missing_topic;
-mod outlet;
+mod multi_topic;
 mod pattern;
-mod pipe_reader;
+mod printer;
 mod quota;
-mod reading;
+mod reader_probe;
 mod retry;
-mod several;
-mod show;
+mod stdout;
+mod stop;
+mod topic_reader;
 
 use std::cell::Cell;
 use std::io::{IsTerminal as _, stdin};
@@ -45,44 +45,43 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 pub use self::args::SubscribeArgs;
-use self::args::{Order, Until, is_ago, place};
+use self::args::{Order, Until, absolute_start, is_relative};
 use self::denied::Bookmark;
-use self::ending::{End, Ending};
-pub(crate) use self::ends::Ends;
-use self::exec::Turns;
+pub(crate) use self::end_offsets::Ends;
+use self::exec::JobSlots;
 pub use self::idle::Crowd;
 use self::missing_topic::MissingTopic;
-use self::outlet::Outlet;
 use self::pattern::Selector;
-use self::reading::{Origin, Reading};
-use self::retry::{Retry, first_patience};
-pub(crate) use self::show::{Output, Printer, Style};
-use crate::sealing::Opening;
-use crate::unavailable::Unavailable;
+pub(crate) use self::printer::{Output, Printer, Style};
+use self::retry::{Retry, initial_backoff};
+use self::stdout::StdoutWriter;
+use self::stop::{StopEvents, StopReason};
+use self::topic_reader::{TopicReader, TopicSource};
+use crate::sealing::OpeningKeys;
+use crate::unavailable::UnavailablePartitions;
 
-/// How long a server has to say what time it is.
-const TIME_PATIENCE: Duration = Duration::from_secs(2);
-/// How long commands and workers may continue after a signal. Most init systems kill a service after 30 seconds.
+/// The timeout for fetching the cluster's time.
+const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
+/// The grace period for commands and workers after a signal. Most init systems kill a service after 30 seconds.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long all last words may take.
-const GOODBYE_MAX: Duration = Duration::from_secs(10);
-/// Large answers in memory at once.
+/// The time limit for the final commit and for leaving the group.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of large fetch responses in memory.
 const BACKLOGS_MAX: usize = 8;
 
-/// What the readings of all topics share.
+/// The state shared by the readers of all topics.
 #[derive(Debug)]
-struct Following {
+struct Subscription {
     args: SubscribeArgs,
     client: Client,
     program: String,
     output: Rc<Output>,
-    outlet: Outlet,
-    troubled: Rc<Cell<usize>>,
+    stdout: StdoutWriter,
+    retrying_topics: Rc<Cell<usize>>,
     backlogs: Arc<Semaphore>,
-    turns: Arc<Turns>,
+    slots: Arc<JobSlots>,
 }
 
-/// Follows until the end that was asked for.
 pub fn run(args: SubscribeArgs, context: Context) -> Outcome {
     block_on(Box::pin(subscribe(args, context)))
 }
@@ -91,70 +90,76 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
     if args.failed_topic.is_some() {
         args.open.set_aside_by_default();
     }
-    let opening = Opening::new(&args.open)?;
+    let opening = OpeningKeys::new(&args.open)?;
     if let Some(from) = &args.from {
-        let now = match is_ago(from) {
+        let now = match is_relative(from) {
             true => time_of_cluster(&context.client).await,
             false => Timestamp::default(),
         };
-        args.from = Some(place(from, now));
+        args.from = Some(absolute_start(from, now));
     }
     if args.topics.is_empty() {
         if !stdin().is_terminal() {
             return Err(Failure::usage("name the topic: hark sub TOPIC"));
         }
-        args.topics.push(Selector::Name(ask_topic(&context).await?));
+        args.topics
+            .push(Selector::Name(choose_topic(&context).await?));
     }
     args.check()?;
     args.consumer.get_or_insert_with(Membership::unique_name);
-    let following = Following {
+    let subscription = Subscription {
         output: Rc::new(Output::new(args.style(&context.out), opening, args.count)),
-        outlet: Outlet::new()?,
-        troubled: Rc::default(),
+        stdout: StdoutWriter::new()?,
+        retrying_topics: Rc::default(),
         backlogs: Arc::new(Semaphore::new(BACKLOGS_MAX)),
-        turns: Arc::new(Turns::new(&args)),
+        slots: Arc::new(JobSlots::new(&args)),
         client: context.client,
         program: context.program,
         args,
     };
-    let Some(topic) = following.args.only_topic() else {
-        return several::run(&following).await;
+    let Some(topic) = subscription.args.only_topic() else {
+        return multi_topic::run(&subscription).await;
     };
-    let reading = following.reading(topic, Origin::Alone, following.ends(topic).await?)?;
-    following.read(reading, following.ending()?).await
+    let reader = subscription.reader(topic, TopicSource::Alone, subscription.ends(topic).await?)?;
+    subscription.read(reader, subscription.stop_events()?).await
 }
 
-impl Following {
-    /// Where the reading of a topic ends, if it does.
+impl Subscription {
+    /// Fetches a topic's end offsets if `--until end` is given.
     async fn ends(&self, topic: &TopicName) -> Outcome<Option<Ends>> {
         let Some(Until::End) = self.args.until else {
             return Ok(None);
         };
-        let patience = first_patience(self.args.retry_for);
-        let ends = Ends::ask(&self.client, patience, topic, &self.args.partition);
+        let backoff = initial_backoff(self.args.retry_for);
+        let ends = Ends::ask(&self.client, backoff, topic, &self.args.partition);
         ends.await.map(Some)
     }
 
-    /// From here on signals end the command in order.
-    fn ending(&self) -> Outcome<Ending> {
+    /// Installs the signal handlers for a graceful shutdown.
+    fn stop_events(&self) -> Outcome<StopEvents> {
         end_in_any_case(
             match self.args.exec.is_some() || self.args.group.is_some() {
-                true => DRAIN_TIMEOUT + GOODBYE_MAX,
-                false => GOODBYE_MAX,
+                true => DRAIN_TIMEOUT + LEAVE_TIMEOUT,
+                false => LEAVE_TIMEOUT,
             },
         )?;
-        Ending::new(self.args.timeout)
+        StopEvents::new(self.args.timeout)
     }
 
-    fn reading(&self, topic: &TopicName, origin: Origin, until: Option<Ends>) -> Outcome<Reading> {
+    fn reader(
+        &self,
+        topic: &TopicName,
+        origin: TopicSource,
+        until: Option<Ends>,
+    ) -> Outcome<TopicReader> {
         let args = &self.args;
         let mut out = Out::new(Format::Table)?;
         out.keep();
-        let mut retry = Retry::new(args.retry_for, Rc::clone(&self.troubled));
+        let mut retry = Retry::new(args.retry_for, Rc::clone(&self.retrying_topics));
         if args.has_patterns() {
             retry.expect_server();
         }
-        Ok(Reading {
+        Ok(TopicReader {
             context: Context {
                 client: self.client.clone(),
                 out,
@@ -163,8 +168,8 @@ impl Following {
             topic: topic.clone(),
             origin,
             from: match origin {
-                // As for a topic that is read before it exists.
-                Origin::New => Some("earliest".to_owned()),
+                // A topic created after the start is read from its first message.
+                TopicSource::New => Some("earliest".to_owned()),
                 _ => args.from.clone(),
             },
             bookmark: Bookmark::default(),
@@ -172,41 +177,41 @@ impl Following {
             prefer: args.prefer_replica.clone(),
             is_by_time: args.order == Some(Order::Hlc),
             printer: Printer::new(topic, Rc::clone(&self.output)),
-            outlet: self.outlet.clone(),
+            stdout: self.stdout.clone(),
             until,
             is_at_end: false,
             retry,
             unavailable: match origin {
-                Origin::Alone => Unavailable::default(),
-                _ => Unavailable::of(topic),
+                TopicSource::Alone => UnavailablePartitions::default(),
+                _ => UnavailablePartitions::of(topic),
             },
             missing_topic: MissingTopic::default(),
             backlogs: Arc::clone(&self.backlogs),
         })
     }
 
-    async fn read(&self, reading: Reading, ending: Ending) -> Outcome {
+    async fn read(&self, reader: TopicReader, stop_events: StopEvents) -> Outcome {
         let args = &self.args;
         match (&args.exec, &args.group) {
-            (Some(command), _) => exec::run(reading, args, command, &self.turns, ending).await,
-            (None, Some(group)) => member::run(reading, group, args, ending).await,
-            (None, None) => follow::run(reading, ending).await,
+            (Some(command), _) => exec::run(reader, args, command, &self.slots, stop_events).await,
+            (None, Some(group)) => member::run(reader, group, args, stop_events).await,
+            (None, None) => follow::run(reader, stop_events).await,
         }
     }
 }
 
-/// The clock of this machine may be wrong. It counts if no server says what time it is.
+/// Returns the cluster's time, because the local clock may be wrong. Falls back to the local clock.
 async fn time_of_cluster(client: &Client) -> Timestamp {
-    let told = timeout(TIME_PATIENCE, client.overview()).await;
-    let told = told
+    let response = timeout(CLUSTER_TIME_TIMEOUT, client.overview()).await;
+    let response = response
         .ok()
         .and_then(Result::ok)
         .and_then(|overview| overview.time);
-    Timestamp::from_millis(told.unwrap_or_else(now)).unwrap_or_default()
+    Timestamp::from_millis(response.unwrap_or_else(now)).unwrap_or_default()
 }
 
-async fn ask_topic(context: &Context) -> Outcome<TopicName> {
-    let names = several::names(&context.client, Backoff::brief()).await?;
+async fn choose_topic(context: &Context) -> Outcome<TopicName> {
+    let names = multi_topic::names(&context.client, Backoff::brief()).await?;
     let names: Vec<TopicName> = names.iter().filter_map(|it| it.parse().ok()).collect();
     match names.is_empty() {
         true => prompt_topic(),

@@ -1,4 +1,4 @@
-//! Partitions that cannot be read for now, in words.
+//! Warnings about temporarily unavailable partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -8,12 +8,12 @@ use model::TopicName;
 use terminal::output::note;
 use terminal::text::counted;
 
-/// Most partitions that are named; the others are counted.
+/// The maximum number of partitions listed in a message. The rest are counted.
 const NAMED_MAX: usize = 12;
-/// How long partitions are away before a reader is told: the next leader usually takes less time.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The delay before a warning. A leader election usually takes less.
+const WARNING_DELAY: Duration = Duration::from_secs(1);
 
-/// Which partitions, and why: `partitions 1 and 4: node 2 is down`.
+/// Describes unavailable partitions, as in `partitions 1 and 4: node 2 is down`.
 pub fn named(unavailable: &[UnavailableAnswer]) -> String {
     let mut by_reason: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for it in unavailable {
@@ -37,19 +37,19 @@ fn numbers(partitions: &[u32]) -> String {
     }
 }
 
-/// What a reader has been told of partitions that are away.
+/// The unavailable partitions of one topic, and which of them were reported.
 #[derive(Debug, Default)]
-pub struct Unavailable {
-    /// Stands before what is said, where several topics are read.
+pub struct UnavailablePartitions {
+    /// The topic prefix of the warnings, if several topics are read.
     prefix: String,
     now: Vec<UnavailableAnswer>,
-    /// Since when some are away that the reader has not been told of.
+    /// The time since which some unavailable partition has been unreported.
     since: Option<Instant>,
-    told: BTreeSet<u32>,
+    reported: BTreeSet<u32>,
 }
 
-impl Unavailable {
-    /// One that names its topic.
+impl UnavailablePartitions {
+    /// Creates a tracker whose warnings name the topic.
     pub fn of(topic: &TopicName) -> Self {
         Self {
             prefix: format!("topic '{topic}': "),
@@ -57,42 +57,44 @@ impl Unavailable {
         }
     }
 
-    /// Takes what an answer says, and tells the person when that is news.
-    pub fn hear(&mut self, unavailable: Vec<UnavailableAnswer>) {
+    /// Updates the list from a response, and warns if due.
+    pub fn update(&mut self, unavailable: Vec<UnavailableAnswer>) {
         self.now = unavailable;
-        self.look_again();
+        self.warn_if_due();
     }
 
-    /// Tells the person of partitions that are still away.
-    pub fn look_again(&mut self) {
+    /// Warns about partitions that have been unavailable for long enough, or reports their recovery.
+    pub fn warn_if_due(&mut self) {
         if self.now.is_empty() {
-            if !self.told.is_empty() {
+            if !self.reported.is_empty() {
                 note(&format!(
                     "hark: {}all partitions can be read again",
                     self.prefix
                 ));
             }
-            self.told.clear();
+            self.reported.clear();
             self.since = None;
-        } else if self.is_told() {
+        } else if self.is_reported() {
             self.since = None;
-        } else if self.since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
-            self.tell();
+        } else if self.since.get_or_insert_with(Instant::now).elapsed() >= WARNING_DELAY {
+            self.warn();
         }
     }
 
-    /// What is missing at the end of a reading.
+    /// Describes the partitions that are still unavailable, for the final message.
     pub fn missing(&self) -> Option<String> {
         let is_missing = !self.now.is_empty();
         is_missing.then(|| format!("messages are missing from {}", named(&self.now)))
     }
 
-    fn is_told(&self) -> bool {
-        self.now.iter().all(|it| self.told.contains(&it.partition))
+    fn is_reported(&self) -> bool {
+        self.now
+            .iter()
+            .all(|it| self.reported.contains(&it.partition))
     }
 
-    fn tell(&mut self) {
-        self.told = self.now.iter().map(|it| it.partition).collect();
+    fn warn(&mut self) {
+        self.reported = self.now.iter().map(|it| it.partition).collect();
         self.since = None;
         note(&format!(
             "hark: {}cannot read {}\nhark: their messages come once they are back",
@@ -106,7 +108,7 @@ impl Unavailable {
 mod tests {
     use super::*;
 
-    fn away(partitions: &[u32], reason: &str) -> Vec<UnavailableAnswer> {
+    fn unavailable_partitions(partitions: &[u32], reason: &str) -> Vec<UnavailableAnswer> {
         let one = |partition: &u32| UnavailableAnswer {
             partition: *partition,
             node: None,
@@ -128,9 +130,13 @@ mod tests {
             ),
         ];
         for (partitions, expected) in cases {
-            assert_eq!(named(&away(partitions, "why")), expected);
+            assert_eq!(named(&unavailable_partitions(partitions, "why")), expected);
         }
-        let two = [away(&[1, 4], "node 2 is down"), away(&[2], "it is busy")].concat();
+        let two = [
+            unavailable_partitions(&[1, 4], "node 2 is down"),
+            unavailable_partitions(&[2], "it is busy"),
+        ]
+        .concat();
         assert_eq!(
             named(&two),
             "partition 2: it is busy; partitions 1 and 4: node 2 is down"
@@ -138,18 +144,20 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_not_worth_a_word_and_the_end_tells_in_any_case() {
-        let mut reader = Unavailable::default();
-        reader.hear(away(&[1], "why"));
-        assert!(reader.told.is_empty());
+    fn a_brief_outage_is_reported_only_at_the_end() {
+        let mut reader = UnavailablePartitions::default();
+        reader.update(unavailable_partitions(&[1], "why"));
+        assert!(reader.reported.is_empty());
         assert!(reader.missing().unwrap().contains("partition 1: why"));
-        reader.since = reader.since.and_then(|since| since.checked_sub(PATIENCE));
-        reader.hear(away(&[1], "why"));
-        assert!(reader.is_told());
-        // Another one is news again.
-        reader.hear(away(&[1, 2], "why"));
-        assert!(!reader.is_told() && reader.since.is_some());
-        reader.hear(Vec::new());
+        reader.since = reader
+            .since
+            .and_then(|since| since.checked_sub(WARNING_DELAY));
+        reader.update(unavailable_partitions(&[1], "why"));
+        assert!(reader.is_reported());
+        // A newly unavailable partition needs a new warning.
+        reader.update(unavailable_partitions(&[1, 2], "why"));
+        assert!(!reader.is_reported() && reader.since.is_some());
+        reader.update(Vec::new());
         assert_eq!(reader.missing(), None);
     }
 }

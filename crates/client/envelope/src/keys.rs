@@ -1,6 +1,6 @@
-//! X25519 keys, and their text: a prefix, then the key and a checksum in hexadecimal.
+//! X25519 keys and their text format: a prefix, then the key and a checksum in hexadecimal.
 //!
-//! Any 32 bytes are a key. Without the checksum, one wrong digit in a public key would seal messages for nobody.
+//! Any 32 bytes form a valid key, so without the checksum a typo in a public key would make messages unreadable.
 
 use std::fmt;
 
@@ -15,74 +15,69 @@ const PUBLIC_PREFIX: &str = "hark-public-";
 const SECRET_PREFIX: &str = "hark-secret-";
 const CHECKSUM_BYTES: usize = 4;
 
-/// What publishers seal for.
+/// The key that publishers encrypt messages for.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PublicKey(pub(crate) <Kem as hpke::Kem>::PublicKey);
 
-/// What readers open with.
+/// The key that consumers decrypt messages with.
 #[derive(Clone)]
 pub struct SecretKey(pub(crate) <Kem as hpke::Kem>::PrivateKey);
 
-/// Names a pair of keys: the first bytes of the SHA-256 of the public one.
+/// The id of a key pair: the first bytes of the public key's SHA-256.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyId(pub(crate) [u8; ID_BYTES]);
 
-/// The keys in a text, one on each line. Empty lines and those that begin with `#` do not count.
+/// The keys in a key file, one per line. Empty lines and lines that start with `#` are ignored.
 #[derive(Debug, Default)]
 pub struct Keys {
-    /// In the order of their lines.
     pub public: Vec<PublicKey>,
-    /// In the order of their lines, which is from the newest to the oldest.
+    /// The secret keys in file order, which is newest first.
     pub secret: Vec<SecretKey>,
 }
 
-/// Why a text has no keys. It never repeats the text, which may be a secret.
+/// A key file parse error. It never quotes the file, which may contain secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum KeyError {
-    /// There is nothing but comments.
     #[error("there is no key in it")]
     Empty,
-    /// This line, from 1, has neither prefix.
+    /// The line with this number (from 1) has neither key prefix.
     #[error(
-        "line {0} is no key for sealed messages, which begin with hark-public- or hark-secret-"
+        "line {0} is not a key for sealed messages; keys begin with hark-public- or hark-secret-"
     )]
     Foreign(usize),
-    /// This line has wrong digits.
     #[error("the key in line {0} is incomplete or mistyped")]
     Damaged(usize),
 }
 
 impl PublicKey {
-    /// The id of its pair.
     pub fn id(&self) -> KeyId {
         KeyId(digest(&self.0.to_bytes()))
     }
 
-    /// Whether a text is meant as a public key, and not as the name of a file.
-    pub fn is_meant(text: &str) -> bool {
+    /// Returns whether an argument looks like a public key rather than a file name.
+    pub fn looks_like_key(text: &str) -> bool {
         digits(text, PUBLIC_PREFIX).is_some_and(is_hexadecimal)
     }
 }
 
 impl SecretKey {
-    /// A new one, from the randomness of the system.
+    /// Generates a key from the operating system's random source.
     pub fn generate() -> Self {
         Self(Kem::gen_keypair().0)
     }
 
-    /// The other half of its pair.
     pub fn public(&self) -> PublicKey {
         PublicKey(Kem::sk_to_pk(&self.0))
     }
 
-    /// Its line in a file.
+    /// Returns the key in its text format.
     pub fn exposed(&self) -> Zeroizing<String> {
         let mut bytes = Zeroizing::new([0; KEY_BYTES]);
         self.0.write_exact(&mut *bytes);
         Zeroizing::new(text(SECRET_PREFIX, &*bytes))
     }
 
-    /// Whether a text has a secret key or a part of one in it, and so must not be shown.
+    /// Returns whether `text` contains all or part of a secret key, and so must not be printed.
     pub fn appears_in(text: &str) -> bool {
         let text = Zeroizing::new(text.to_ascii_lowercase());
         let mut after_prefixes = text.split(SECRET_PREFIX).skip(1);
@@ -98,10 +93,10 @@ impl std::str::FromStr for Keys {
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             let damaged = KeyError::Damaged(number);
             if let Some(digits) = digits(line, PUBLIC_PREFIX) {
-                let key = checked(digits).and_then(|key| <_>::from_bytes(&key).ok());
+                let key = decode_key(digits).and_then(|key| <_>::from_bytes(&key).ok());
                 keys.public.push(PublicKey(key.ok_or(damaged)?));
             } else if let Some(digits) = digits(line, SECRET_PREFIX) {
-                let key = checked(digits).and_then(|key| <_>::from_bytes(&key).ok());
+                let key = decode_key(digits).and_then(|key| <_>::from_bytes(&key).ok());
                 keys.secret.push(SecretKey(key.ok_or(damaged)?));
             } else if !line.is_empty() && !line.starts_with('#') {
                 return Err(KeyError::Foreign(number));
@@ -138,7 +133,7 @@ impl fmt::Debug for SecretKey {
     }
 }
 
-/// The first bytes of the SHA-256.
+/// Returns the first `N` bytes of the SHA-256.
 fn digest<const N: usize>(bytes: &[u8]) -> [u8; N] {
     let mut hash = Sha256::digest(bytes).into_iter();
     std::array::from_fn(|_| hash.next().unwrap_or_default())
@@ -156,7 +151,7 @@ fn text(prefix: &str, key: &[u8]) -> String {
     text
 }
 
-/// What follows the prefix, in whatever case that is.
+/// Strips the prefix, ignoring case.
 fn digits<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, digits) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(digits)
@@ -166,8 +161,8 @@ fn is_hexadecimal(digits: &str) -> bool {
     digits.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
-/// The key, if its checksum is right.
-fn checked(digits: &str) -> Option<Zeroizing<Vec<u8>>> {
+/// Decodes a key and verifies its checksum.
+fn decode_key(digits: &str) -> Option<Zeroizing<Vec<u8>>> {
     if digits.len() != 2 * (KEY_BYTES + CHECKSUM_BYTES) || !is_hexadecimal(digits) {
         return None;
     }

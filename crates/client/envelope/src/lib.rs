@@ -1,18 +1,18 @@
-//! Sealed messages: a publisher encrypts them, and only readers with a secret key can open them.
+//! Sealed messages: a publisher encrypts them, and only consumers with a secret key can decrypt them.
 //!
-//! The envelope takes the place of the message, so nodes and doors carry it like any other bytes. Each envelope can be
-//! opened alone: readers begin in the middle of a batch, and compaction removes its neighbours.
+//! The envelope replaces the payload, so nodes store it like any other bytes. Each envelope is self-contained, because
+//! consumers may start in the middle of a batch and compaction removes single records.
 //!
 //! ```text
 //! 89 48 53 01                    magic and version
 //! u8                             number of recipients, 1 to 16
-//! each:  8 bytes                 id of its public key
-//!        32 + 48 bytes           the key of the batch, wrapped by HPKE (RFC 9180)
-//! u32, big-endian                number of the message under that key
-//! the rest                       the message in AES-256-GCM, and its tag
+//! each:  8 bytes                 id of the recipient's public key
+//!        32 + 48 bytes           the batch key, wrapped with HPKE (RFC 9180)
+//! u32, big-endian                message counter under that batch key
+//! the rest                       the AES-256-GCM ciphertext and tag
 //! ```
 //!
-//! `docs/security.md` has the details, and `docs/sealed-vectors.json` test vectors.
+//! `docs/security.md` has the details, and `docs/sealed-vectors.json` has test vectors.
 
 mod keys;
 mod open;
@@ -28,13 +28,13 @@ type Kem = hpke::kem::X25519HkdfSha256;
 type Kdf = hpke::kdf::HkdfSha256;
 type Aead = hpke::aead::AesGcm256;
 
-/// No UTF-8 text begins so.
+/// Invalid as the start of UTF-8, so no text message is mistaken for an envelope.
 const MAGIC: [u8; 3] = [0x89, b'H', b'S'];
 const VERSION: u8 = 1;
-/// What HPKE calls `info`.
+/// The HPKE `info` parameter.
 const PURPOSE: &[u8] = b"hark-sealed-1";
 
-/// Most keys that one message is sealed for.
+/// The maximum number of recipients of one message.
 pub const RECIPIENTS_MAX: usize = 16;
 
 const KEY_BYTES: usize = 32;
@@ -43,13 +43,13 @@ const TAG_BYTES: usize = 16;
 const NUMBER_BYTES: usize = 4;
 const RECIPIENT_BYTES: usize = ID_BYTES + KEY_BYTES + KEY_BYTES + TAG_BYTES;
 
-/// A key is used for one batch only, so counting its messages never repeats a nonce.
+/// Builds the nonce from the message counter. Each batch has its own key, so a nonce is never reused.
 fn nonce(number: [u8; NUMBER_BYTES]) -> [u8; 12] {
     let [a, b, c, d] = number;
     [0, 0, 0, 0, 0, 0, 0, 0, a, b, c, d]
 }
 
-/// What the tag covers besides the message. With the record's key in it, no node can give a message another one.
+/// Builds the AEAD associated data. It includes the record key, so a node cannot move a message to another key.
 fn associated(head: &[u8], record_key: Option<&[u8]>) -> Vec<u8> {
     let has_key = [u8::from(record_key.is_some())];
     [head, &has_key, record_key.unwrap_or_default()].concat()

@@ -1,4 +1,4 @@
-//! The side of the reader.
+//! Decryption of sealed messages.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,36 +13,30 @@ use crate::{
     RECIPIENTS_MAX, SecretKey, TAG_BYTES, VERSION, associated, nonce,
 };
 
-/// Keys of batches that are remembered. Unwrapping one takes as long as opening hundreds of small messages.
-const REMEMBERED_MAX: usize = 1024;
+/// The capacity of the batch key cache. Unwrapping a key costs as much as decrypting hundreds of small messages.
+const CACHED_KEYS_MAX: usize = 1024;
 
-/// Opens envelopes with some secret keys.
+/// Decrypts envelopes with a set of secret keys.
 pub struct Opener {
     keys: BTreeMap<KeyId, SecretKey>,
-    /// By the bytes in which they were wrapped.
+    /// A cache of batch keys, indexed by their wrapped form.
     unwrapped: BTreeMap<[u8; RECIPIENT_BYTES], Aes256Gcm>,
 }
 
-/// Why a message stays closed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OpenError {
-    /// It is an ordinary message.
     #[error("it is not sealed")]
     NotSealed,
-    /// A later release has sealed it.
     #[error("it is sealed in format {0}, which this release does not know")]
     Version(u8),
-    /// It is for these keys.
     #[error("it is sealed for other keys: {}", listed(.0))]
     OtherKeys(Vec<KeyId>),
-    /// It is not as its publisher made it.
     #[error("the message or its key was changed after it was sealed")]
     Changed,
 }
 
-/// The parts of an envelope.
 struct Envelope<'a> {
-    /// All before the encrypted message.
+    /// The bytes before the ciphertext.
     head: &'a [u8],
     recipients: &'a [[u8; RECIPIENT_BYTES]],
     number: [u8; NUMBER_BYTES],
@@ -50,13 +44,12 @@ struct Envelope<'a> {
     tag: &'a [u8; TAG_BYTES],
 }
 
-/// Whether a message looks like an envelope.
+/// Returns whether a payload starts with the envelope's magic bytes.
 pub fn is_sealed(message: &[u8]) -> bool {
     message.starts_with(&MAGIC)
 }
 
 impl Opener {
-    /// One that has these keys.
     pub fn new(keys: impl IntoIterator<Item = SecretKey>) -> Self {
         let by_id = |key: SecretKey| (key.public().id(), key);
         Self {
@@ -65,7 +58,7 @@ impl Opener {
         }
     }
 
-    /// The message in the envelope of a record with this key.
+    /// Decrypts a payload. `record_key` must be the key of the record that carries it.
     pub fn open(&mut self, record_key: Option<&[u8]>, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
         let envelope = Envelope::parse(sealed)?;
         let cipher = self.cipher(envelope.recipients)?;
@@ -86,7 +79,7 @@ impl Opener {
             return Err(OpenError::OtherKeys(recipients.iter().map(id).collect()));
         };
         if !self.unwrapped.contains_key(wrapped) {
-            if self.unwrapped.len() == REMEMBERED_MAX {
+            if self.unwrapped.len() == CACHED_KEYS_MAX {
                 self.unwrapped.clear();
             }
             let cipher = unwrapped(wrapped, key).ok_or(OpenError::Changed)?;

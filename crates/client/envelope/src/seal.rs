@@ -1,4 +1,4 @@
-//! The side of the publisher.
+//! Encryption of sealed messages.
 
 use std::fmt;
 
@@ -12,35 +12,32 @@ use crate::{
     RECIPIENTS_MAX, TAG_BYTES, VERSION, associated, nonce,
 };
 
-/// The keys that messages are sealed for. The secret half of each one opens them.
+/// The public keys that messages are encrypted for. Any one of the matching secret keys can decrypt them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recipients(Vec<PublicKey>);
 
-/// Why nothing can be sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum RecipientsError {
-    /// There are none, or too many.
     #[error("a message is sealed for 1 to {RECIPIENTS_MAX} keys, not for {0}")]
     Count(usize),
-    /// It is one of the few points with which everybody could open the messages.
-    #[error("{0} is no usable key")]
+    /// The key is a low-order point, which would let anyone decrypt the messages.
+    #[error("key {0} is weak and cannot be used; create another with `hark key new`")]
     Weak(KeyId),
-    /// The system has no random numbers.
-    #[error("the system gives no random numbers")]
+    #[error("the operating system's random source failed")]
     NoRandomness,
 }
 
-/// Seals the messages of one batch.
+/// The symmetric key that encrypts the messages of one batch.
 pub struct BatchKey {
     cipher: Aes256Gcm,
-    /// What all its envelopes begin with.
+    /// The prefix shared by all envelopes of the batch: magic, version and wrapped keys.
     head: Vec<u8>,
-    /// Of the next message.
+    /// The counter of the next message.
     number: u32,
 }
 
 impl Recipients {
-    /// These keys, each once.
+    /// Validates the keys and removes duplicates.
     pub fn new(mut keys: Vec<PublicKey>) -> Result<Self, RecipientsError> {
         keys.sort_by_cached_key(PublicKey::id);
         keys.dedup();
@@ -52,12 +49,12 @@ impl Recipients {
         Ok(recipients)
     }
 
-    /// By how many bytes sealing lengthens a message.
+    /// Returns the number of bytes that sealing adds to a message.
     pub const fn overhead(&self) -> usize {
         MAGIC.len() + 2 + self.0.len() * RECIPIENT_BYTES + NUMBER_BYTES + TAG_BYTES
     }
 
-    /// A fresh key, wrapped for each of them.
+    /// Generates a batch key and wraps it for each recipient.
     pub fn batch_key(&self) -> Result<BatchKey, RecipientsError> {
         let mut key = Zeroizing::new([0; KEY_BYTES]);
         getrandom::fill(&mut *key).map_err(|_| RecipientsError::NoRandomness)?;
@@ -82,14 +79,17 @@ impl Recipients {
 }
 
 impl BatchKey {
-    /// The envelope of a message whose record has this key.
+    /// Encrypts a payload and binds it to the key of its record.
     ///
     /// # Panics
-    /// After 2³² messages, or for one of 64 GiB. No batch comes near either.
-    #[expect(clippy::expect_used, reason = "going on would repeat a nonce")]
+    /// After 2³² messages, or for a message of 64 GiB. Batch limits are far below both.
+    #[expect(clippy::expect_used, reason = "continuing would repeat a nonce")]
     pub fn seal(&mut self, record_key: Option<&[u8]>, message: &[u8]) -> Vec<u8> {
         let number = self.number.to_be_bytes();
-        self.number = self.number.checked_add(1).expect("a batch is smaller");
+        self.number = self
+            .number
+            .checked_add(1)
+            .expect("a batch has fewer than 2^32 messages");
         let start = self.head.len() + NUMBER_BYTES;
         let mut envelope = Vec::with_capacity(start + message.len() + TAG_BYTES);
         envelope.extend_from_slice(&self.head);
@@ -100,7 +100,7 @@ impl BatchKey {
         let tag =
             self.cipher
                 .encrypt_inout_detached(&nonce(number).into(), &associated, body.into());
-        envelope.extend_from_slice(&tag.expect("a message is smaller"));
+        envelope.extend_from_slice(&tag.expect("a message is smaller than 64 GiB"));
         envelope
     }
 }

@@ -36,7 +36,7 @@ proptest! {
 }
 
 #[test]
-fn every_changed_or_missing_byte_is_noticed_and_so_is_another_record_key() {
+fn tampering_truncation_and_a_wrong_record_key_are_detected() {
     let keys = keys(2);
     let mut batch = recipients(&keys).batch_key().unwrap();
     let sealed = batch.seal(Some(b""), b"message");
@@ -67,7 +67,7 @@ fn no_key_and_nonce_are_used_twice() {
 }
 
 #[test]
-fn a_refusal_names_its_cause() {
+fn an_open_error_names_its_cause() {
     let theirs = keys(1);
     let sealed = recipients(&theirs).batch_key().unwrap().seal(None, b"m");
     let cases = [
@@ -88,7 +88,7 @@ fn a_refusal_names_its_cause() {
 }
 
 #[test]
-fn nothing_is_sealed_for_nobody_or_for_everybody() {
+fn invalid_recipient_counts_and_weak_keys_are_rejected() {
     let public = |count| keys(count).iter().map(SecretKey::public).collect();
     for count in [0, RECIPIENTS_MAX + 1] {
         let refusal = Recipients::new(public(count));
@@ -101,7 +101,7 @@ fn nothing_is_sealed_for_nobody_or_for_everybody() {
 }
 
 #[test]
-fn keys_are_read_as_people_save_them_and_every_wrong_digit_is_noticed() {
+fn key_files_tolerate_formatting_and_detect_typos() {
     let secret = SecretKey::generate();
     let (exposed, public) = (secret.exposed(), secret.public().to_string());
     let text = format!("# ours\r\n\r\n  {} \r\n{}", *exposed, public.to_uppercase());
@@ -124,7 +124,7 @@ fn keys_are_read_as_people_save_them_and_every_wrong_digit_is_noticed() {
     assert_eq!("# a\n".parse::<Keys>().unwrap_err(), KeyError::Empty);
 }
 
-/// Another implementation has made them.
+/// The vectors come from an independent implementation.
 #[test]
 fn the_test_vectors_hold() {
     let vectors = include_str!("../../../../docs/sealed-vectors.json");

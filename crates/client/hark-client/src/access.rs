@@ -1,4 +1,4 @@
-//! The credentials of a client, and the servers to which it may send them.
+//! Client credentials, and the rule for which servers may receive them.
 
 use std::fmt::Debug;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -9,40 +9,40 @@ use http_api::SecretText;
 use reqwest::{ClientBuilder, RequestBuilder, Url};
 use tls::{Fingerprint, Identity, TlsError, Trust};
 
-/// A login and certificates. The default has none, and trusts the authorities of the system.
+/// A login and TLS settings. The default has no login and trusts the system's certificate authorities.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
-    /// Sent with each request.
+    /// The login sent with each request.
     pub login: Option<Login>,
-    /// The file from which the login was read, if it can be read again.
+    /// The source of `login`, if it can be reloaded.
     pub login_file: Option<Arc<dyn LoginFile>>,
-    /// Whether logins in the URLs of servers are ignored. Otherwise they have precedence.
+    /// If true, logins in server URLs are ignored. Otherwise they take precedence over `login`.
     pub overrides_url_login: bool,
-    /// A file with the authorities that sign the servers' certificates.
+    /// A PEM file with the certificate authorities to trust.
     pub authorities: Option<PathBuf>,
-    /// Whether the servers' certificates go unverified. Only for requests that hold no secret.
+    /// Disables server certificate verification. Use it only for requests without secrets.
     pub accepts_any_certificate: bool,
     /// The client's certificate and key.
     pub identity: Option<Identity>,
 }
 
-/// A secret that names a user.
+/// The credentials of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Login {
-    /// A name and a password.
+    /// A user name and a password.
     Password(String, SecretText),
-    /// A token.
+    /// A bearer token.
     Token(SecretText),
 }
 
 /// A file with a secret that may be replaced while the client runs.
 pub trait LoginFile: Debug + Send + Sync {
-    /// Returns the login that the file holds now, if it holds one.
+    /// Reads the current login from the file. Returns `None` if the file is missing or invalid.
     fn read(&self) -> Option<Login>;
 }
 
 impl Access {
-    /// The scheme of a server that is named without one.
+    /// Returns the URL scheme for a server address that has none.
     pub const fn default_scheme(&self) -> &'static str {
         match self.authorities.is_some() || self.identity.is_some() {
             true => "https",
@@ -50,14 +50,14 @@ impl Access {
         }
     }
 
-    /// Hashes the files of certificates and keys.
+    /// Hashes the certificate and key files, to detect changes.
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         let own = self.identity.iter();
         let own = own.flat_map(|it| [&it.certificate, &it.key]);
         Fingerprint::of(own.chain(&self.authorities))
     }
 
-    /// Reads certificates only if some server uses TLS.
+    /// Configures an HTTP client. Reads the certificate files only if `uses_tls`.
     pub(crate) fn http(&self, uses_tls: bool) -> Result<ClientBuilder, TlsError> {
         if !uses_tls {
             return Ok(plain_http());
@@ -81,30 +81,31 @@ impl Login {
     }
 }
 
-/// The start of every HTTP client that needs no TLS. The library's own would look for cryptography that is not built in.
+/// Returns a builder for an HTTP client without TLS. reqwest's default builder needs a crypto provider that is not
+/// installed.
 pub fn plain_http() -> ClientBuilder {
     match tls::client_config(Trust::Nobody, None) {
         Ok(config) => builder().tls_backend_preconfigured(config),
-        // It reads no file, and so does not fail.
+        // Not reached: this configuration reads no files.
         Err(_) => builder(),
     }
 }
 
 #[expect(clippy::disallowed_methods, reason = "its callers configure TLS")]
 fn builder() -> ClientBuilder {
-    // A node is reached directly; a proxy would hold back long polls.
+    // Ignores proxy environment variables, because a forward proxy would delay long polls.
     reqwest::Client::builder().no_proxy()
 }
 
-/// Whether no other machine can read what is sent there.
-pub(crate) fn keeps_secrets(url: &Url) -> bool {
+/// Returns whether a secret sent to `url` is protected by TLS or stays on this machine.
+pub(crate) fn is_safe_for_secrets(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse();
-    url.scheme() == "https" || host == "localhost" || address.is_ok_and(is_of_this_machine)
+    url.scheme() == "https" || host == "localhost" || address.is_ok_and(is_local_address)
 }
 
-/// The system reaches its own addresses from themselves. Nothing is sent to find that out.
-fn is_of_this_machine(address: IpAddr) -> bool {
+/// Detects a local address: the kernel selects it as its own source address. Connecting a UDP socket sends no packet.
+fn is_local_address(address: IpAddr) -> bool {
     let address = address.to_canonical();
     let source = || {
         let any: IpAddr = match address {
@@ -136,7 +137,11 @@ mod tests {
             ("http://localhost@node.example", false),
         ];
         for (url, expected) in rows {
-            assert_eq!(keeps_secrets(&url.parse().unwrap()), expected, "{url}");
+            assert_eq!(
+                is_safe_for_secrets(&url.parse().unwrap()),
+                expected,
+                "{url}"
+            );
         }
     }
 }

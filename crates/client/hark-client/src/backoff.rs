@@ -1,4 +1,4 @@
-//! How long a client goes on trying, and how long it pauses between two tries.
+//! Exponential backoff with a time limit.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use super::{CallError, ProxyErrorKind};
 
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The longest `Retry-After` that is obeyed while nodes are away. A maintenance page often names an hour.
+/// The longest `Retry-After` that is honoured during an outage. Maintenance pages often ask for an hour.
 const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Time left for trying again, counted from the last success.
+/// An exponential backoff whose time limit counts from the first failure after the last success.
 #[derive(Debug)]
 pub struct Backoff {
     unreachable: Duration,
@@ -23,12 +23,12 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// A person waits: a server that is not there is told at once, one that is busy gets a while.
+    /// Creates a backoff for interactive use: 0.6 s for an unreachable server, 5 s for a busy one.
     pub const fn brief() -> Self {
         Self::new(Duration::from_millis(600), Duration::from_secs(5))
     }
 
-    /// The same time for every trouble that may pass.
+    /// Creates a backoff with the same time limit for all errors.
     pub const fn lasting(time: Duration) -> Self {
         Self::new(time, time)
     }
@@ -60,7 +60,7 @@ impl Backoff {
         std::mem::replace(&mut self.pause, next)
     }
 
-    /// The same, with the time counted from this moment on.
+    /// Counts the time limit from `begun` instead of the first failure.
     pub fn since(self, begun: Instant) -> Self {
         Self {
             since: Some(begun),
@@ -68,13 +68,13 @@ impl Backoff {
         }
     }
 
-    /// All is well again: the next trouble gets the whole time.
+    /// Resets the delay and the time limit after a success.
     pub fn renew(&mut self) {
         self.since = None;
         self.pause = self.pause_first;
     }
 
-    /// Pauses before the next attempt. Returns `false` at once if there is no time for one.
+    /// Sleeps before the next attempt. Returns `false` at once if the time limit leaves no room for one.
     pub async fn pause(&mut self, error: &CallError) -> bool {
         let Some(pause) = self.next_pause(error) else {
             return false;

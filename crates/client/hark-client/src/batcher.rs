@@ -1,10 +1,8 @@
-//! Lines on their way: gathered into batches, one lane for each partition.
+//! Groups records into batches with sequence numbers, in one queue per partition. Does no I/O.
 //!
-//! What comes while a batch is under way gathers in the next one. So batches grow with the time that an answer
-//! takes, and a line that comes alone goes alone. Only full batches follow each other without waiting: the server
-//! takes them in the order of their numbers, and those that must be sent again it knows again.
-//!
-//! Nothing here knows of sockets or clocks.
+//! Records that arrive while a batch is in flight accumulate in the next batch. So batches grow with latency, and a
+//! lone record is sent at once. Only full batches are pipelined: the server appends them in sequence order and
+//! deduplicates retries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -20,169 +18,174 @@ use wire::{BatchBuilder, BatchError, Spread};
 
 use super::ranges::Ranges;
 
-/// A batch of this size is full; only a single record may be larger.
+/// The size at which a batch is full. Only a batch with a single record may be larger.
 const BATCH_BYTES: usize = 512 * 1024;
 
-/// Batches of one lane that are under way at once. A server knows the last five of a publisher again.
-const UNDER_WAY_MAX: usize = 4;
-const _: () = assert!(UNDER_WAY_MAX < PRODUCER_BATCHES_REMEMBERED);
+/// The maximum number of batches in flight per partition. The server deduplicates only a producer's last five.
+const IN_FLIGHT_MAX: usize = 4;
+const _: () = assert!(IN_FLIGHT_MAX < PRODUCER_BATCHES_REMEMBERED);
 
-/// Who publishes, and to what.
+/// The producer identity and topic limits that batches are built with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchSettings {
-    /// The id that the cluster gave.
+    /// The producer id assigned by the cluster.
     pub producer: ProducerId,
-    /// The epoch of that id.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
-    /// Of the topic; at least 1.
+    /// The topic's number of partitions, at least 1.
     pub partitions: u32,
-    /// The largest batch that the topic takes.
+    /// The largest batch that the topic accepts.
     pub max_bytes: usize,
 }
 
-/// Why a line cannot be published.
+/// The reason why a record cannot be added to a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Unfit {
-    /// It exceeds the limit of the topic.
+pub enum RecordError {
+    /// The record exceeds the topic's size limit.
     #[error("{bytes} bytes are too many: the topic accepts at most {max}; its max_message_bytes (--max-message-bytes) can be raised up to {most} [{code}]", code = ErrorCode::MessageTooLarge, most = model::limits::BATCH_BYTES_MAX)]
     TooLarge {
-        /// Its size.
+        /// The size of a batch with only this record.
         bytes: usize,
-        /// The limit.
+        /// The topic's limit.
         max: usize,
     },
-    /// A batch cannot hold it.
+    /// The batch format cannot represent the record.
     #[error("{0} [{code}]", code = ErrorCode::InvalidBatch)]
     Invalid(#[from] BatchError),
-    /// Its batch got no key.
+    /// No encryption key could be generated for the batch.
     #[error("cannot seal it: {0}")]
     Unsealed(#[from] RecipientsError),
 }
 
-/// Collects records into numbered batches, in one lane for each partition.
+/// The unacknowledged records of one producer, grouped into batches by partition.
 #[derive(Debug)]
 pub struct Batcher {
-    terms: BatchSettings,
-    /// Where everything goes, whatever its key.
+    settings: BatchSettings,
+    /// The partition for all records, regardless of their keys.
     fixed: Option<PartitionIndex>,
-    /// Where records without a key go.
+    /// The partitioner for records without a key.
     spread: Spread,
-    /// For whom messages are sealed, if they are.
+    /// The recipients, if payloads are sealed.
     recipients: Option<Recipients>,
-    lanes: BTreeMap<PartitionIndex, Lane>,
-    /// The lane that had its turn last.
+    queues: BTreeMap<PartitionIndex, PartitionQueue>,
+    /// The partition of the last batch sent, for round-robin.
     last: PartitionIndex,
-    /// Size of everything that is not acknowledged.
+    /// The size of all unacknowledged batches.
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct Lane {
-    /// Of the next record that comes.
+struct PartitionQueue {
+    /// The sequence number of the next record.
     next: Sequence,
-    open: Option<Open>,
-    /// Full batches, in order.
+    open: Option<OpenBatch>,
+    /// Full batches that are not sent yet, in order.
     full: VecDeque<ClosedBatch>,
-    /// How many were sent and have no answer yet.
-    under_way: usize,
-    /// Whether the server knows this publisher here: of one that is new it takes whatever comes first.
+    in_flight: usize,
+    /// Whether a batch was acknowledged. Until then nothing is pipelined, because the server accepts any sequence
+    /// number from a new producer.
     is_known: bool,
-    /// Size of the last batch: the next one is probably like it.
+    /// The size of the last batch, used to preallocate the next one.
     last_bytes: usize,
 }
 
-/// A batch that still takes records.
+/// A batch that still accepts records.
 #[derive(Debug)]
-struct Open {
+struct OpenBatch {
     builder: BatchBuilder,
-    /// Seals its messages.
     key: Option<BatchKey>,
     lines: Ranges,
     message_bytes: usize,
 }
 
-/// A batch to be sent, as often as it takes.
+/// An encoded batch. Retries send the same bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClosedBatch {
-    /// Where it goes.
+    /// The destination partition.
     pub partition: PartitionIndex,
-    /// The encoded batch.
+    /// The batch in wire format.
     pub bytes: Bytes,
-    /// The lines of the input that are in it.
+    /// The numbers that the caller gave its records, such as input line numbers.
     pub lines: Arc<Ranges>,
-    /// Bytes of their messages alone.
+    /// The total size of the payloads.
     pub message_bytes: usize,
 }
 
 impl Batcher {
-    /// With `fixed`, all records go to that partition.
-    pub fn new(terms: BatchSettings, fixed: Option<PartitionIndex>) -> Self {
+    /// Creates a batcher. With `fixed`, all records go to that partition.
+    pub fn new(settings: BatchSettings, fixed: Option<PartitionIndex>) -> Self {
         Self {
-            terms,
+            settings,
             fixed,
-            // Publishers that each send a little begin with partitions far apart. The golden ratio's multiples do.
+            // Fibonacci hashing of the producer id, so that short-lived producers start on different partitions.
             spread: Spread::new(
-                terms.partitions,
-                terms.producer.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32,
+                settings.partitions,
+                settings.producer.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32,
             ),
             recipients: None,
-            lanes: BTreeMap::new(),
+            queues: BTreeMap::new(),
             last: PartitionIndex(0),
             bytes: 0,
         }
     }
 
-    /// Seals the messages from now on for these recipients, each batch with a key of its own.
+    /// Seals all later payloads for these recipients, with a new key for each batch.
     pub fn seal_for(&mut self, recipients: Recipients) {
-        for (partition, lane) in &mut self.lanes {
-            lane.close(*partition);
+        for (partition, queue) in &mut self.queues {
+            queue.close(*partition);
         }
         self.recipients = Some(recipients);
     }
 
-    /// Takes the next line. One that is refused is in no batch.
-    pub fn push(&mut self, line: u64, record: &Record) -> Result<(), Unfit> {
+    /// Adds a record under the caller's number `line`. A rejected record is not added to any batch.
+    pub fn push(&mut self, line: u64, record: &Record) -> Result<(), RecordError> {
         let partition = self.partition_of(record);
-        let lane = self.lanes.entry(partition).or_insert_with(Lane::new);
-        let room = BATCH_BYTES.min(self.terms.max_bytes);
+        let queue = self
+            .queues
+            .entry(partition)
+            .or_insert_with(PartitionQueue::new);
+        let room = BATCH_BYTES.min(self.settings.max_bytes);
         let recipients = self.recipients.as_ref();
         let size = size_at_most(record) + recipients.map_or(0, Recipients::overhead);
-        if lane.is_full_for(size, room) {
-            lane.close(partition);
+        if queue.is_full_for(size, room) {
+            queue.close(partition);
         }
-        self.bytes += lane.push(line, record, &self.terms, recipients)?;
+        self.bytes += queue.push(line, record, &self.settings, recipients)?;
         Ok(())
     }
 
-    /// The next batch to send, with every lane getting its turn: full ones, and if `all`, also those
-    /// that could still grow. [`Self::done`] makes room for more of its lane.
+    /// Returns the next batch to send, round-robin over the partitions. Batches that are not full are included only if
+    /// `all`. The caller must report each acknowledgement to [`Self::done`].
     pub fn next(&mut self, all: bool) -> Option<ClosedBatch> {
         let after = self
-            .lanes
+            .queues
             .range((Bound::Excluded(self.last), Bound::Unbounded));
-        let from_start = self.lanes.range(..=self.last);
-        let mut in_turn = after.chain(from_start);
-        let (&partition, _) = in_turn.find(|(_, lane)| lane.is_ready(all))?;
+        let from_start = self.queues.range(..=self.last);
+        let mut in_order = after.chain(from_start);
+        let (&partition, _) = in_order.find(|(_, queue)| queue.is_ready(all))?;
         self.last = partition;
-        let lane = self.lanes.get_mut(&partition)?;
-        if lane.full.is_empty() {
-            lane.close(partition);
+        let queue = self.queues.get_mut(&partition)?;
+        if queue.full.is_empty() {
+            queue.close(partition);
         }
-        lane.under_way += 1;
-        lane.full.pop_front()
+        queue.in_flight += 1;
+        queue.full.pop_front()
     }
 
-    /// This batch is acknowledged: its lane may send the next.
-    pub fn done(&mut self, load: &ClosedBatch) {
-        self.bytes = self.bytes.saturating_sub(load.bytes.len());
-        if let Some(lane) = self.lanes.get_mut(&load.partition) {
-            debug_assert!(lane.under_way > 0, "an answer to what was not sent");
-            lane.under_way -= 1;
-            lane.is_known = true;
+    /// Records a batch as acknowledged, which lets its partition send another.
+    pub fn done(&mut self, closed: &ClosedBatch) {
+        self.bytes = self.bytes.saturating_sub(closed.bytes.len());
+        if let Some(queue) = self.queues.get_mut(&closed.partition) {
+            debug_assert!(
+                queue.in_flight > 0,
+                "acknowledged a batch that was not sent"
+            );
+            queue.in_flight -= 1;
+            queue.is_known = true;
         }
     }
 
-    /// Size of everything that is not acknowledged.
+    /// Returns the size of all unacknowledged batches.
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -190,19 +193,19 @@ impl Batcher {
     fn partition_of(&mut self, record: &Record) -> PartitionIndex {
         match (self.fixed, &record.key) {
             (Some(fixed), _) => fixed,
-            (None, Some(key)) => wire::partition_for_key(key, self.terms.partitions),
+            (None, Some(key)) => wire::partition_for_key(key, self.settings.partitions),
             (None, None) => self.spread.place(record.size()),
         }
     }
 }
 
-impl Lane {
+impl PartitionQueue {
     const fn new() -> Self {
         Self {
             next: Sequence::ZERO,
             open: None,
             full: VecDeque::new(),
-            under_way: 0,
+            in_flight: 0,
             is_known: false,
             last_bytes: 0,
         }
@@ -214,35 +217,35 @@ impl Lane {
     }
 
     fn is_ready(&self, all: bool) -> bool {
-        match self.under_way {
+        match self.in_flight {
             0 => !self.full.is_empty() || (all && self.open.is_some()),
-            under_way => self.is_known && under_way < UNDER_WAY_MAX && !self.full.is_empty(),
+            in_flight => self.is_known && in_flight < IN_FLIGHT_MAX && !self.full.is_empty(),
         }
     }
 
-    /// Adds a record to the open batch, which has room for it or is new; by how much that grew.
+    /// Adds a record to the open batch, or to a new one. Returns the number of bytes added.
     fn push(
         &mut self,
         line: u64,
         record: &Record,
-        terms: &BatchSettings,
+        settings: &BatchSettings,
         recipients: Option<&Recipients>,
-    ) -> Result<usize, Unfit> {
+    ) -> Result<usize, RecordError> {
         let open = match &mut self.open {
             Some(open) => open,
-            none => none.insert(Open {
-                builder: new_builder(terms, self.next, record, self.last_bytes),
+            none => none.insert(OpenBatch {
+                builder: new_builder(settings, self.next, record, self.last_bytes),
                 key: recipients.map(Recipients::batch_key).transpose()?,
                 lines: Ranges::default(),
                 message_bytes: 0,
             }),
         };
         let before = open.size();
-        let fits = open.push(record, terms.max_bytes);
-        if let Err(unfit) = fits {
-            // What was refused is not in a batch with others, unless it left that as it was.
+        let fits = open.push(record, settings.max_bytes);
+        if let Err(error) = fits {
+            // Discards the open batch if it is still empty.
             self.open.take_if(|_| before == 0);
-            return Err(unfit);
+            return Err(error);
         }
         open.lines.insert(line);
         open.message_bytes += record.value.as_ref().map_or(0, Bytes::len);
@@ -250,9 +253,8 @@ impl Lane {
         Ok(open.size() - before)
     }
 
-    /// Ends the open batch.
     fn close(&mut self, partition: PartitionIndex) {
-        let Some(Open {
+        let Some(OpenBatch {
             builder,
             lines,
             message_bytes,
@@ -264,18 +266,18 @@ impl Lane {
         let batch = builder.build();
         debug_assert!(batch.is_some(), "an open batch has a record");
         self.last_bytes = batch.as_ref().map_or(0, |batch| batch.bytes().len());
-        let load = batch.map(|batch| ClosedBatch {
+        let closed = batch.map(|batch| ClosedBatch {
             partition,
             bytes: batch.bytes().clone(),
             lines: Arc::new(lines),
             message_bytes,
         });
-        self.full.extend(load);
+        self.full.extend(closed);
     }
 }
 
-impl Open {
-    /// 0 while there is nothing to send.
+impl OpenBatch {
+    /// Returns the encoded size, or 0 for a batch without records.
     fn size(&self) -> usize {
         if self.builder.is_empty() {
             0
@@ -284,8 +286,8 @@ impl Open {
         }
     }
 
-    fn push(&mut self, record: &Record, max: usize) -> Result<(), Unfit> {
-        // A message that is `null` stays so, or compaction could not delete its key.
+    fn push(&mut self, record: &Record, max: usize) -> Result<(), RecordError> {
+        // A tombstone stays null, or compaction could not delete its key.
         let sealed = self.key.as_mut().zip(record.value.as_ref());
         let sealed = sealed.map(|(key, message)| Record {
             value: Some(key.seal(record.key.as_deref(), message).into()),
@@ -293,28 +295,31 @@ impl Open {
         });
         let record = sealed.as_ref().unwrap_or(record);
         self.builder.push(record).map_err(|error| match error {
-            BatchError::TooLarge { bytes } => Unfit::TooLarge { bytes, max },
+            BatchError::TooLarge { bytes } => RecordError::TooLarge { bytes, max },
             error => error.into(),
         })
     }
 }
 
 fn new_builder(
-    terms: &BatchSettings,
+    settings: &BatchSettings,
     base_sequence: Sequence,
     first: &Record,
     bytes: usize,
 ) -> BatchBuilder {
-    let builder =
-        BatchBuilder::with_capacity(first.timestamp.unwrap_or_default(), bytes, terms.max_bytes);
+    let builder = BatchBuilder::with_capacity(
+        first.timestamp.unwrap_or_default(),
+        bytes,
+        settings.max_bytes,
+    );
     builder.producer(Producer {
-        id: terms.producer,
-        epoch: terms.epoch,
+        id: settings.producer,
+        epoch: settings.epoch,
         base_sequence,
     })
 }
 
-/// No record takes more bytes in a batch: each length is at most five bytes long, each delta ten.
+/// Returns an upper bound of a record's encoded size. A varint length takes up to five bytes, a delta up to ten.
 fn size_at_most(record: &Record) -> usize {
     record.size() + record.headers.len() * 10 + 40
 }

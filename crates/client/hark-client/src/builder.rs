@@ -68,7 +68,7 @@ impl ClientBuilder {
     pub async fn connect(self) -> Result<Client, Error> {
         let client = Client::with_access(&self.servers, self.access)?;
         let whoami = Request::get(&["whoami"]);
-        Client::retry(&whoami, Backoff::brief(), || client.ask_bytes(&whoami)).await?;
+        Client::retry(&whoami, Backoff::brief(), || client.call_bytes(&whoami)).await?;
         client.discover_servers().await;
         Ok(client)
     }

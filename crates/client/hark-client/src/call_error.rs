@@ -1,4 +1,4 @@
-//! What can go wrong between a command and a node.
+//! The errors of a single request, and their classification for retries.
 
 use http_api::{ErrorAnswer, ErrorBody};
 use reqwest::StatusCode;
@@ -10,39 +10,39 @@ use crate::proxy::{ProxyError, is_gateway_status};
 use crate::url::ServerUrl;
 use crate::{ErrorCode, Request};
 
-/// Why there is no answer to work with.
+/// The failure of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
-    /// No server took the connection: nothing was sent.
+    /// No server accepted a connection, so the request was not sent.
     #[error(
         "no server answers: {0}\nStart one with `hark serve`, or name yours with --server URL."
     )]
     Unreachable(ConnectError),
-    /// The connection broke, or the answer did not come in time: it may have been done.
+    /// The connection broke or timed out. The server may have executed the request.
     #[error("the connection was lost before the answer: {0}")]
     Lost(String),
-    /// The server said no.
+    /// The server responded with an error.
     #[error("{message} [{code}]")]
     Refused {
-        /// HTTP status.
+        /// The HTTP status.
         status: StatusCode,
-        /// The stable code.
+        /// The error code as the server sent it. See [`CallError::code`].
         code: String,
-        /// The server's words.
+        /// The server's error message.
         message: String,
     },
-    /// TLS has refused a certificate, or a secret would travel in clear. Nothing was done.
+    /// The TLS handshake failed, or a secret would have been sent unencrypted. The request was not executed.
     #[error("{0}")]
     Insecure(ConnectError),
-    /// A reverse proxy, or another server that is no node, has answered.
+    /// The response came from a reverse proxy or another server that is not a Hark node.
     #[error("{0}")]
     Proxy(Box<ProxyError>),
-    /// An answer that no Hark node gives.
+    /// The response could not be decoded.
     #[error("the server's answer is invalid: {0}\nIs it a Hark node of the same version?")]
-    Strange(String),
+    InvalidResponse(String),
 }
 
-/// The list of servers cannot be used.
+/// An invalid server address or TLS configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct InvalidServer(pub String);
@@ -79,25 +79,25 @@ impl From<String> for ConnectError {
 }
 
 impl CallError {
-    /// Whether the same request may be sent again.
-    pub fn may_repeat(&self, request: &Request) -> bool {
+    /// Returns whether `request` can safely be retried after this error.
+    pub fn may_retry(&self, request: &Request) -> bool {
         match self {
             Self::Unreachable(_) => true,
-            Self::Lost(_) => request.repeatable,
+            Self::Lost(_) => request.is_idempotent,
             Self::Refused { .. } | Self::Proxy(_) => {
-                self.is_passing() && (request.repeatable || !self.may_be_done())
+                self.is_transient() && (request.is_idempotent || !self.may_have_executed())
             }
-            Self::Strange(_) | Self::Insecure(_) => false,
+            Self::InvalidResponse(_) | Self::Insecure(_) => false,
         }
     }
 
-    /// Returns whether some servers are unreachable and TLS has refused a certificate at others. A caller that retries
-    /// should report this, because waiting will not help with the latter.
-    pub fn has_refused_certificate(&self) -> bool {
+    /// Returns whether some servers were unreachable and others failed on a certificate. A caller that retries should
+    /// report this, because waiting does not fix a certificate.
+    pub fn has_certificate_error(&self) -> bool {
         matches!(self, Self::Unreachable(why) if why.is_about_certificate)
     }
 
-    /// Whether the client has to log in, or lacks a right.
+    /// Returns whether authentication or authorization failed.
     pub fn is_about_login(&self) -> bool {
         matches!(
             self.code(),
@@ -105,34 +105,34 @@ impl CallError {
         )
     }
 
-    /// Whether the trouble may be over soon.
-    pub fn is_passing(&self) -> bool {
+    /// Returns whether the error is temporary: a connection failure or an overloaded or unavailable server.
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Lost(_) => true,
             Self::Refused { status, .. } => is_busy(*status),
             Self::Proxy(error) => error.is_transient(),
-            Self::Strange(_) | Self::Insecure(_) => false,
+            Self::InvalidResponse(_) | Self::Insecure(_) => false,
         }
     }
 
-    /// Whether to send again what does no harm when it is done twice: after everything but a plain
-    /// no. A node that failed may be started again.
-    pub fn may_pass(&self) -> bool {
+    /// Returns whether an idempotent request should be retried. Unlike [`is_transient`](Self::is_passing), this includes
+    /// internal server errors, because a failed node may be restarted.
+    pub fn is_retryable(&self) -> bool {
         match self {
             Self::Refused { status, .. } => {
                 status.is_server_error()
                     || is_busy(*status)
                     || *status == StatusCode::REQUEST_TIMEOUT
             }
-            other => other.is_passing(),
+            other => other.is_transient(),
         }
     }
 
-    /// Whether the server may have done what it was asked.
-    pub fn may_be_done(&self) -> bool {
+    /// Returns whether the server may have executed the request.
+    pub fn may_have_executed(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Insecure(_) => false,
-            Self::Lost(_) | Self::Strange(_) => true,
+            Self::Lost(_) | Self::InvalidResponse(_) => true,
             Self::Proxy(error) => error.may_be_forwarded(),
             Self::Refused { status, .. } => {
                 use ErrorCode::{ClusterUnavailable, OutcomeUnknown, PartlyPublished};
@@ -171,12 +171,12 @@ impl CallError {
         }
     }
 
-    /// A broken or silent connection in the middle of an answer.
+    /// Converts a transport error that occurred while reading a response.
     pub fn lost(error: &reqwest::Error) -> Self {
         Self::Lost(innermost(error))
     }
 
-    /// What ended a stream that had begun well: there is a code, and no status.
+    /// Converts the error event that ends a stream. It has no HTTP status, so one is derived from its code.
     pub fn ended(error: ErrorBody) -> Self {
         use ErrorCode::*;
         let status = match ErrorCode::parse(&error.code) {
@@ -214,12 +214,12 @@ impl CallError {
             return Self::Unreachable(format!("{server}: {}", innermost(error)).into());
         }
         if error.is_builder() || error.is_request() && error.is_redirect() {
-            return Self::Strange(innermost(error));
+            return Self::InvalidResponse(innermost(error));
         }
         Self::lost(error)
     }
 
-    /// Classifies a response that is not the requested answer.
+    /// Classifies an unsuccessful response as a node's error or a proxy's.
     pub(super) fn from_response(
         server: &ServerUrl,
         status: StatusCode,
@@ -250,7 +250,7 @@ fn is_busy(status: StatusCode) -> bool {
     .contains(&status)
 }
 
-/// The cause at the bottom says most: `Connection refused`.
+/// Returns the root cause, such as `Connection refused`, which is the most informative.
 fn innermost(error: &reqwest::Error) -> String {
     let mut deepest: &dyn std::error::Error = error;
     while let Some(cause) = deepest.source() {
@@ -289,10 +289,10 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_done_is_not_done_again() {
+    fn a_write_with_an_unknown_outcome_is_not_retried() {
         let (read, change) = (Request::get(&["a"]), Request::post(&["a"]));
         let lost = || CallError::Lost(String::new());
-        // The error; whether it may be done; whether a read, and a change, is sent again.
+        // Columns: the error, whether it may have been executed, whether a read is retried, whether a write is retried.
         let cases = [
             (
                 CallError::Unreachable(ConnectError::default()),
@@ -301,7 +301,12 @@ mod tests {
                 true,
             ),
             (lost(), true, true, false),
-            (CallError::Strange(String::new()), true, false, false),
+            (
+                CallError::InvalidResponse(String::new()),
+                true,
+                false,
+                false,
+            ),
             (refused(503, "shutting_down"), false, true, true),
             (refused(503, "leader_unavailable"), false, true, true),
             (refused(503, "not_registered"), false, true, true),
@@ -310,10 +315,10 @@ mod tests {
             (refused(500, "store_stopped"), true, false, false),
             (refused(409, "topic_exists"), false, false, false),
         ];
-        for (error, may_be_done, read_again, change_again) in cases {
-            assert_eq!(error.may_be_done(), may_be_done, "{error:?}");
-            assert_eq!(error.may_repeat(&read), read_again, "{error:?}");
-            assert_eq!(error.may_repeat(&change), change_again, "{error:?}");
+        for (error, may_have_executed, read_again, change_again) in cases {
+            assert_eq!(error.may_have_executed(), may_have_executed, "{error:?}");
+            assert_eq!(error.may_retry(&read), read_again, "{error:?}");
+            assert_eq!(error.may_retry(&change), change_again, "{error:?}");
         }
     }
 }

@@ -18,27 +18,29 @@ use crate::url::{ServerUrl, UrlText};
 use crate::wait_limit::WaitLimit;
 use crate::{Access, Backoff, CallError, ConnectError, InvalidServer, Overview, Request};
 
-/// A server that does not take the connection within this time counts as not there.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for the head of a stream.
+/// The timeout for the response headers of a stream.
 pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout for fetching the list of servers.
-pub(crate) const LEARN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the list of servers is refreshed while nothing fails.
-const LEARN_EVERY: Duration = Duration::from_secs(30);
-/// How often the client checks whether its list of servers is stale.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The largest answer read into memory.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// Most servers that a person names.
+/// The timeout for fetching the server list.
+pub(crate) const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The refresh interval of the server list while no request fails.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval at which the client checks whether its server list is stale.
+const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The largest response body that is read into memory.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// The maximum number of configured servers.
 const SERVERS_MAX: usize = 64;
-/// The port of the HTTP door, where a server is named without scheme and port.
+/// The HTTP port of a server address that has neither scheme nor port.
 const PORT_DEFAULT: u16 = 7070;
 
-/// A request in flight. Boxed, so that its code is compiled here and not again in each caller.
+/// A request in flight. Boxed, so that its code is compiled once and not in every calling crate.
 type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 
-/// A client of one cluster. Cheap to clone.
+/// A connection to a cluster. Clones are cheap and share the connection pool.
+///
+/// Applications use [`producer`](Self::producer), [`consumer`](Self::consumer) and the topic methods.
+/// [`call`](Self::call) reaches the rest of the HTTP API.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(crate) credentials: Arc<Credentials>,
@@ -48,12 +50,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the servers in a text, separated by commas, without a login.
+    /// Creates a client without a login from comma-separated addresses. Does not connect yet.
     pub fn new(servers: &UrlText) -> Result<Self, InvalidServer> {
         Self::with_access(servers, Access::default())
     }
 
-    /// The same with a login and certificates.
+    /// Creates a client with a login and TLS settings. Does not connect yet.
     pub fn with_access(servers: &UrlText, access: Access) -> Result<Self, InvalidServer> {
         let mut servers = parse_servers(servers, access.default_scheme())?;
         if access.overrides_url_login {
@@ -68,19 +70,19 @@ impl Client {
         })
     }
 
-    /// The configured servers, without those learned from the cluster.
+    /// Returns the configured servers, without the discovered ones.
     pub fn named(&self) -> Vec<ServerUrl> {
         self.servers.lock().named()
     }
 
-    /// The URL of a node of the same cluster that clients reach at `host:port`.
+    /// Builds the URL of the node at `host:port`, with the scheme of the first configured server.
     pub fn url_of(&self, node: &str) -> Result<ServerUrl, InvalidServer> {
         let first = self.named().into_iter().next();
         let scheme = first.as_ref().map_or("http", |it| it.exposed().scheme());
         parse_server(&format!("{scheme}://{node}"), node, scheme)
     }
 
-    /// A client of other servers of the same cluster, with the same login and certificates.
+    /// Creates a client for other servers of the same cluster, with the same credentials.
     pub fn of_servers(&self, servers: Vec<ServerUrl>) -> Self {
         Self {
             servers: Arc::new(Mutex::new(Servers::new(servers))),
@@ -89,12 +91,12 @@ impl Client {
         }
     }
 
-    /// The answer to a request, decoded. Tries again as a command at a terminal should: briefly.
+    /// Sends a request with [brief](Backoff::brief) retries, and decodes the JSON response.
     pub async fn call<T: DeserializeOwned>(&self, request: &Request) -> Result<T, CallError> {
         self.call_with(request, Backoff::brief()).await
     }
 
-    /// The same with another backoff.
+    /// Sends a request, retrying with `backoff`, and decodes the JSON response.
     pub async fn call_with<T: DeserializeOwned>(
         &self,
         request: &Request,
@@ -115,7 +117,7 @@ impl Client {
         Ok((decode(&read_body(response).await?)?, warnings))
     }
 
-    /// Repeats `attempt`, which sends `request`, while that is safe and the backoff lasts.
+    /// Calls `attempt`, which sends `request`, until it succeeds, a retry is unsafe, or the backoff expires.
     pub(crate) async fn retry<T, F: Future<Output = Result<T, CallError>>>(
         request: &Request,
         mut backoff: Backoff,
@@ -127,8 +129,8 @@ impl Client {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            is_outcome_unknown |= request.is_change() && error.may_be_done();
-            if !(error.may_repeat(request) && backoff.pause(&error).await) {
+            is_outcome_unknown |= request.is_change() && error.may_have_executed();
+            if !(error.may_retry(request) && backoff.pause(&error).await) {
                 if let CallError::Proxy(error) = &mut error {
                     error.is_outcome_unknown = is_outcome_unknown;
                 }
@@ -137,19 +139,19 @@ impl Client {
         }
     }
 
-    /// The answer to a request sent once, decoded.
+    /// Sends a request without retries, and decodes the JSON response.
     pub async fn ask<T: DeserializeOwned>(&self, request: &Request) -> Result<T, CallError> {
-        decode(&self.ask_bytes(request).await?)
+        decode(&self.call_bytes(request).await?)
     }
 
-    /// The same as it came.
-    pub fn ask_bytes<'a>(&'a self, request: &'a Request) -> Call<'a, Bytes> {
-        let servers = self.servers.lock().in_turn();
-        self.ask_these(request, servers)
+    /// Sends a request without retries, and returns the response body.
+    pub fn call_bytes<'a>(&'a self, request: &'a Request) -> Call<'a, Bytes> {
+        let servers = self.servers.lock().in_order();
+        self.call_in_order(request, servers)
     }
 
-    /// The same from these servers, in this order.
-    pub(crate) fn ask_these<'a>(
+    /// Sends a request to the first of `servers` that accepts a connection.
+    pub(crate) fn call_in_order<'a>(
         &'a self,
         request: &'a Request,
         servers: Vec<Server>,
@@ -163,10 +165,10 @@ impl Client {
         })
     }
 
-    /// The successful response to a request sent once, its body still to come. Servers that take
-    /// no connection are passed over.
+    /// Sends a request without retries, and returns the successful response with its body unread. Skips unreachable
+    /// servers.
     pub fn open<'a>(&'a self, request: &'a Request) -> Call<'a, Response> {
-        let servers = self.servers.lock().in_turn();
+        let servers = self.servers.lock().in_order();
         Box::pin(self.open_at(request, servers))
     }
 
@@ -177,11 +179,11 @@ impl Client {
     ) -> Result<Response, CallError> {
         let (mut unreachable, mut insecure) = (Vec::new(), Vec::new());
         for server in servers {
-            let outcome = match self.check(&server).await {
+            let outcome = match self.verify(&server).await {
                 Ok(()) => self.send(&server.url, request).await,
                 Err(error) => Err(error),
             };
-            self.note(&server.url, outcome.as_ref().err());
+            self.record_outcome(&server.url, outcome.as_ref().err());
             match outcome {
                 Err(CallError::Unreachable(why)) => unreachable.push(why),
                 Err(CallError::Insecure(why)) => insecure.push(why),
@@ -194,23 +196,22 @@ impl Client {
         })
     }
 
-    /// An answer that had begun well did not go on: the next request goes to another server.
+    /// Reports that a response broke off, so that the next request goes to another server.
     pub fn give_up(&self, response: &Response) {
         let url = ServerUrl::from(response.url().clone());
         self.servers.lock().failed(&url);
     }
 
-    /// Asks which servers there are, so that there is somewhere to go when this one dies. No answer is
-    /// no trouble: those that were named stay.
+    /// Fetches the cluster's server list for failover. A failure is ignored: the configured servers remain.
     pub fn learn(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.refresh_servers())
     }
 
     async fn refresh_servers(&self) {
-        let Some(server) = self.servers.lock().in_turn().into_iter().next() else {
+        let Some(server) = self.servers.lock().in_order().into_iter().next() else {
             return;
         };
-        if self.check(&server).await.is_err() {
+        if self.verify(&server).await.is_err() {
             return self.servers.lock().failed(&server.url);
         }
         match self.overview_at(&server.url).await {
@@ -230,59 +231,59 @@ impl Client {
         }
     }
 
-    /// Finds the learned nodes that can be reached without the proxy, so that requests can fail over to them.
+    /// Probes which discovered nodes are reachable without the proxy, so that requests can fail over to them.
     async fn probe_learned(&self) {
-        let servers = self.servers.lock().in_turn();
-        let probes = servers.iter().take(SERVERS_MAX).map(|it| self.check(it));
+        let servers = self.servers.lock().in_order();
+        let probes = servers.iter().take(SERVERS_MAX).map(|it| self.verify(it));
         join_all(probes).await;
     }
 
     /// Fetches the server list and starts to refresh it in the background. Later calls return at once.
     pub async fn discover_servers(&self) {
         if self.servers.lock().start_refreshing() {
-            self.keep_learning();
             self.learn().await;
+            self.keep_refreshing_servers();
         }
     }
 
     /// Refreshes the server list in a task that ends when all other clones of this client are dropped.
-    pub fn keep_learning(&self) {
+    pub fn keep_refreshing_servers(&self) {
         let client = self.clone();
         tokio::spawn(async move {
             let mut refreshed = Instant::now();
             while Arc::strong_count(&client.servers) > 1 {
-                tokio::time::sleep(LOOK_EVERY).await;
                 let is_stale = client.servers.lock().is_stale();
-                if is_stale || refreshed.elapsed() >= LEARN_EVERY {
+                if is_stale || refreshed.elapsed() >= REFRESH_INTERVAL {
                     client.learn().await;
                     refreshed = Instant::now();
                 }
+                tokio::time::sleep(STALE_CHECK_INTERVAL).await;
             }
         });
     }
 
-    /// Makes sure that a server which nobody named is of the right cluster.
-    async fn check(&self, server: &Server) -> Result<(), CallError> {
-        if !server.is_doubtful {
+    /// Verifies that a discovered server belongs to the same cluster.
+    async fn verify(&self, server: &Server) -> Result<(), CallError> {
+        if !server.is_unverified {
             return Ok(());
         }
         let cluster = self.overview_at(&server.url).await?.cluster;
         if self
             .servers
             .lock()
-            .has_said(&server.url, cluster.as_deref())
+            .verify_cluster(&server.url, cluster.as_deref())
         {
             return Ok(());
         }
-        let why = format!("{}: it is of another cluster", server.url);
+        let why = format!("{}: it belongs to another cluster", server.url);
         Err(CallError::Unreachable(why.into()))
     }
 
-    /// Takes note of what became of a request. A server that cannot now is not asked next.
-    fn note(&self, server: &ServerUrl, error: Option<&CallError>) {
+    /// Records the outcome of a request. After a temporary failure, the next request goes to another server.
+    fn record_outcome(&self, server: &ServerUrl, error: Option<&CallError>) {
         let mut servers = self.servers.lock();
         match error {
-            Some(error) if error.may_pass() || matches!(error, CallError::Insecure(_)) => {
+            Some(error) if error.is_retryable() || matches!(error, CallError::Insecure(_)) => {
                 servers.failed(server);
             }
             _ => servers.answered(server),
@@ -292,24 +293,24 @@ impl Client {
 
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
     serde_json::from_slice(body).map_err(|error| match body.trim_ascii_start() {
-        [b'<', ..] => CallError::Strange("it is a web page, perhaps a proxy's".to_owned()),
-        _ => CallError::Strange(error.to_string()),
+        [b'<', ..] => CallError::InvalidResponse("it is a web page, perhaps a proxy's".to_owned()),
+        _ => CallError::InvalidResponse(error.to_string()),
     })
 }
 
-/// A whole body, within limits.
+/// Reads a response body of at most [`RESPONSE_BYTES_MAX`].
 pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError> {
     let announced = response.content_length().unwrap_or(0);
-    let announced = usize::try_from(announced).unwrap_or(ANSWER_BYTES_MAX);
-    let mut body = BytesMut::with_capacity(announced.min(ANSWER_BYTES_MAX));
+    let announced = usize::try_from(announced).unwrap_or(RESPONSE_BYTES_MAX);
+    let mut body = BytesMut::with_capacity(announced.min(RESPONSE_BYTES_MAX));
     while let Some(chunk) = response
         .chunk()
         .await
         .map_err(|error| CallError::lost(&error))?
     {
-        if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-            return Err(CallError::Strange(format!(
-                "more than {ANSWER_BYTES_MAX} bytes"
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+            return Err(CallError::InvalidResponse(format!(
+                "more than {RESPONSE_BYTES_MAX} bytes"
             )));
         }
         body.extend_from_slice(&chunk);
@@ -318,7 +319,7 @@ pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError
 }
 
 fn parse_servers(text: &UrlText, scheme: &str) -> Result<Vec<ServerUrl>, InvalidServer> {
-    // Without their passwords they have the same commas.
+    // Masking the passwords preserves the commas, so both lists have the same entries.
     let shown = text.to_string();
     let names = text.exposed().split(',').zip(shown.split(','));
     let names = names.map(|(name, shown)| (name.trim(), shown.trim()));
@@ -343,7 +344,7 @@ fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, Inva
         format!("{scheme}://{name}")
     };
     if !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit()) {
-        // It would be taken for an address, and not for the port that is meant.
+        // The URL parser would read a bare port number as an IPv4 address.
         return Err(wrong("write HOST:PORT, as in 127.0.0.1:7070"));
     }
     let mut url = Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
@@ -367,7 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_read_as_people_write_them() {
+    fn server_addresses_get_a_default_scheme_and_port() {
         let cases = [
             ("http://a:1", Ok("http://a:1/")),
             ("a", Ok("http://a:7070/")),

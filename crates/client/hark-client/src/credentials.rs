@@ -1,6 +1,7 @@
 //! The login and the certificates that a client currently uses.
 //!
-//! Their files are read again when a server refuses them, and not before: a replacement may be incomplete, or not valid yet.
+//! Their files are reloaded only after a server rejects them, because a replacement may be half written or not valid
+//! yet.
 
 use parking_lot::Mutex;
 use reqwest::Response;
@@ -20,7 +21,7 @@ pub(crate) struct Credentials {
 
 #[derive(Debug)]
 struct Current {
-    /// Replaced together with the certificates, because its open connections have the old ones.
+    /// Rebuilt when the certificates change, because its pooled connections use the old ones.
     http: reqwest::Client,
     certificates: Fingerprint,
     login: Option<Login>,
@@ -63,7 +64,7 @@ impl Credentials {
         self.current.lock().http = http;
     }
 
-    /// Reads the files again, and returns whether the credentials are newer than the `refused` ones.
+    /// Reloads the files, and returns whether the credentials are newer than the `refused` generation.
     fn renew(&self, refused: Generation) -> bool {
         let login = self.access.login_file.as_ref().and_then(|file| file.read());
         let (certificates, mut current) = (self.access.fingerprint(), self.current.lock());
@@ -80,7 +81,7 @@ impl Credentials {
         current.generation != refused
     }
 
-    /// Adds the likely cause to a refusal, where only the client can know it.
+    /// Appends likely causes of a rejection that only the client can detect.
     fn explain(&self, mut error: CallError) -> CallError {
         match (&mut error, &self.access.identity) {
             (CallError::Insecure(why), Some(own)) if why.is_client_certificate_rejected => {
@@ -102,7 +103,7 @@ impl Credentials {
 }
 
 impl Client {
-    /// Sends a request to one server. If that refuses credentials which have been renewed, sends it once more.
+    /// Sends a request to one server. If the server rejects the credentials and their files have changed, retries once.
     pub(crate) async fn send(
         &self,
         server: &ServerUrl,
@@ -123,7 +124,7 @@ impl Client {
         }
     }
 
-    /// Returns whether the `error` that ended this stream is about credentials that have been renewed since it began.
+    /// Returns whether `error` ended this stream because of credentials that have since been replaced.
     pub fn has_renewed(&self, stream: &Response, error: &CallError) -> bool {
         let generation = stream.extensions().get();
         is_about_credentials(error) && generation.is_some_and(|it| self.credentials.renew(*it))
@@ -139,7 +140,7 @@ fn http(access: &Access, uses_tls: bool) -> Result<reqwest::Client, InvalidServe
     http.map_err(|error| InvalidServer(error.to_string()))?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
-        // Servers answer commands that name none as the first release understood it.
+        // Servers treat requests without a user agent as coming from the first release.
         .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
         .redirect(reqwest::redirect::Policy::none())
         .build()

@@ -2,8 +2,8 @@
 
 use model::{ErrorCode, TopicName};
 
-use crate::batcher::Unfit;
-use crate::producer::Undelivered;
+use crate::batcher::RecordError;
+use crate::producer::DeliveryError;
 use crate::{CallError, InvalidServer};
 
 /// The failure of a client operation. Match on [`Error::code`], not on the text.
@@ -21,10 +21,10 @@ pub enum Error {
     Call(#[from] CallError),
     /// The producer rejected a message without sending it.
     #[error(transparent)]
-    InvalidMessage(#[from] Unfit),
+    InvalidMessage(#[from] RecordError),
     /// A message was not acknowledged.
     #[error(transparent)]
-    Undelivered(#[from] Undelivered),
+    DeliveryError(#[from] DeliveryError),
     /// A publisher wrote a batch that cannot be decoded. The consumer continues after it.
     #[error(
         "partition {partition}: records up to offset {last_offset} cannot be decoded: {reason}"
@@ -47,8 +47,8 @@ impl Error {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::InvalidTopicName(_) => Some(ErrorCode::InvalidTopicName),
-            Self::InvalidMessage(Unfit::TooLarge { .. }) => Some(ErrorCode::MessageTooLarge),
-            Self::InvalidMessage(Unfit::Invalid(_)) => Some(ErrorCode::InvalidBatch),
+            Self::InvalidMessage(RecordError::TooLarge { .. }) => Some(ErrorCode::MessageTooLarge),
+            Self::InvalidMessage(RecordError::Invalid(_)) => Some(ErrorCode::InvalidBatch),
             Self::Undecodable { .. } => Some(ErrorCode::Undecodable),
             _ => self.call_error()?.code(),
         }
@@ -62,21 +62,21 @@ impl Error {
 
     /// Returns whether the operation may succeed if it is tried again later.
     pub fn is_transient(&self) -> bool {
-        self.call_error().is_some_and(CallError::is_passing)
+        self.call_error().is_some_and(CallError::is_transient)
     }
 
     /// Returns whether the operation may have taken effect in spite of this error.
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Self::Call(error) => error.may_be_done(),
-            Self::Undelivered(undelivered) => undelivered.perhaps_there,
+            Self::Call(error) => error.may_have_executed(),
+            Self::DeliveryError(undelivered) => undelivered.is_outcome_unknown,
             other => matches!(other, Self::Stopped),
         }
     }
 
     const fn call_error(&self) -> Option<&CallError> {
         match self {
-            Self::Call(error) | Self::Undelivered(Undelivered { error, .. }) => Some(error),
+            Self::Call(error) | Self::DeliveryError(DeliveryError { error, .. }) => Some(error),
             _ => None,
         }
     }

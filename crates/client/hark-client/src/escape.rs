@@ -1,12 +1,11 @@
-//! Text from a server or a user, made safe to print.
+//! Escapes untrusted text for printing to a terminal.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use redact::without_passwords;
 
-/// `text` with everything escaped that a terminal would obey instead of showing: control
-/// characters (but not the tab) and the marks that turn the direction of writing.
+/// Escapes control characters other than tab, and bidirectional formatting characters.
 pub fn escaped(text: &str) -> Cow<'_, str> {
     if !text.chars().any(is_dangerous) {
         return Cow::Borrowed(text);
@@ -22,14 +21,14 @@ pub fn escaped(text: &str) -> Cow<'_, str> {
     Cow::Owned(safe)
 }
 
-/// A sentence of this program, or several lines, as a person may see it: whatever it repeats from outside is escaped, and
-/// shows no password. Line ends stay.
+/// Escapes a message and masks the passwords in its URLs. Keeps line breaks.
 pub fn harmless(text: &str) -> String {
     let text = without_passwords(text);
     text.split('\n').map(escaped).collect::<Vec<_>>().join("\n")
 }
 
-/// The same for one line of JSON, which stays JSON: what is dangerous stands inside of its strings.
+/// Escapes a line of JSON with `\u` sequences. The result is equivalent JSON, because such characters occur only in
+/// strings.
 pub fn escaped_json(json: &str) -> Cow<'_, str> {
     if !json.chars().any(is_dangerous) {
         return Cow::Borrowed(json);
@@ -66,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_terminal_would_obey_is_escaped() {
+    fn control_characters_are_escaped() {
         let cases = [
             (
                 "plain, \u{fc}\u{f1}\u{ed} and \u{1f980}",

@@ -1,8 +1,7 @@
-//! Hedged requests: the first answer of several servers counts.
+//! Hedged requests (Dean and Barroso, "The Tail at Scale").
 //!
-//! A node that is cut off from the others takes requests, and says only after ten seconds that it cannot do them. The
-//! others would have answered long before. So a request that does no harm when several nodes do it goes to the next
-//! server after a second, and the first answer counts.
+//! A node that is partitioned from the cluster accepts requests and fails them only after ten seconds. So after one
+//! second an idempotent request is also sent to the next server, and the first response wins.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,15 +14,15 @@ use super::{CallError, Client, Request};
 use crate::client::decode;
 use crate::url::ServerUrl;
 
-/// A server that takes longer is not waited for alone.
-const SOON: Duration = Duration::from_secs(1);
+/// The delay before a request is also sent to the next server.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
-/// Whether a request is with several servers. One of a client at a time, or a cluster that is merely slow would get
-/// everything twice.
+/// A flag that lets a client hedge only one request at a time. Otherwise a slow cluster would receive every request
+/// twice.
 #[derive(Debug, Default)]
 pub(super) struct Hedging(AtomicBool);
 
-/// The right to send a request to another server, too.
+/// The permission to hedge a request.
 struct Permit<'a>(&'a Hedging);
 
 impl Hedging {
@@ -40,26 +39,28 @@ impl Drop for Permit<'_> {
 }
 
 impl Client {
-    /// The answer to a request, decoded. Several servers may get it: only for what is done once, however often it
-    /// is asked for.
-    pub async fn ask_anyone<T: DeserializeOwned>(&self, request: &Request) -> Result<T, CallError> {
-        let mut turn = self.servers.lock().in_turn();
+    /// Sends a hedged request and decodes the first response. Several servers may execute it, so it must be idempotent.
+    pub async fn call_hedged<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+    ) -> Result<T, CallError> {
+        let mut turn = self.servers.lock().in_order();
         let mut asked = vec![first_of(&turn)];
         let mut answers = FuturesUnordered::new();
-        answers.push(self.ask_these(request, std::mem::take(&mut turn)));
+        answers.push(self.call_in_order(request, std::mem::take(&mut turn)));
         let (mut failure, mut permit) = (None, None);
         loop {
             tokio::select! {
                 biased;
                 Some(answer) = answers.next() => match answer {
                     Ok(answer) => return decode(&answer),
-                    Err(error) if !error.may_pass() && !matches!(error, CallError::Insecure(_)) => return Err(error),
+                    Err(error) if !error.is_retryable() && !matches!(error, CallError::Insecure(_)) => return Err(error),
                     Err(error) => {
-                        // What may have been done must be known of.
+                        // Keeps an error with an unknown outcome, which the caller must learn about.
                         let error = match failure.take() {
-                            Some(earlier) if CallError::may_be_done(&earlier) => earlier,
-                            // A refused certificate is final only if every attempt ends with one.
-                            Some(earlier) if !error.may_pass() => earlier,
+                            Some(earlier) if CallError::may_have_executed(&earlier) => earlier,
+                            // A certificate error is final only if every attempt ends with one.
+                            Some(earlier) if !error.is_retryable() => earlier,
                             _ => error,
                         };
                         if answers.is_empty() {
@@ -68,24 +69,24 @@ impl Client {
                         failure = Some(error);
                     }
                 },
-                () = tokio::time::sleep(SOON) => {
+                () = tokio::time::sleep(HEDGE_DELAY) => {
                     if !self.servers.lock().has_others() {
-                        // It may know of others, though it does not reach them.
+                        // Even a partitioned node can list the other nodes.
                         self.learn().await;
                     }
-                    let turn = self.servers.lock().in_turn();
-                    // Another server has answered a request that the one asked here has not.
-                    let is_left = !asked.contains(&first_of(&turn));
-                    if !is_left && permit.is_none() {
+                    let turn = self.servers.lock().in_order();
+                    // True if the client has already failed over to another server. Following it needs no permit.
+                    let has_failed_over = !asked.contains(&first_of(&turn));
+                    if !has_failed_over && permit.is_none() {
                         permit = self.hedging.permit();
                     }
                     let next: Vec<Server> = turn
                         .into_iter()
                         .filter(|server| !asked.contains(&Some(server.url.clone())))
                         .collect();
-                    if (is_left || permit.is_some()) && !next.is_empty() {
+                    if (has_failed_over || permit.is_some()) && !next.is_empty() {
                         asked.push(first_of(&next));
-                        answers.push(self.ask_these(request, next));
+                        answers.push(self.call_in_order(request, next));
                     }
                 }
             }
@@ -104,7 +105,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that answers every request with this after a while, or never.
+    /// Starts a server that responds to every request with this body, or never responds.
     fn server(answers: Option<&'static str>) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -130,20 +131,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_takes_long_is_not_waited_for_alone() {
+    async fn a_slow_request_is_hedged_to_the_next_server() {
         let (slow, quick) = (server(None), server(Some("7")));
         let client = Client::new(&format!("{slow},{quick}").into()).unwrap();
-        let request = Request::post(&["x"]).answers_within(Duration::from_secs(10));
+        let request = Request::post(&["x"]).with_timeout(Duration::from_secs(10));
         let begun = std::time::Instant::now();
-        assert_eq!(client.ask_anyone::<u8>(&request).await, Ok(7));
+        assert_eq!(client.call_hedged::<u8>(&request).await, Ok(7));
         let took = begun.elapsed();
-        assert!(took >= SOON && took < 5 * SOON, "{took:?}");
-        // It stays with the one that answers.
+        assert!(took >= HEDGE_DELAY && took < 5 * HEDGE_DELAY, "{took:?}");
+        // The client keeps using the server that responded.
         assert_eq!(client.ask::<u8>(&request).await, Ok(7));
     }
 
     #[tokio::test]
-    async fn one_request_at_a_time_goes_to_several() {
+    async fn only_one_request_at_a_time_is_hedged() {
         let hedging = Hedging::default();
         let permit = hedging.permit();
         assert!(permit.is_some() && hedging.permit().is_none());

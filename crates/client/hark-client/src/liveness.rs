@@ -1,4 +1,4 @@
-//! Notices a server that stands still: its connections stay open, and no answer comes.
+//! Detects a hung server, whose connections stay open but never respond.
 
 use std::future::Future;
 use std::time::Duration;
@@ -7,16 +7,15 @@ use super::{Backoff, CallError, Client};
 use crate::request::url_of;
 use crate::url::ServerUrl;
 
-/// An answer that takes longer makes the client ask for a sign of life.
-const LOOK_AFTER: Duration = Duration::from_secs(1);
-/// Longest pause between two such questions.
-const LOOK_EVERY_MAX: Duration = Duration::from_secs(8);
-/// Time that a server has for a sign of life.
-const SIGN_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The time after which a pending response triggers the first health probe.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
+/// The longest interval between health probes.
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Client {
-    /// What `answer` gives, unless the server shows no sign of life first. A client with a single server has
-    /// nowhere else to go, and waits.
+    /// Awaits `answer`, but fails if the server stops responding to health probes. A client with only one server cannot
+    /// fail over, so it keeps waiting.
     pub async fn while_alive<T>(
         &self,
         server: &ServerUrl,
@@ -25,15 +24,15 @@ impl Client {
         tokio::select! {
             biased;
             answer = answer => Ok(answer),
-            () = self.silence(server) => {
+            () = self.until_hung(server) => {
                 Err(CallError::Lost(format!("{}: no sign of life", server.place())))
             }
         }
     }
 
-    /// Returns when the server stands still.
-    async fn silence(&self, server: &ServerUrl) {
-        let mut backoff = Backoff::exponential(LOOK_AFTER, LOOK_EVERY_MAX);
+    /// Returns when a health probe times out and there is another server to try.
+    async fn until_hung(&self, server: &ServerUrl) {
+        let mut backoff = Backoff::exponential(PROBE_AFTER, PROBE_INTERVAL_MAX);
         loop {
             tokio::time::sleep(backoff.next_delay()).await;
             if self.servers.lock().has_others() && !self.is_alive(server).await {
@@ -42,14 +41,14 @@ impl Client {
         }
     }
 
-    /// Any answer is a sign of life, and so is a refusal: only silence is none.
+    /// Probes `/healthz`. Only a timeout counts as a failure; an error response shows that the server is not hung.
     async fn is_alive(&self, server: &ServerUrl) -> bool {
-        // `server` may be the URL of a request. The configured one has the proxy's path prefix and nothing else.
+        // `server` may be a full request URL. The probe needs the base URL, including a proxy's path prefix.
         let base = self.servers.lock().base_of(server);
         let base = base.as_ref().unwrap_or(server).without_login();
         let url = url_of(&base, &["healthz".to_owned()]);
         let asked = self.credentials.http().get(url);
-        let asked = asked.timeout(SIGN_TIMEOUT).send().await;
+        let asked = asked.timeout(PROBE_TIMEOUT).send().await;
         !asked.is_err_and(|error| error.is_timeout())
     }
 }
@@ -61,7 +60,7 @@ mod tests {
 
     use super::*;
 
-    /// The system takes connections for a listener, and nobody answers them.
+    /// Measures how long the client waits for a listener that never accepts. The kernel still completes the handshake.
     async fn waits_for_silence(others: &str) -> Option<Duration> {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = format!("http://{}", silent.local_addr().unwrap());
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_that_stands_still_is_left_for_another() {
+    async fn a_hung_server_is_abandoned_if_there_is_another() {
         let waited = waits_for_silence(",http://127.0.0.1:1").await;
         assert_eq!(waited.map(|time| time.as_millis() / 100), Some(25));
         assert_eq!(waits_for_silence("").await, None, "there is no other");

@@ -155,7 +155,7 @@ pub fn decode_field(
     text: Option<&str>,
     encoding: Encoding,
 ) -> Result<Option<Cow<'_, [u8]>>, CallError> {
-    let invalid = |error| CallError::Strange(format!("broken base64: {error}"));
+    let invalid = |error| CallError::InvalidResponse(format!("broken base64: {error}"));
     Ok(match (text, encoding) {
         (None, _) => None,
         (Some(text), Encoding::Utf8) => Some(text.as_bytes().into()),

@@ -1,37 +1,37 @@
-//! What a server tells every client about its cluster, whatever the client's rights.
+//! The cluster information that is available to every client, regardless of its permissions.
 
 use http_api::{StatusAnswer, WhoamiAnswer};
 
-use crate::client::{LEARN_TIMEOUT, decode, read_body};
+use crate::client::{DISCOVERY_TIMEOUT, decode, read_body};
 use crate::url::ServerUrl;
 use crate::{CallError, Client, Request};
 
-/// What every client may know of a cluster.
+/// A cluster's id, node addresses and time.
 #[derive(Debug, Clone)]
 pub struct Overview {
-    /// Its identity, once it has one.
+    /// The cluster id, or `None` until the cluster has formed.
     pub cluster: Option<String>,
-    /// Where clients reach its nodes, as `host:port`.
+    /// The client addresses of the nodes, as `host:port`.
     pub servers: Vec<String>,
-    /// Its time in milliseconds since 1970. The first release does not say it.
+    /// The server's time in milliseconds since 1970. The first release does not send it.
     pub time: Option<i64>,
 }
 
 impl Client {
-    /// What every client may know of the cluster, from the server whose turn it is.
+    /// Fetches the overview from the current server.
     pub async fn overview(&self) -> Result<Overview, CallError> {
-        let first = self.servers.lock().in_turn().into_iter().next();
+        let first = self.servers.lock().in_order().into_iter().next();
         let none = || CallError::Unreachable("no server is named".to_owned().into());
         self.overview_at(&first.ok_or_else(none)?.url).await
     }
 
-    /// What a server says of its cluster, if it does so soon; else it is as if it were not there.
+    /// Fetches the overview from one server. Reports every failure other than a TLS error as unreachable.
     pub(crate) async fn overview_at(&self, server: &ServerUrl) -> Result<Overview, CallError> {
         let ask = async |path| {
-            let request = Request::get(&[path]).answers_within(LEARN_TIMEOUT);
+            let request = Request::get(&[path]).with_timeout(DISCOVERY_TIMEOUT);
             read_body(self.send(server, &request).await?).await
         };
-        // Earlier releases have only the status, and not every user may see it.
+        // Tries `/status` first, because earlier releases lack `/whoami`. Not every user may read `/status`.
         let overview = match ask("status").await {
             Ok(body) => decode::<StatusAnswer>(&body).map(|status| Overview {
                 servers: status

@@ -16,7 +16,7 @@ use model::{PartitionIndex, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-pub use self::sender::{Acks, BatchSender, Notice, Retry, Undelivered};
+pub use self::sender::{Acks, BatchSender, DeliveryError, Notice, Retry};
 use self::task::{Queued, Reply};
 use crate::batcher::Batcher;
 use crate::error::topic_name;
@@ -71,7 +71,7 @@ impl Client {
             recipients: None,
             retry: Retry {
                 time: RETRY_DEFAULT,
-                is_asked_for: false,
+                is_explicit: false,
             },
             notify: |_| {},
         }
@@ -101,7 +101,7 @@ impl ProducerBuilder {
     pub const fn retry_for(mut self, time: Duration) -> Self {
         self.retry = Retry {
             time,
-            is_asked_for: true,
+            is_explicit: true,
         };
         self
     }

@@ -1,7 +1,7 @@
-//! Responses that come from a reverse proxy, or from another server that is no Hark node.
+//! Responses from a reverse proxy, or from another server that is not a Hark node.
 //!
-//! A node's errors are JSON with a code, and it never redirects or serves HTML. Any other response is classified here by
-//! its status: whether a retry can succeed, whether the request may have reached a node, and what the user can do.
+//! A node's errors are JSON with a code, and it never redirects or serves HTML. Any other response is classified here
+//! by its status: whether a retry can succeed, whether the request may have reached a node, and what the user can do.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use reqwest::{StatusCode, Url};
 use crate::escape::escaped;
 use crate::url::ServerUrl;
 
-/// How much of a page is searched for known phrases.
+/// The number of bytes of an error page that are searched for known phrases.
 const PAGE_BYTES_MAX: usize = 8192;
 /// The longest text that a message quotes from a response.
 const QUOTE_CHARS_MAX: usize = 160;
@@ -24,21 +24,21 @@ const NOT_FORWARDED: [&str; 4] = [
     "no available server",
     "503 service temporarily unavailable",
 ];
-/// Phrases with which nginx, Go servers and Apache refuse plain HTTP on a TLS port.
+/// Phrases with which nginx, Go servers and Apache reject plain HTTP on a TLS port.
 const NEEDS_TLS: [&str; 3] = [
     "plain http request was sent to https port",
     "http request to an https server",
     "speaking plain http to an ssl",
 ];
 
-/// A response that no node has made.
+/// An error response that did not come from a Hark node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyError {
     /// The HTTP status.
     pub status: StatusCode,
     /// The cause, as far as the response shows it.
     pub kind: ProxyErrorKind,
-    /// The pause that `Retry-After` asks for.
+    /// The delay requested by `Retry-After`.
     pub retry_after: Option<Duration>,
     /// Whether a change may have been applied, by this attempt or an earlier one.
     pub(crate) is_outcome_unknown: bool,
@@ -50,19 +50,19 @@ pub struct ProxyError {
 /// The cause of a [`ProxyError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProxyErrorKind {
-    /// The proxy reaches no node, and has not forwarded the request.
+    /// The proxy could not reach any node, and did not forward the request.
     NoUpstream,
     /// The proxy got no valid response from a node.
     UpstreamFailed,
-    /// The proxy stopped waiting for a node.
+    /// The proxy timed out waiting for a node.
     UpstreamTimeout,
     /// The proxy limits the rate of requests.
     RateLimited,
-    /// The proxy stopped waiting for the request.
+    /// The proxy timed out waiting for the request.
     RequestTimeout,
-    /// The proxy wants a login of its own, or refuses this client.
+    /// The proxy requires its own login, or rejects this client.
     Denied,
-    /// The port takes only TLS.
+    /// The port accepts only TLS.
     NeedsTls,
     /// The body exceeds the proxy's limit.
     BodyTooLarge,
@@ -211,7 +211,7 @@ fn classify(status: StatusCode, page: &str) -> ProxyErrorKind {
     }
 }
 
-/// Reads `Retry-After` (RFC 9110, section 10.2.3). A date counts from the response's `Date`, so no local clock is needed.
+/// Parses `Retry-After` (RFC 9110, section 10.2.3). A date is compared with the response's `Date`, not the local clock.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let value = text(headers, &RETRY_AFTER)?.trim();
     if let Ok(seconds) = value.parse::<u32>() {

@@ -1,40 +1,40 @@
-//! Sets of lines, as the runs they are made of.
+//! Sets of record numbers, stored as ranges.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Numbers, kept as runs. Takes memory for each run, not for each number.
+/// A set of numbers whose memory use depends on the number of contiguous runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ranges {
-    /// First and last of each run, in order; two runs never touch.
+    /// The first and last number of each run. Adjacent runs are always merged.
     runs: BTreeMap<u64, u64>,
     count: u64,
 }
 
 impl Ranges {
-    /// Adds one number.
+    /// Adds a number that is not in the set yet.
     pub fn insert(&mut self, number: u64) {
         self.insert_run(number, number);
     }
 
-    /// Adds all numbers of another set; the two share none.
+    /// Adds all numbers of a disjoint set.
     pub fn extend(&mut self, other: &Self) {
         for (&first, &last) in &other.runs {
             self.insert_run(first, last);
         }
     }
 
-    /// How many numbers.
+    /// Returns the size of the set.
     pub const fn count(&self) -> u64 {
         self.count
     }
 
-    /// The lowest number; 0 if there is none.
+    /// Returns the lowest number, or 0 if the set is empty.
     pub fn first(&self) -> u64 {
         self.runs.keys().next().copied().unwrap_or(0)
     }
 
-    /// Which lines of the input these are, for a person.
+    /// Describes the numbers as input lines, for an error message.
     pub fn described(&self) -> String {
         let first = self.first();
         let last = self.runs.values().next_back().unwrap_or(&0);
@@ -45,19 +45,19 @@ impl Ranges {
         }
     }
 
-    /// Takes out the run that begins with this number.
+    /// Removes the run that starts at `first`, and returns its last number.
     pub fn take_run_at(&mut self, first: u64) -> Option<u64> {
         let last = self.runs.remove(&first)?;
         self.count -= last - first + 1;
         Some(last)
     }
 
-    /// First and last of each run, in order.
+    /// Returns the first and last number of each run, in order.
     pub fn runs(&self) -> impl Iterator<Item = (u64, u64)> {
         self.runs.iter().map(|(&first, &last)| (first, last))
     }
 
-    /// The numbers from `first` to `last` that are not in the set.
+    /// Returns the numbers in `first..=last` that are not in the set.
     pub fn missing_between(&self, first: u64, last: u64) -> Self {
         let mut missing = Self::default();
         let mut next = first;
@@ -83,7 +83,7 @@ impl Ranges {
     }
 }
 
-/// As people write them: `3, 5-9`.
+/// Formats the set like `3, 5-9`.
 impl fmt::Display for Ranges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (place, (first, last)) in self.runs().enumerate() {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_told_as_runs() {
+    fn missing_numbers_are_returned_as_runs() {
         let mut ranges = Ranges::default();
         [3, 4, 8]
             .into_iter()

@@ -1,4 +1,4 @@
-//! What is asked of a node.
+//! Requests to the HTTP API.
 
 use std::time::Duration;
 
@@ -10,50 +10,50 @@ use serde_json::Value;
 
 use crate::url::ServerUrl;
 
-/// Time that a node has for an answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same on top of a wait that was asked for.
+/// The default request timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time added to a long poll's duration to get its timeout.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
-/// Parameters that are numbers in JSON.
+/// The query parameters that become JSON numbers when the query is sent as a body.
 const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];
 
-/// One request. Built again for every server it is sent to.
+/// An HTTP request that is independent of any server, so that it can be retried on another.
 #[derive(Debug, Clone)]
 pub struct Request {
     method: Method,
     path: Vec<String>,
     query: Vec<(&'static str, String)>,
-    /// Where the parameters go in a body when they are too long for a head.
+    /// The path to POST to when the query is too long for a URL.
     long_path: Option<Vec<String>>,
     headers: Vec<(&'static str, String)>,
     body: Bytes,
-    /// How long the answer may take; `None` for streams.
+    /// `None` for streams.
     timeout: Option<Duration>,
-    /// How long the node may hold the answer back.
+    /// The long poll duration.
     pub(crate) wait: Duration,
-    /// Whether doing it twice is the same as doing it once.
-    pub repeatable: bool,
-    /// Whether it or its answer holds a password or a token.
+    /// Whether the request is idempotent.
+    pub is_idempotent: bool,
+    /// Whether the request or its response contains a password or a token.
     pub(crate) has_secret: bool,
 }
 
 impl Request {
-    /// A read of the resource with these path segments.
+    /// Creates a GET request for these path segments.
     pub fn get(path: &[&str]) -> Self {
         Self::new(Method::GET, path, true)
     }
 
-    /// A change; not repeated when its answer was lost.
+    /// Creates a POST request. It is not retried after a lost response.
     pub fn post(path: &[&str]) -> Self {
         Self::new(Method::POST, path, false)
     }
 
-    /// A change of settings.
+    /// Creates a PATCH request, which counts as idempotent.
     pub fn patch(path: &[&str]) -> Self {
         Self::new(Method::PATCH, path, true)
     }
 
-    /// A removal.
+    /// Creates a DELETE request. It is not retried after a lost response.
     pub fn delete(path: &[&str]) -> Self {
         Self::new(Method::DELETE, path, false)
     }
@@ -68,7 +68,7 @@ impl Request {
             .waits(wait)
     }
 
-    fn new(method: Method, path: &[&str], repeatable: bool) -> Self {
+    fn new(method: Method, path: &[&str], is_idempotent: bool) -> Self {
         Self {
             method,
             path: owned(path),
@@ -76,20 +76,20 @@ impl Request {
             long_path: None,
             headers: Vec::new(),
             body: Bytes::new(),
-            timeout: Some(ANSWER_TIMEOUT),
+            timeout: Some(RESPONSE_TIMEOUT),
             wait: Duration::ZERO,
-            repeatable,
+            is_idempotent,
             has_secret: false,
         }
     }
 
-    /// With a query parameter.
+    /// Adds a query parameter.
     pub fn query(mut self, name: &'static str, value: impl ToString) -> Self {
         self.query.push((name, value.to_string()));
         self
     }
 
-    /// With a query parameter, if there is a value.
+    /// Adds a query parameter if `value` is `Some`.
     pub fn query_opt(self, name: &'static str, value: Option<impl ToString>) -> Self {
         match value {
             Some(value) => self.query(name, value),
@@ -97,75 +97,73 @@ impl Request {
         }
     }
 
-    /// With a body instead of a query, and a POST to this path, if the query is too long for the head of a request:
-    /// cursors grow with the number of partitions.
+    /// Sends the query as the JSON body of a POST to `path` if it is too long for a URL. Cursors grow with the number
+    /// of partitions.
     pub fn or_post(mut self, path: &[&str]) -> Self {
         self.long_path = Some(owned(path));
         self
     }
 
-    /// With a header.
+    /// Adds a header.
     pub fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self
     }
 
-    /// With a body of this type.
+    /// Sets the body and its content type.
     pub fn body(self, content_type: &str, body: impl Into<Bytes>) -> Self {
         let body = body.into();
         Self { body, ..self }.header(header::CONTENT_TYPE.as_str(), content_type)
     }
 
-    /// With a JSON body.
+    /// Sets a JSON body.
     pub fn json(self, value: &impl Serialize) -> Self {
-        // The shapes sent hold nothing that JSON cannot: an error would be a fault in this program.
+        // All request types serialize to JSON, so an error would be a bug.
         let body = serde_json::to_vec(value).unwrap_or_default();
-        debug_assert!(!body.is_empty(), "a request's shape always has a JSON form");
+        debug_assert!(!body.is_empty(), "every request type serializes to JSON");
         self.body("application/json", body)
     }
 
-    /// With an answer that the node may hold back this long.
+    /// Marks the request as a long poll of this duration, and sets the timeout accordingly.
     pub fn waits(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self.timeout = Some(wait.saturating_add(WAIT_MARGIN));
         self
     }
 
-    /// With an answer that is of no use later.
-    pub const fn answers_within(mut self, time: Duration) -> Self {
+    /// Sets the timeout.
+    pub const fn with_timeout(mut self, time: Duration) -> Self {
         self.timeout = Some(time);
         self
     }
 
-    /// Doing it twice is the same as doing it once.
+    /// Marks the request as idempotent, so that it is retried after a lost response.
     pub const fn harmless(mut self) -> Self {
-        self.repeatable = true;
+        self.is_idempotent = true;
         self
     }
 
-    /// With a password or a token in it or in its answer, so that it never travels in clear to another machine.
+    /// Marks the request or its response as containing a secret, so that it is never sent unencrypted to another
+    /// machine.
     pub const fn secret(mut self) -> Self {
         self.has_secret = true;
         self
     }
 
-    /// With an answer that never ends.
+    /// Marks the response as an endless stream, which has no timeout.
     pub fn streams(mut self) -> Self {
         self.timeout = None;
         self
     }
 
-    /// Whether its answer never ends.
     pub(super) const fn is_stream(&self) -> bool {
         self.timeout.is_none()
     }
 
-    /// Returns whether it changes anything.
     pub(super) fn is_change(&self) -> bool {
         self.method != Method::GET
     }
 
-    /// The request to this server.
     pub(super) fn build(
         &self,
         http: &reqwest::Client,

@@ -1,10 +1,10 @@
-//! One request to one server, with the login. No secret travels in clear to another machine.
+//! Sends one request to one server, with the login. Secrets are never sent unencrypted to another machine.
 
 use reqwest::header::WWW_AUTHENTICATE;
 use reqwest::{Response, StatusCode};
 use tokio::time::{Instant, timeout};
 
-use crate::access::keeps_secrets;
+use crate::access::is_safe_for_secrets;
 use crate::client::{STREAM_TIMEOUT, read_body};
 use crate::proxy::is_html;
 use crate::url::ServerUrl;
@@ -17,7 +17,7 @@ impl Client {
         request: &Request,
     ) -> Result<Response, CallError> {
         let has_secret = request.has_secret || self.credentials.has_login() || server.has_login();
-        let is_exposed = has_secret && !keeps_secrets(server.exposed());
+        let is_exposed = has_secret && !is_safe_for_secrets(server.exposed());
         let begun = Instant::now();
         let mut response = match server.has_login() {
             _ if !is_exposed => self.send_to(server, request).await?,
@@ -29,7 +29,7 @@ impl Client {
             return Ok(response);
         }
         let headers = std::mem::take(response.headers_mut());
-        // A stream has no timeout of its own, and an error page may never end.
+        // A stream request has no timeout, and an error page may never end.
         let body = timeout(STREAM_TIMEOUT, read_body(response)).await;
         let body = body.ok().and_then(Result::ok).unwrap_or_default();
         let error = CallError::from_response(server, status, &headers, &body);
@@ -40,7 +40,7 @@ impl Client {
         Err(error)
     }
 
-    /// A login in a plain URL is sent to a proxy that asks for it, and never to a node.
+    /// Sends the login of an `http://` URL only after a proxy has challenged for it, and never to a node.
     async fn send_to_proxy(
         &self,
         server: &ServerUrl,
@@ -103,8 +103,8 @@ mod tests {
 
     use super::*;
 
-    /// Whether each request had a login, at a server that demands one with this challenge. It is on loopback, and has
-    /// a name like another machine.
+    /// Returns whether each request carried a login, at a server that sends this challenge. The server is on loopback,
+    /// under a name that looks remote.
     async fn logins_sent(challenge: &'static str) -> Vec<bool> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, (tell, told)) = (listener.local_addr().unwrap(), mpsc::channel());
@@ -123,7 +123,7 @@ mod tests {
         let http = crate::plain_http().resolve("far.localhost", address);
         client.credentials.set_http(http.build().unwrap());
         client
-            .ask_bytes(&Request::get(&["status"]))
+            .call_bytes(&Request::get(&["status"]))
             .await
             .unwrap_err();
         told.try_iter().collect()

@@ -1,47 +1,42 @@
-//! Which servers there are, and whose turn it is. Pure: it hears what became of requests.
+//! The server list and the failover order. Does no I/O.
 //!
-//! Those that were named come first, then the others of their cluster, as a node tells. A learned
-//! address may mean another machine here than it does there, so before anything is asked of a learned
-//! server it has to say that it is of the same cluster.
+//! Configured servers come first, then those discovered from the cluster. A discovered address may resolve to a
+//! different machine on the client's network, so its cluster id is verified before it receives a request.
 //!
-//! The nodes behind a proxy often cannot be reached directly, and each attempt would cost a timeout. So when a proxy fails,
-//! the turn passes only to named servers and to learned ones that have answered.
+//! Nodes behind a proxy are often not directly reachable, and each attempt would cost a timeout. So a failed proxy
+//! fails over only to configured or verified servers.
 
 use reqwest::Url;
 
 use crate::url::ServerUrl;
 
-/// Most servers in one list.
 const SERVERS_MAX: usize = 1024;
 
-/// The servers of one client.
 #[derive(Debug)]
 pub(super) struct Servers {
     list: Vec<Server>,
-    /// The one that is asked first.
+    /// The index of the server that is tried first.
     current: usize,
-    /// Which cluster they are of, once one has told.
+    /// The cluster id, once a server has reported it.
     cluster: Option<String>,
-    /// Something has changed since a server was last asked for the others.
+    /// Whether the list was never fetched, or a request has failed since the last fetch.
     is_stale: bool,
     /// Whether a background task refreshes this list.
     is_refreshing: bool,
 }
 
-/// One of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Server {
-    /// Where it is.
     pub url: ServerUrl,
-    /// Whether it must say first which cluster it is of.
-    pub is_doubtful: bool,
-    /// Whether a proxy has answered at this address.
+    /// Whether its cluster id must be verified before the next request.
+    pub is_unverified: bool,
+    /// Whether a proxy has responded at this address.
     pub is_proxy: bool,
-    is_named: bool,
+    is_configured: bool,
 }
 
 impl Servers {
-    /// At least one, as a person named them.
+    /// Creates the list from the configured servers, of which there must be at least one.
     pub(super) fn new(named: Vec<ServerUrl>) -> Self {
         let mut servers = Self {
             list: Vec::new(),
@@ -56,92 +51,94 @@ impl Servers {
         servers
     }
 
-    /// All of them, the one whose turn it is first.
-    pub(super) fn in_turn(&self) -> Vec<Server> {
+    /// Returns all servers, starting with the current one.
+    pub(super) fn in_order(&self) -> Vec<Server> {
         let (before, from) = self.list.split_at(self.current.min(self.list.len()));
         from.iter().chain(before).cloned().collect()
     }
 
-    /// Those that a person named, in that order.
+    /// Returns the configured servers, in their original order.
     pub(super) fn named(&self) -> Vec<ServerUrl> {
-        let named = self.list.iter().filter(|server| server.is_named);
+        let named = self.list.iter().filter(|server| server.is_configured);
         named.map(|server| server.url.clone()).collect()
     }
 
-    /// This one has answered: the next request goes to it, too.
+    /// Makes a server that has responded the current one.
     pub(super) fn answered(&mut self, url: &ServerUrl) {
         if let Some(at) = self.position(url) {
             self.current = at;
         }
     }
 
-    /// This one has failed: if it was its turn, it is the next one's. Of many requests that fail
-    /// together only the first moves on.
+    /// Moves on to the next server if the current one has failed. Concurrent failures of one server advance only once.
     pub(super) fn failed(&mut self, url: &ServerUrl) {
         let Some(at) = self.position(url) else {
             return;
         };
         self.is_stale = true;
         if let Some(server) = self.list.get_mut(at) {
-            // Something else may stand in its place when it is there again.
-            server.is_doubtful = !server.is_named;
+            // Another cluster's node may take over the address, so it must be verified again.
+            server.is_unverified = !server.is_configured;
         }
         if at == self.current {
             let is_proxy = self.list.get(at).is_some_and(|server| server.is_proxy);
             let after = self.list.iter().enumerate().cycle().skip(at + 1);
             let mut after = after.take(self.list.len());
-            let next = after.find(|(_, server)| !(is_proxy && server.is_doubtful));
+            let next = after.find(|(_, server)| !(is_proxy && server.is_unverified));
             self.current = next.map_or(at, |(next, _)| next);
         }
     }
 
-    /// Records that a proxy has answered at this address.
     pub(super) fn mark_as_proxy(&mut self, url: &ServerUrl) {
         if let Some(server) = self.position(url).and_then(|at| self.list.get_mut(at)) {
             server.is_proxy = true;
         }
     }
 
-    /// Returns the URL of the server to which a request with this URL went.
+    /// Returns the base URL of the server that a request URL belongs to.
     pub(super) fn base_of(&self, url: &ServerUrl) -> Option<ServerUrl> {
         Some(self.list.get(self.position(url)?)?.url.clone())
     }
 
-    /// A doubtful one has said of which cluster it is; whether it may be asked.
-    pub(super) fn has_said(&mut self, url: &ServerUrl, cluster: Option<&str>) -> bool {
+    /// Checks the cluster id that a server has reported, and returns whether the server may be used.
+    pub(super) fn verify_cluster(&mut self, url: &ServerUrl, cluster: Option<&str>) -> bool {
         let is_ours = cluster.is_some() && cluster == self.cluster.as_deref();
         if let Some(server) = self.position(url).and_then(|at| self.list.get_mut(at)) {
-            server.is_doubtful = !is_ours;
+            server.is_unverified = !is_ours;
         }
         is_ours
     }
 
-    /// A server that was asked has told which there are, as URLs. Those learned before and not
-    /// told again are gone.
-    pub(super) fn learn(&mut self, cluster: Option<&str>, told: impl IntoIterator<Item = String>) {
+    /// Replaces the discovered servers with the URLs that a node has listed.
+    pub(super) fn learn(
+        &mut self,
+        cluster: Option<&str>,
+        advertised: impl IntoIterator<Item = String>,
+    ) {
         self.is_stale = false;
         if self.cluster.is_some() && self.cluster.as_deref() != cluster {
-            // Somebody named servers of two clusters. Each is asked, and none brings others along.
+            // The configured servers belong to different clusters. Only the first cluster's nodes are discovered.
             return;
         }
         self.cluster = cluster.map(str::to_owned);
         let current = self.list.get(self.current).cloned();
-        let told: Vec<ServerUrl> = told.into_iter().filter_map(|text| url(&text)).collect();
+        let advertised: Vec<ServerUrl> = advertised
+            .into_iter()
+            .filter_map(|text| url(&text))
+            .collect();
         self.list
-            .retain(|server| server.is_named || told.contains(&server.url));
-        for url in told {
+            .retain(|server| server.is_configured || advertised.contains(&server.url));
+        for url in advertised {
             self.add(url, false);
         }
         let kept = current.and_then(|server| self.position(&server.url));
         self.current = kept.unwrap_or(0);
     }
 
-    /// Whether there is another server to go to.
     pub(super) const fn has_others(&self) -> bool {
         self.list.len() > 1
     }
 
-    /// Whether it is time to ask who there is.
     pub(super) const fn is_stale(&self) -> bool {
         self.is_stale
     }
@@ -151,18 +148,18 @@ impl Servers {
         !std::mem::replace(&mut self.is_refreshing, true)
     }
 
-    fn add(&mut self, url: ServerUrl, is_named: bool) {
-        // Named servers may share a proxy and differ by their path prefix. Nodes advertise no prefix.
+    fn add(&mut self, url: ServerUrl, is_configured: bool) {
+        // Configured servers may share a proxy and differ only in their path prefix. Nodes advertise no prefix.
         let is_same = |server: &Server| {
             server.url.exposed().origin() == url.exposed().origin()
-                && (!is_named || prefix(&server.url) == prefix(&url))
+                && (!is_configured || prefix(&server.url) == prefix(&url))
         };
         if self.list.len() < SERVERS_MAX && !self.list.iter().any(is_same) {
             self.list.push(Server {
                 url,
-                is_doubtful: !is_named,
+                is_unverified: !is_configured,
                 is_proxy: false,
-                is_named,
+                is_configured,
             });
         }
     }
@@ -184,9 +181,9 @@ fn prefix(server: &ServerUrl) -> &str {
     server.exposed().path().trim_end_matches('/')
 }
 
-fn url(told: &str) -> Option<ServerUrl> {
-    let url = Url::parse(told).ok()?;
-    // Whatever else stands there was not meant as an address.
+fn url(advertised: &str) -> Option<ServerUrl> {
+    let url = Url::parse(advertised).ok()?;
+    // An advertised address has only a host and a port.
     (url.path() == "/" && url.query().is_none() && url.username().is_empty()).then(|| url.into())
 }
 
@@ -211,62 +208,62 @@ mod tests {
         Servers::new(named.iter().map(|host| at(host)).collect())
     }
 
-    fn turns(servers: &Servers) -> String {
-        let hosts = servers.in_turn();
+    fn order(servers: &Servers) -> String {
+        let hosts = servers.in_order();
         let hosts: Vec<String> = hosts
             .iter()
             .map(|server| {
-                let doubt = if server.is_doubtful { "?" } else { "" };
-                format!("{}{doubt}", server.url.exposed().host_str().unwrap())
+                let marker = if server.is_unverified { "?" } else { "" };
+                format!("{}{marker}", server.url.exposed().host_str().unwrap())
             })
             .collect();
         hosts.join(" ")
     }
 
     #[test]
-    fn the_turn_goes_on_when_one_fails_and_stays_when_one_answers() {
+    fn a_failure_advances_the_current_server_and_a_response_keeps_it() {
         let mut servers = servers(&["a:1", "b:1", "c:1"]);
-        assert_eq!(turns(&servers), "a b c");
+        assert_eq!(order(&servers), "a b c");
         servers.answered(&at("a:1"));
-        assert_eq!(turns(&servers), "a b c");
+        assert_eq!(order(&servers), "a b c");
         servers.failed(&at("a:1"));
-        assert_eq!(turns(&servers), "b c a");
-        // The other requests that were under way to it say nothing new.
+        assert_eq!(order(&servers), "b c a");
+        // Further failures of requests to the same server do not advance again.
         servers.failed(&at("a:1"));
         servers.failed(&at("a:1"));
-        assert_eq!(turns(&servers), "b c a");
+        assert_eq!(order(&servers), "b c a");
         servers.answered(&at("c:1"));
-        assert_eq!(turns(&servers), "c a b");
+        assert_eq!(order(&servers), "c a b");
         servers.failed(&at("c:1"));
-        assert_eq!(turns(&servers), "a b c");
+        assert_eq!(order(&servers), "a b c");
         servers.failed(&at("nobody:1"));
         servers.answered(&at("nobody:1"));
-        assert_eq!(turns(&servers), "a b c");
+        assert_eq!(order(&servers), "a b c");
     }
 
     #[test]
-    fn a_server_is_known_by_where_it_is_and_not_by_what_was_asked() {
+    fn a_server_is_identified_by_its_base_url() {
         let mut servers = servers(&["a:1", "b:1", "a:1"]);
         let asked = at("a:1").exposed().join("/topics/t/stream?from=0");
         servers.failed(&asked.unwrap().into());
-        assert_eq!(turns(&servers), "b a");
+        assert_eq!(order(&servers), "b a");
     }
 
     #[test]
-    fn others_are_learned_and_forgotten_and_those_that_were_named_stay() {
+    fn discovery_replaces_discovered_servers_and_keeps_configured_ones() {
         let mut servers = servers(&["a:1", "b:1"]);
         assert!(servers.is_stale());
         servers.answered(&at("b:1"));
         servers.learn(CLUSTER, plain(["b:1", "c:1", "d:1"]));
-        assert_eq!(turns(&servers), "b c? d? a");
+        assert_eq!(order(&servers), "b c? d? a");
         assert!(!servers.is_stale());
         servers.failed(&at("b:1"));
         assert!(servers.is_stale());
-        assert_eq!(turns(&servers), "c? d? a b");
+        assert_eq!(order(&servers), "c? d? a b");
         servers.learn(CLUSTER, plain(["c:1", "e:1"]));
-        assert_eq!(turns(&servers), "c? e? a b");
+        assert_eq!(order(&servers), "c? e? a b");
         servers.learn(CLUSTER, plain([]));
-        assert_eq!(turns(&servers), "a b");
+        assert_eq!(order(&servers), "a b");
     }
 
     #[test]
@@ -275,10 +272,10 @@ mod tests {
         servers.learn(CLUSTER, plain(["b:1", "c:1"]));
         servers.mark_as_proxy(&at("proxy:1"));
         servers.failed(&at("proxy:1"));
-        assert_eq!(turns(&servers), "proxy b? c?");
-        servers.has_said(&at("c:1"), CLUSTER);
+        assert_eq!(order(&servers), "proxy b? c?");
+        servers.verify_cluster(&at("c:1"), CLUSTER);
         servers.failed(&at("proxy:1"));
-        assert_eq!(turns(&servers), "c proxy b?");
+        assert_eq!(order(&servers), "c proxy b?");
     }
 
     #[test]
@@ -286,30 +283,30 @@ mod tests {
         let named = Url::parse("http://proxy:1/hark").unwrap();
         let mut servers = Servers::new(vec![named.into()]);
         servers.learn(CLUSTER, plain(["proxy:1"]));
-        assert_eq!(turns(&servers), "proxy");
+        assert_eq!(order(&servers), "proxy");
     }
 
     #[test]
-    fn what_is_no_address_is_not_learned() {
+    fn invalid_advertised_addresses_are_ignored() {
         let mut servers = servers(&["a:1"]);
-        let told = [
+        let advertised = [
             "", ":1", "x y:1", "h:1/path", "u@h:1", "h:99999", "h:1?q", "b:1",
         ];
-        servers.learn(CLUSTER, plain(told));
-        assert_eq!(turns(&servers), "a b?");
+        servers.learn(CLUSTER, plain(advertised));
+        assert_eq!(order(&servers), "a b?");
     }
 
     #[test]
     fn a_learned_server_must_be_of_the_same_cluster() {
         let mut servers = servers(&["a:1"]);
         servers.learn(CLUSTER, plain(["b:1", "c:1"]));
-        assert!(servers.has_said(&at("b:1"), CLUSTER));
-        assert!(!servers.has_said(&at("c:1"), Some("c2")));
-        assert!(!servers.has_said(&at("c:1"), None));
-        assert_eq!(turns(&servers), "a b c?");
-        // Another may stand in its place when it comes back.
+        assert!(servers.verify_cluster(&at("b:1"), CLUSTER));
+        assert!(!servers.verify_cluster(&at("c:1"), Some("c2")));
+        assert!(!servers.verify_cluster(&at("c:1"), None));
+        assert_eq!(order(&servers), "a b c?");
+        // A failed server must be verified again.
         servers.failed(&at("b:1"));
-        assert_eq!(turns(&servers), "a b? c?");
+        assert_eq!(order(&servers), "a b? c?");
     }
 
     #[test]
@@ -318,7 +315,7 @@ mod tests {
         servers.learn(CLUSTER, plain(["c:1"]));
         servers.learn(Some("c2"), plain(["d:1"]));
         servers.learn(None, plain(["e:1"]));
-        assert_eq!(turns(&servers), "a b c?");
+        assert_eq!(order(&servers), "a b c?");
     }
 
     #[test]
@@ -326,7 +323,7 @@ mod tests {
         let mut servers = servers(&["a:1", "b:1", "c:1"]);
         let mut visited = Vec::new();
         for _ in 0..4 {
-            let first = servers.in_turn().remove(0);
+            let first = servers.in_order().remove(0);
             visited.push(first.url.exposed().host_str().unwrap().to_owned());
             servers.failed(&first.url);
         }
@@ -334,10 +331,10 @@ mod tests {
     }
 
     #[test]
-    fn a_list_has_an_end() {
+    fn the_server_list_is_bounded() {
         let mut servers = servers(&["a:1"]);
-        let told: Vec<String> = (0..5000).map(|n| format!("h{n}:1")).collect();
-        servers.learn(CLUSTER, plain(told.iter().map(String::as_str)));
-        assert_eq!(servers.in_turn().len(), SERVERS_MAX);
+        let advertised: Vec<String> = (0..5000).map(|n| format!("h{n}:1")).collect();
+        servers.learn(CLUSTER, plain(advertised.iter().map(String::as_str)));
+        assert_eq!(servers.in_order().len(), SERVERS_MAX);
     }
 }

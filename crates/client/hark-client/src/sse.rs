@@ -1,36 +1,36 @@
-//! Server-sent events, read from a stream of bytes that may be cut anywhere.
+//! An incremental parser for server-sent events, with a limit on line length.
 
 use std::borrow::Cow;
 
 use bytes::{Buf as _, BytesMut};
 use memchr::memchr;
 
-/// The longest line taken: a record of the largest batch, as escaped JSON.
+/// The longest accepted line: a record of the maximum size, as escaped JSON.
 const LINE_BYTES_MAX: usize = 128 << 20;
 
-/// One event.
+/// A server-sent event.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Event {
-    /// `event:`; empty for the usual ones.
+    /// The `event:` field, which is empty for ordinary messages.
     pub kind: String,
-    /// `data:`, lines joined by line ends.
+    /// The `data:` lines, joined with newlines.
     pub data: String,
-    /// The last `id:` seen, on this event or before.
+    /// The most recent `id:` field, of this event or an earlier one.
     pub id: String,
 }
 
-/// An event stream so far.
+/// The parser state of one event stream.
 #[derive(Debug)]
 pub struct Parser {
     limit: usize,
     waiting: BytesMut,
-    /// Bytes of `waiting` known to hold no line end.
+    /// The length of the prefix of `waiting` that is known to contain no newline.
     searched: usize,
     event: Event,
     has_data: bool,
 }
 
-/// The stream cannot be read any further.
+/// The error for a line that exceeds the limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TooLong;
 
@@ -52,7 +52,7 @@ impl Parser {
         }
     }
 
-    /// Takes the next bytes.
+    /// Appends the next chunk of the stream.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), TooLong> {
         if self.waiting.len() + bytes.len() > self.limit {
             return Err(TooLong);
@@ -61,12 +61,12 @@ impl Parser {
         Ok(())
     }
 
-    /// The last `id:` seen, even one without an event.
+    /// Returns the most recent `id:` field, even if no event came with it.
     pub fn last_id(&self) -> &str {
         &self.event.id
     }
 
-    /// The next whole event, if there is one.
+    /// Returns the next complete event.
     pub fn next_event(&mut self) -> Option<Event> {
         while let Some(line) = self.next_line() {
             if !line.is_empty() {
@@ -108,12 +108,12 @@ impl Parser {
                 self.event.data.push_str(&value);
                 self.has_data = true;
             }
-            // A comment (the empty name) or a field that this client has no use for.
+            // A comment (empty field name) or an unused field.
             _ => {}
         }
     }
 
-    /// The event that an empty line ends; one without data is none.
+    /// Ends the current event at an empty line. An event without data is dropped.
     fn finish(&mut self) -> Option<Event> {
         let next = Event {
             id: self.event.id.clone(),
@@ -124,7 +124,7 @@ impl Parser {
     }
 }
 
-/// The usual bytes are valid, and that is found out quickly.
+/// Decodes UTF-8 lossily, with a faster path for valid input.
 fn text(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),

@@ -1,5 +1,5 @@
-//! Addresses of servers, which may hold the login of a proxy in front of them. They show its name and never its password,
-//! in messages as in debugging output, and only the HTTP client sees the whole.
+//! Server addresses, which may contain a proxy login. `Display` and `Debug` mask the password; only the HTTP client
+//! sees it.
 
 use std::fmt;
 
@@ -7,17 +7,17 @@ use redact::masked_urls;
 use reqwest::Url;
 use serde::Deserialize;
 
-/// One address or several, separated by commas, as a person wrote them: they may be invalid.
+/// An unparsed, comma-separated list of server addresses.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub struct UrlText(String);
 
-/// The address of one server.
+/// The parsed address of one server.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ServerUrl(Url);
 
 impl UrlText {
-    /// The text with its password, for parsing only.
+    /// Returns the text including passwords. Do not print it.
     pub fn exposed(&self) -> &str {
         &self.0
     }
@@ -48,12 +48,11 @@ impl fmt::Debug for UrlText {
 }
 
 impl ServerUrl {
-    /// The URL with its password, for requests only.
+    /// Returns the URL including its password. Do not print it.
     pub const fn exposed(&self) -> &Url {
         &self.0
     }
 
-    /// Whether it holds a name or a password.
     pub(crate) fn has_login(&self) -> bool {
         !self.0.username().is_empty() || self.0.password().is_some()
     }
@@ -65,7 +64,7 @@ impl ServerUrl {
         Self(url)
     }
 
-    /// Its host and port.
+    /// Returns `host:port`.
     pub fn place(&self) -> &str {
         let authority = self.0.authority();
         authority

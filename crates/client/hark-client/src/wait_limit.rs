@@ -1,4 +1,4 @@
-//! Keeps long polls shorter than the read timeout of a proxy, once that timeout has cut one.
+//! Shortens long polls after one has hit the read timeout of a proxy.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use tokio::time::Instant;
 
 use crate::{CallError, Client, ProxyErrorKind, Request};
 
-/// A poll that failed sooner than this was not cut for waiting.
-const CUT_AFTER_MIN: Duration = Duration::from_millis(500);
-/// How long a limit holds. The timeout may have had another cause, such as a node that was down.
+/// A poll that failed sooner than this did not hit a read timeout.
+const TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// The lifetime of a limit. It expires because the timeout may have had another cause, such as a node that was down.
 const LIFETIME: Duration = Duration::from_secs(600);
 
-/// The longest wait that a proxy is known to allow.
+/// The longest poll duration that the proxy is assumed to allow.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WaitLimit {
     wait: Duration,
@@ -19,20 +19,20 @@ pub(crate) struct WaitLimit {
 }
 
 impl Client {
-    /// Returns how long a poll should ask the node to wait: `wanted`, or less behind a proxy with a short timeout.
+    /// Returns the long poll duration to use: `wanted`, or less behind a proxy with a short timeout.
     pub fn poll_wait(&self, wanted: Duration) -> Duration {
         let limit = *self.wait_limit.lock();
         let limit = limit.filter(|it| Instant::now() < it.expires);
         limit.map_or(wanted, |it| it.wait.min(wanted))
     }
 
-    /// Lowers the limit if a proxy timed out while the node was still entitled to wait.
+    /// Lowers the limit if a proxy timed out within the duration of a long poll.
     pub(crate) fn limit_waits(&self, request: &Request, took: Duration, error: &CallError) {
         let is_timeout =
             matches!(error, CallError::Proxy(it) if it.kind == ProxyErrorKind::UpstreamTimeout);
-        // The node's wait and the proxy's timeout may be equal.
+        // Adds a margin, because the poll duration and the proxy's timeout may be equal.
         let longest = request.wait.saturating_add(request.wait / 10);
-        if is_timeout && (CUT_AFTER_MIN..=longest).contains(&took) {
+        if is_timeout && (TIMEOUT_MIN..=longest).contains(&took) {
             *self.wait_limit.lock() = Some(WaitLimit {
                 wait: took / 2,
                 expires: Instant::now() + LIFETIME,

@@ -14,6 +14,7 @@ use crate::support::{hark, run};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
+#[expect(clippy::print_stdout, reason = "the example shows its receipt")]
 mod front_page {
     include!("../../../client/hark-client/doc/hello.rs");
 
@@ -146,7 +147,7 @@ async fn a_consumer_decodes_a_compressed_batch_from_its_middle() {
     let batch = compress::build(batch, wire::Compression::Gzip).unwrap();
     let request = Request::post(&["topics", "t", "batches"]).query("partition", 0);
     let request = request.body("application/octet-stream", batch.bytes().clone());
-    client.ask_bytes(&request).await.unwrap();
+    client.call_bytes(&request).await.unwrap();
     let mut consumer = client
         .consumer("t")
         .start(Start::Offset(1))

@@ -1,7 +1,7 @@
-//! What the input of `hark pub` is: lines, or JSON over several lines; UTF-8 or UTF-16.
+//! Detects the input format of `hark pub`: lines or multi-line JSON, in UTF-8 or UTF-16.
 //!
-//! It is read on a thread of its own, for reading standard input blocks. What is not plainly lines of UTF-8 is
-//! published as what it is, and a person is told. `--raw` looks at nothing.
+//! Standard input is read on its own thread, because reading blocks. The user is warned about any input other than
+//! plain UTF-8 lines. `--raw` disables the detection.
 
 use std::io::{ErrorKind, Read};
 use std::mem::take;
@@ -15,49 +15,49 @@ use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::note;
 use tokio::sync::mpsc;
 
-use super::Shape;
-use super::json::{NotJson, Splitter};
+use super::LineOptions;
+use super::json::{JsonError, Splitter};
 use super::lines::LineReader;
 
-/// Chunks read ahead of the sender.
+/// The number of chunks read ahead of the sender.
 const CHUNKS_WAITING_MAX: usize = 8;
-/// How much is read at once.
+/// The size of one read.
 const BLOCK_BYTES: usize = 64 * 1024;
-/// How files begin that are compressed, as far as the first read tells, and how that is called.
+/// The magic bytes and names of compressed file formats.
 const COMPRESSED: [(&[u8], &str); 4] = [
     (b"\x1f\x8b", "gzip"),
     (b"\x28\xb5\x2f\xfd", "zstd"),
     (b"\xfd7zX", "xz"),
     (b"PK\x03\x04", "zip"),
 ];
-const JSON_REMARK: &str = "the input is JSON over several lines: each element of an array, and each other value, is a \
+const JSON_WARNING: &str = "the input is JSON over several lines: each element of an array, and each other value, is a \
      message and counts as a line. --raw publishes each line";
 const ONE_ARRAY: &str = "the input is one line with a JSON array, and became one message; for a message for each element, \
      write each on a line of its own";
 
-/// The records that one read of the input has brought, in order.
+/// The records from one read of the input, in order.
 pub(super) type Chunk = Vec<Record>;
 
-/// Starts to read; the last thing received is the failure, if there was one.
+/// Starts the reader thread. If reading fails, the error is the last item in the channel.
 pub(super) fn read(
     input: impl Read + Send + 'static,
-    shape: Shape,
+    line_options: LineOptions,
 ) -> mpsc::Receiver<Outcome<Chunk>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
-    // Not joined: it may be waiting for a keyboard when the command is done.
+    // The thread is not joined, because it may be blocked on a terminal when the command exits.
     std::thread::spawn(move || {
-        let mut reader = match Reader::open(input, shape) {
+        let mut reader = match Reader::open(input, line_options) {
             Ok(reader) => reader,
             Err(failure) => {
-                // Nobody is left to hear it otherwise.
+                // Sending fails only if the receiver has already stopped.
                 drop(sender.blocking_send(Err(failure)));
                 return;
             }
         };
         loop {
             let outcome = reader.next_chunk();
-            for remark in take(reader.remarks()) {
-                note(&format!("hark: {remark}"));
+            for warning in take(reader.warnings()) {
+                note(&format!("hark: {warning}"));
             }
             let Some(outcome) = outcome else { break };
             let failed = outcome.is_err();
@@ -69,79 +69,78 @@ pub(super) fn read(
     receiver
 }
 
-/// Reads records.
 enum Reader {
     Lines(LineReader<Box<dyn Read>>),
     Json(JsonReader),
 }
 
-/// Records from JSON over several lines.
+/// A reader of multi-line JSON.
 struct JsonReader {
     input: Box<dyn Read>,
-    shape: Shape,
+    line_options: LineOptions,
     splitter: Splitter,
-    /// Complete, and not given yet.
+    /// Complete values that have not been returned yet.
     values: Vec<Vec<u8>>,
     failure: Option<Failure>,
     ended: bool,
-    remarks: Vec<String>,
+    warnings: Vec<String>,
 }
 
-/// What the beginning of an input tells.
-enum Looked {
-    /// With what is to be said in any case, and if there is one line only.
+/// The format detected from the start of the input.
+enum InputFormat {
+    /// Plain lines, with the warnings to print, and a warning that applies only if there is exactly one line.
     Lines(Vec<String>, Option<String>),
     Json(Splitter, Vec<Vec<u8>>, bool),
 }
 
-/// What the first line tells.
+/// The classification of the first input line.
 #[derive(Debug, PartialEq, Eq)]
 enum FirstLine {
-    /// It has not ended yet.
+    /// The line is incomplete.
     Unknown,
-    /// It is complete in itself.
+    /// The line is a complete message.
     Whole,
-    /// The same, an array of several values, and nothing behind it yet.
+    /// The line is a complete JSON array of several values, and nothing follows so far.
     Array,
-    /// JSON that goes on in the next line, if it is JSON.
+    /// The line starts a JSON value that continues on the next line.
     Begun,
 }
 
 impl Reader {
-    fn open(input: impl Read + 'static, shape: Shape) -> Outcome<Self> {
-        if shape.is_raw {
+    fn open(input: impl Read + 'static, line_options: LineOptions) -> Outcome<Self> {
+        if line_options.is_raw {
             let input: Box<dyn Read> = Box::new(input);
-            return Ok(Self::Lines(LineReader::new(input, shape)));
+            return Ok(Self::Lines(LineReader::new(input, line_options)));
         }
         let mut input = Utf8Reader::new(input).while_doing("read standard input")?;
-        let mut remarks = Vec::new();
+        let mut warnings = Vec::new();
         if input.is_utf_16() {
-            remarks.push("the input is UTF-16, and published as UTF-8".to_owned());
+            warnings.push("the input is UTF-16, and published as UTF-8".to_owned());
         }
         let mut head = Vec::new();
-        let looked = match shape.key_separator {
-            // Keys stand in lines.
-            Some(_) => Looked::Lines(Vec::new(), None),
-            None => look(&mut input, &mut head)?,
+        let format = match line_options.key_separator {
+            // `--key-separator` implies line format.
+            Some(_) => InputFormat::Lines(Vec::new(), None),
+            None => detect_format(&mut input, &mut head)?,
         };
-        Ok(match looked {
-            Looked::Lines(more, if_alone) => {
-                remarks.extend(more);
+        Ok(match format {
+            InputFormat::Lines(more, if_alone) => {
+                warnings.extend(more);
                 let input: Box<dyn Read> = Box::new(std::io::Cursor::new(head).chain(input));
-                let mut reader = LineReader::new(input, shape);
-                (reader.remarks, reader.remark_if_alone) = (remarks, if_alone);
+                let mut reader = LineReader::new(input, line_options);
+                (reader.warnings, reader.single_line_warning) = (warnings, if_alone);
                 Self::Lines(reader)
             }
-            Looked::Json(splitter, values, ended) => {
-                remarks.push(JSON_REMARK.to_owned());
+            InputFormat::Json(splitter, values, ended) => {
+                warnings.push(JSON_WARNING.to_owned());
                 Self::Json(JsonReader {
                     input: Box::new(input),
-                    shape,
+                    line_options,
                     splitter,
                     values,
                     failure: None,
                     ended,
-                    remarks,
+                    warnings,
                 })
             }
         })
@@ -154,11 +153,11 @@ impl Reader {
         }
     }
 
-    /// What a person should know, once.
-    const fn remarks(&mut self) -> &mut Vec<String> {
+    /// Returns the warnings that have not been printed yet.
+    const fn warnings(&mut self) -> &mut Vec<String> {
         match self {
-            Self::Lines(reader) => &mut reader.remarks,
-            Self::Json(reader) => &mut reader.remarks,
+            Self::Lines(reader) => &mut reader.warnings,
+            Self::Json(reader) => &mut reader.warnings,
         }
     }
 }
@@ -173,9 +172,9 @@ impl JsonReader {
             return self.failure.take().map(Err);
         }
         let record = |value| Record {
-            key: self.shape.key.clone(),
+            key: self.line_options.key.clone(),
             value: Some(Bytes::from(value)),
-            headers: self.shape.headers.clone(),
+            headers: self.line_options.headers.clone(),
             ..Record::default()
         };
         Some(Ok(take(&mut self.values).into_iter().map(record).collect()))
@@ -189,12 +188,12 @@ impl JsonReader {
             true => self.splitter.end(&mut self.values),
             false => Ok(()),
         });
-        read.map_err(|why| wrong(&self.splitter, &why))
+        read.map_err(|why| input_error(&self.splitter, &why))
     }
 }
 
-/// Reads as much as tells what the input is.
-fn look(input: &mut impl Read, head: &mut Vec<u8>) -> Outcome<Looked> {
+/// Reads into `head` until the format is known.
+fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcome<InputFormat> {
     let mut splitter = Splitter::new(BATCH_BYTES_MAX);
     let (mut values, mut looked_at, mut may_be_json) = (Vec::new(), 0, false);
     loop {
@@ -204,7 +203,7 @@ fn look(input: &mut impl Read, head: &mut Vec<u8>) -> Outcome<Looked> {
             check_not_compressed(head)?;
         }
         if !may_be_json {
-            // A long line is looked at again once it ends, not with each read.
+            // Parses a long first line again only when it ends, not after every read.
             let new = head.get(before..).unwrap_or_default();
             let is_due = before == 0 || ended || head.len() > BATCH_BYTES_MAX;
             if !is_due && memchr2(b'\n', b'\r', new).is_none() {
@@ -214,10 +213,10 @@ fn look(input: &mut impl Read, head: &mut Vec<u8>) -> Outcome<Looked> {
                 FirstLine::Unknown if !ended && head.len() <= BATCH_BYTES_MAX => continue,
                 FirstLine::Begun => may_be_json = true,
                 FirstLine::Array => {
-                    return Ok(Looked::Lines(Vec::new(), Some(ONE_ARRAY.to_owned())));
+                    return Ok(InputFormat::Lines(Vec::new(), Some(ONE_ARRAY.to_owned())));
                 }
                 FirstLine::Unknown | FirstLine::Whole => {
-                    return Ok(Looked::Lines(about_lines(head), None));
+                    return Ok(InputFormat::Lines(about_lines(head), None));
                 }
             }
         }
@@ -234,25 +233,25 @@ fn look(input: &mut impl Read, head: &mut Vec<u8>) -> Outcome<Looked> {
         });
         match read {
             Ok(()) if !values.is_empty() || splitter.is_between() => {
-                return Ok(Looked::Json(splitter, values, ended));
+                return Ok(InputFormat::Json(splitter, values, ended));
             }
             Ok(()) => {}
-            // Nothing is published yet.
-            Err(why) if !values.is_empty() || why == NotJson::Encoding => {
-                return Err(wrong(&splitter, &why));
+            // Drops the values parsed so far, so that nothing is published.
+            Err(why) if !values.is_empty() || why == JsonError::Encoding => {
+                return Err(input_error(&splitter, &why));
             }
             Err(why) => {
                 let line = splitter.line();
-                let remark = format!(
+                let warning = format!(
                     "the input begins like JSON, but line {line} is not JSON ({why}): each line is a message"
                 );
-                return Ok(Looked::Lines(vec![remark], None));
+                return Ok(InputFormat::Lines(vec![warning], None));
             }
         }
     }
 }
 
-/// Whether there was more.
+/// Appends one read to `into`. Returns false at the end of the input.
 fn read_more(input: &mut impl Read, into: &mut Vec<u8>) -> Outcome<bool> {
     let before = into.len();
     into.resize(before + BLOCK_BYTES, 0);
@@ -271,14 +270,14 @@ fn first_line(head: &[u8]) -> FirstLine {
     let text = text.trim_ascii_start();
     let Some(b'[' | b'{') = text.first() else {
         let is_blank = text.is_empty() && !head.is_empty();
-        // A blank line alone may be a message for which somebody waits.
+        // A blank line is a message too, and must not be held back.
         return if head.is_empty() || is_blank && !head.contains(&b'\n') {
             FirstLine::Unknown
         } else {
             FirstLine::Whole
         };
     };
-    // Old programs end lines with a carriage return alone.
+    // Some old programs end lines with a bare carriage return.
     let end = memchr2(b'\n', b'\r', text);
     let line = end.and_then(|end| text.get(..end)).unwrap_or(text);
     let (mut splitter, mut values) = (Splitter::new(BATCH_BYTES_MAX), Vec::new());
@@ -308,25 +307,25 @@ fn check_not_compressed(head: &[u8]) -> Outcome {
 
 fn about_lines(head: &[u8]) -> Vec<String> {
     let is_xml = head.trim_ascii_start().starts_with(b"<?xm");
-    let remark =
+    let warning =
         "the input is XML, and each of its lines is a message; --file - publishes it as one";
-    is_xml.then(|| remark.to_owned()).into_iter().collect()
+    is_xml.then(|| warning.to_owned()).into_iter().collect()
 }
 
-fn wrong(splitter: &Splitter, why: &NotJson) -> Failure {
+fn input_error(splitter: &Splitter, why: &JsonError) -> Failure {
     let line = splitter.line();
-    let told = format!("line {line} of the input, which is JSON over several lines: {why}");
-    Failure::new(Exit::Refused, told)
+    let message = format!("line {line} of the input, which is JSON over several lines: {why}");
+    Failure::new(Exit::Refused, message)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Gives these, one after another.
-    struct Typed(Vec<&'static [u8]>);
+    /// An input that returns these pieces in separate reads, like a terminal.
+    struct PiecewiseInput(Vec<&'static [u8]>);
 
-    impl Read for Typed {
+    impl Read for PiecewiseInput {
         fn read(&mut self, room: &mut [u8]) -> std::io::Result<usize> {
             let Some(first) = self.0.first_mut() else {
                 return Ok(0);
@@ -339,8 +338,8 @@ mod tests {
         }
     }
 
-    fn shape() -> Shape {
-        Shape {
+    fn line_options() -> LineOptions {
+        LineOptions {
             key: None,
             key_separator: None,
             headers: Vec::new(),
@@ -348,28 +347,28 @@ mod tests {
         }
     }
 
-    /// The messages, separated by bars, and what is said.
-    fn published(input: &[u8], shape: Shape) -> (String, String) {
-        let (mut messages, mut said) = (Vec::new(), String::new());
-        match Reader::open(std::io::Cursor::new(input.to_vec()), shape) {
-            Err(failure) => said.push_str(&format!("! {failure}")),
+    /// Returns the messages joined by `|`, and the warnings and errors.
+    fn published(input: &[u8], line_options: LineOptions) -> (String, String) {
+        let (mut messages, mut output) = (Vec::new(), String::new());
+        match Reader::open(std::io::Cursor::new(input.to_vec()), line_options) {
+            Err(failure) => output.push_str(&format!("! {failure}")),
             Ok(mut reader) => {
                 while let Some(outcome) = reader.next_chunk() {
                     match outcome {
                         Ok(chunk) => messages.extend(chunk.into_iter().map(|it| it.value.unwrap())),
-                        Err(failure) => said.push_str(&format!("! {failure}")),
+                        Err(failure) => output.push_str(&format!("! {failure}")),
                     }
                 }
-                said.push_str(&reader.remarks().join("; "));
+                output.push_str(&reader.warnings().join("; "));
             }
         }
         let messages = messages.iter().map(|it| String::from_utf8_lossy(it));
-        (messages.collect::<Vec<_>>().join("|"), said)
+        (messages.collect::<Vec<_>>().join("|"), output)
     }
 
     #[test]
-    fn an_input_is_published_as_what_it_is() {
-        // The input, its messages, and a word of what is said.
+    fn the_input_format_is_detected() {
+        // Columns: the input, its messages, and part of the expected warning.
         let cases: &[(&str, &str, &str)] = &[
             ("a\nb\n", "a|b", ""),
             ("\n\na\n", "||a", ""),
@@ -415,12 +414,12 @@ mod tests {
             ("", "", ""),
             ("\"a\"\n1\n", "\"a\"|1", ""),
         ];
-        for &(input, messages, said) in cases {
-            let (found, told) = published(input.as_bytes(), shape());
-            assert_eq!(found, messages, "{input:?}: {told}");
+        for &(input, messages, output) in cases {
+            let (found, message) = published(input.as_bytes(), line_options());
+            assert_eq!(found, messages, "{input:?}: {message}");
             assert!(
-                told.contains(said) && told.is_empty() == said.is_empty(),
-                "{input:?}: {told}"
+                message.contains(output) && message.is_empty() == output.is_empty(),
+                "{input:?}: {message}"
             );
         }
     }
@@ -443,19 +442,19 @@ mod tests {
             (b"[\n\"\xfc\"\n]".to_vec(), "", "! line 2 of the input"),
             (b"\x1f\x8b\x08".to_vec(), "", "gzip"),
         ];
-        for (input, messages, said) in cases {
-            let (found, told) = published(&input, shape());
-            assert_eq!(found, messages, "{input:?}: {told}");
-            assert!(told.contains(said), "{input:?}: {told}");
-            let raw = Shape {
+        for (input, messages, output) in cases {
+            let (found, message) = published(&input, line_options());
+            assert_eq!(found, messages, "{input:?}: {message}");
+            assert!(message.contains(output), "{input:?}: {message}");
+            let raw = LineOptions {
                 is_raw: true,
-                ..shape()
+                ..line_options()
             };
             let lines = input.split(|byte| *byte == b'\n').count();
-            let (found, told) = published(&input, raw);
+            let (found, message) = published(&input, raw);
             assert!(
-                found.split('|').count() + 1 >= lines && told.is_empty(),
-                "{told}"
+                found.split('|').count() + 1 >= lines && message.is_empty(),
+                "{message}"
             );
         }
     }
@@ -464,7 +463,8 @@ mod tests {
     fn a_large_array_is_not_held_in_memory() {
         let element = format!("{{\"text\": \"{}\"}},\n", "x".repeat(1000));
         let input = format!("[\n{}{{}}]", element.repeat(2000));
-        let mut reader = Reader::open(std::io::Cursor::new(input.into_bytes()), shape()).unwrap();
+        let mut reader =
+            Reader::open(std::io::Cursor::new(input.into_bytes()), line_options()).unwrap();
         let mut chunks = Vec::new();
         while let Some(chunk) = reader.next_chunk() {
             chunks.push(chunk.unwrap().len());
@@ -474,15 +474,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_is_not_held_back() {
+    fn interactive_input_is_not_held_back() {
         let typed: [&[u8]; 4] = [b"a\n", b"{\"a\":1}\n", b"\n", b"[1, 2]\n"];
         for first in typed {
-            let input = Typed(vec![first, b"next\n"]);
-            let mut reader = Reader::open(input, shape()).unwrap();
+            let input = PiecewiseInput(vec![first, b"next\n"]);
+            let mut reader = Reader::open(input, line_options()).unwrap();
             assert_eq!(reader.next_chunk().unwrap().unwrap().len(), 1, "{first:?}");
         }
-        let input = Typed(vec![b"[\n", b"1,\n", b"2,\n"]);
-        let mut reader = Reader::open(input, shape()).unwrap();
+        let input = PiecewiseInput(vec![b"[\n", b"1,\n", b"2,\n"]);
+        let mut reader = Reader::open(input, line_options()).unwrap();
         assert_eq!(reader.next_chunk().unwrap().unwrap().len(), 1);
     }
 }

@@ -1,42 +1,37 @@
-//! JSON over several lines: each element of an array, and each value beside arrays, is a message.
+//! Splits multi-line JSON into messages: each element of a top-level array, and each other top-level value.
 //!
-//! The text of a message is that of its value without the white space between tokens, as a line of JSON has it. Pure:
-//! bytes go in, values come out as soon as they are complete.
+//! Whitespace between tokens is removed, so every message is one line. The splitter is incremental and does no I/O.
 
 use serde::de::IgnoredAny;
 use thiserror::Error;
 
-/// Why a text is not JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(super) enum NotJson {
-    /// This does not belong where it stands.
+pub(super) enum JsonError {
     #[error("{0}")]
     Syntax(String),
-    /// Probably an old code page.
+    /// The input is probably in a legacy code page.
     #[error("it is not UTF-8: convert the input first, as with `iconv -f WINDOWS-1252 -t UTF-8`")]
     Encoding,
-    /// Larger than a message may be.
     #[error("a value of it has more than {0} bytes (the limit is fixed)")]
     TooLong(usize),
 }
 
-/// Takes JSON apart.
+/// An incremental splitter of JSON values.
 #[derive(Debug)]
 pub(super) struct Splitter {
-    /// The longest value.
+    /// The maximum size of a value, in bytes.
     max: usize,
-    /// The line that is read, from 1.
+    /// The current line number, from 1.
     line: u64,
-    /// Whether an array at the top is open.
+    /// Whether a top-level array is open.
     is_in_array: bool,
-    /// Whether a comma must come before the next value of the array.
     needs_comma: bool,
-    /// The value that is read, without white space between its tokens.
+    /// The current value so far, without whitespace between tokens.
     value: Vec<u8>,
-    /// Brackets and braces that are open in it.
+    /// The number of open brackets and braces in `value`.
     depth: usize,
     string: InString,
-    /// White space came after the last token.
+    /// Whether whitespace followed the last token.
     has_gap: bool,
 }
 
@@ -44,12 +39,12 @@ pub(super) struct Splitter {
 enum InString {
     No,
     Yes,
-    /// Behind a backslash.
+    /// Directly after a backslash.
     Escaped,
 }
 
 impl Splitter {
-    /// At the beginning of a text whose values have at most `max` bytes.
+    /// Creates a splitter for values of at most `max` bytes.
     pub(super) const fn new(max: usize) -> Self {
         Self {
             max,
@@ -63,24 +58,23 @@ impl Splitter {
         }
     }
 
-    /// The line that was read last.
     pub(super) const fn line(&self) -> u64 {
         self.line
     }
 
-    /// Whether everything that was begun is complete.
+    /// Returns whether no value and no array is open.
     pub(super) const fn is_between(&self) -> bool {
         self.value.is_empty() && !self.is_in_array
     }
 
-    /// Reads on; the values that are complete go to `values`.
-    pub(super) fn read(&mut self, text: &[u8], values: &mut Vec<Vec<u8>>) -> Result<(), NotJson> {
+    /// Consumes more input, and appends the completed values to `values`.
+    pub(super) fn read(&mut self, text: &[u8], values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
         text.iter()
             .try_for_each(|byte| self.read_byte(*byte, values))
     }
 
-    /// The text has ended.
-    pub(super) fn end(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), NotJson> {
+    /// Handles the end of the input.
+    pub(super) fn end(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
         if self.depth == 0 && self.string == InString::No {
             self.finish(values)?;
         }
@@ -90,7 +84,7 @@ impl Splitter {
         }
     }
 
-    fn read_byte(&mut self, byte: u8, values: &mut Vec<Vec<u8>>) -> Result<(), NotJson> {
+    fn read_byte(&mut self, byte: u8, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
         if self.string != InString::No {
             self.string = match (self.string, byte) {
                 (InString::Yes, b'\\') => InString::Escaped,
@@ -148,7 +142,7 @@ impl Splitter {
                 self.push(byte)?;
             }
             _ => {
-                // Two words must not become one.
+                // Removing the whitespace must not join two tokens, as in `1 2`.
                 if self.has_gap && self.value.last().is_some_and(is_of_word) {
                     return Err(syntax("a ',' is missing"));
                 }
@@ -162,32 +156,32 @@ impl Splitter {
         Ok(())
     }
 
-    fn begin_token(&self) -> Result<(), NotJson> {
+    fn begin_token(&self) -> Result<(), JsonError> {
         match self.value.is_empty() && self.needs_comma {
             true => Err(syntax("a ',' is missing")),
             false => Ok(()),
         }
     }
 
-    fn push(&mut self, byte: u8) -> Result<(), NotJson> {
+    fn push(&mut self, byte: u8) -> Result<(), JsonError> {
         if self.value.len() >= self.max {
-            return Err(NotJson::TooLong(self.max));
+            return Err(JsonError::TooLong(self.max));
         }
         self.value.push(byte);
         Ok(())
     }
 
-    fn finish(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), NotJson> {
+    fn finish(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
         if self.value.is_empty() {
             return Ok(());
         }
         if std::str::from_utf8(&self.value).is_err() {
-            return Err(NotJson::Encoding);
+            return Err(JsonError::Encoding);
         }
         let checked = serde_json::from_slice::<IgnoredAny>(&self.value);
         checked.map_err(|error| {
-            let said = error.to_string();
-            let why = said.split(" at line ").next().unwrap_or_default();
+            let output = error.to_string();
+            let why = output.split(" at line ").next().unwrap_or_default();
             syntax(&format!("the value that ends here is not valid: {why}"))
         })?;
         values.push(std::mem::take(&mut self.value));
@@ -196,20 +190,20 @@ impl Splitter {
     }
 }
 
-/// Whether a byte belongs to a number or a word such as `null`.
+/// Returns whether a byte can be part of a number or a literal such as `null`.
 const fn is_of_word(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.')
 }
 
-fn syntax(why: &str) -> NotJson {
-    NotJson::Syntax(why.to_owned())
+fn syntax(why: &str) -> JsonError {
+    JsonError::Syntax(why.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The values, and why they ended.
+    /// Returns the values, and the error with its line number.
     fn split(text: &str, at_once: usize) -> (Vec<String>, Option<String>) {
         let (mut splitter, mut values) = (Splitter::new(40), Vec::new());
         let mut parts = text.as_bytes().chunks(at_once);
@@ -252,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_is_named_with_its_line() {
+    fn invalid_json_is_reported_with_its_line() {
         let cases: [(&str, &[&str], &str); 12] = [
             ("[\n1,\n2", &["1", "2"], "3: the input ends"),
             ("[\n{\"a\":", &[], "2: the input ends"),
@@ -282,7 +276,7 @@ mod tests {
             assert!(failure.starts_with(why), "{text}: {failure}");
         }
         let latin = Splitter::new(40).read(b"[\"\xfc\"]", &mut Vec::new());
-        assert_eq!(latin, Err(NotJson::Encoding));
+        assert_eq!(latin, Err(JsonError::Encoding));
     }
 
     fn own(values: &[&str]) -> Vec<String> {

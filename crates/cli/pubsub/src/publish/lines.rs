@@ -1,7 +1,6 @@
-//! Reads lines and makes records of them.
+//! Converts input lines into records.
 //!
-//! Lines are text as people save it: a byte order mark at the start and the carriage returns of Windows line
-//! ends do not belong to the messages. `--raw` keeps every byte.
+//! A leading byte order mark and the carriage returns of Windows line ends are removed, unless `--raw` is given.
 
 use std::io::{ErrorKind, Read};
 
@@ -11,46 +10,44 @@ use model::Record;
 use model::limits::BATCH_BYTES_MAX;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 
-use super::Shape;
+use super::LineOptions;
 use super::input::Chunk;
 
-/// The records of one read lie in a block of this size, unless a line is larger.
+/// The size of a read buffer, which its records share. A longer line gets a larger buffer.
 const BLOCK_BYTES: usize = 256 * 1024;
-/// What editors put before UTF-8.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// With less room left in a block the next one is begun.
+/// A new buffer is allocated when less than this is free.
 const READ_BYTES_MIN: usize = 64 * 1024;
-/// Makes a record of each line.
 #[derive(Debug)]
 pub(super) struct LineReader<R> {
     input: R,
-    shape: Shape,
-    /// What was read and is in no record yet, then room for more.
+    line_options: LineOptions,
+    /// The incomplete last line, followed by free space.
     buffer: BytesMut,
-    /// How much of the buffer was read: a line whose end is still to come.
+    /// The number of bytes of `buffer` that hold input.
     filled: usize,
     number: u64,
-    /// Blank lines for which a key separator is missing, unless they are the last.
+    /// The number of consecutive blank lines without a key separator. They are an error unless they end the input.
     blank: u64,
     chunk: Chunk,
-    /// What stopped the reading, still to be told after the lines before it.
+    /// The error that ended reading. It is returned after the lines before it.
     failure: Option<Failure>,
     ended: bool,
-    /// What a person should know.
-    pub(super) remarks: Vec<String>,
-    /// The same if there is one line only.
-    pub(super) remark_if_alone: Option<String>,
-    /// Whether a line was text of another encoding.
+    /// Warnings that have not been printed yet.
+    pub(super) warnings: Vec<String>,
+    /// A warning that applies only if the input has exactly one line.
+    pub(super) single_line_warning: Option<String>,
+    /// Whether the warning about invalid UTF-8 was issued.
     has_other_text: bool,
-    /// Whether a line was a bracket alone, of JSON that the input does not begin with.
+    /// Whether a line was a lone `[` or `{`, which suggests multi-line JSON in the middle of the input.
     has_fragment: bool,
 }
 
 impl<R: Read> LineReader<R> {
-    pub(super) fn new(input: R, shape: Shape) -> Self {
+    pub(super) fn new(input: R, line_options: LineOptions) -> Self {
         Self {
             input,
-            shape,
+            line_options,
             buffer: BytesMut::new(),
             filled: 0,
             number: 0,
@@ -58,14 +55,14 @@ impl<R: Read> LineReader<R> {
             chunk: Chunk::new(),
             failure: None,
             ended: false,
-            remarks: Vec::new(),
-            remark_if_alone: None,
+            warnings: Vec::new(),
+            single_line_warning: None,
             has_other_text: false,
             has_fragment: false,
         }
     }
 
-    /// The next lines, or the failure, or `None` at the end.
+    /// Returns the next records, or `None` at the end of the input.
     pub(super) fn next_chunk(&mut self) -> Option<Outcome<Chunk>> {
         while !self.ended {
             if let Err(failure) = self.step() {
@@ -82,25 +79,25 @@ impl<R: Read> LineReader<R> {
         self.failure.take().map(Err)
     }
 
-    /// Takes what the input has.
+    /// Reads once, and converts all complete lines.
     fn step(&mut self) -> Outcome {
         let read = self.fill()?;
         if read == 0 {
             self.ended = true;
-            // A last line may lack its line end.
+            // The last line may lack a newline.
             let rest = self.take(self.filled);
             if !rest.is_empty() {
                 self.finish_line(rest)?;
             }
             let is_alone = self.number == 1;
-            let remark = self.remark_if_alone.take().filter(|_| is_alone);
-            self.remarks.extend(remark);
+            let warning = self.single_line_warning.take().filter(|_| is_alone);
+            self.warnings.extend(warning);
             return Ok(());
         }
         let before = self.filled - read;
         let new = self.buffer.get(before..self.filled).unwrap_or_default();
         if let Some(end) = memrchr(b'\n', new) {
-            // The messages of all lines share these bytes.
+            // The records share this buffer without copying.
             let lines = self.take(before + end + 1);
             let mut from = 0;
             for end in memchr_iter(b'\n', &lines) {
@@ -111,7 +108,7 @@ impl<R: Read> LineReader<R> {
         self.check_size(self.filled)
     }
 
-    /// Reads once, behind what is there of a line; how many bytes came.
+    /// Reads once into the free part of the buffer, and returns the number of bytes read.
     fn fill(&mut self) -> Outcome<usize> {
         if self.buffer.len() - self.filled < READ_BYTES_MIN {
             let begun = self.buffer.get(..self.filled).unwrap_or_default();
@@ -132,20 +129,19 @@ impl<R: Read> LineReader<R> {
         Ok(read)
     }
 
-    /// The first bytes of those that were read.
+    /// Splits off the first `bytes` of the buffer.
     fn take(&mut self, bytes: usize) -> Bytes {
         self.filled -= bytes;
         self.buffer.split_to(bytes).freeze()
     }
 
-    /// Makes a record of a line.
     fn finish_line(&mut self, line: Bytes) -> Outcome {
-        let line = match self.shape.is_raw {
+        let line = match self.line_options.is_raw {
             true => line,
             false => self.text(&line),
         };
         self.check_size(line.len())?;
-        if let Some(separator) = &self.shape.key_separator {
+        if let Some(separator) = &self.line_options.key_separator {
             if line.trim_ascii().is_empty() && memmem::find(&line, separator).is_none() {
                 self.blank += 1;
                 return Ok(());
@@ -154,23 +150,23 @@ impl<R: Read> LineReader<R> {
                 return Err(self.without(separator));
             }
         }
-        let record = match &self.shape.key_separator {
+        let record = match &self.line_options.key_separator {
             None => Record {
-                key: self.shape.key.clone(),
+                key: self.line_options.key.clone(),
                 value: Some(line),
                 ..Record::default()
             },
             Some(separator) => self.split(&line, separator)?,
         };
         self.chunk.push(Record {
-            headers: self.shape.headers.clone(),
+            headers: self.line_options.headers.clone(),
             ..record
         });
         self.number += 1;
         Ok(())
     }
 
-    /// The line without the marks of its file.
+    /// Strips the byte order mark and the carriage return, and collects warnings about the line.
     fn text(&mut self, line: &Bytes) -> Bytes {
         let mut text: &[u8] = line;
         if self.number == 0 && self.blank == 0 {
@@ -178,17 +174,17 @@ impl<R: Read> LineReader<R> {
         }
         if !self.has_other_text && std::str::from_utf8(text).is_err() {
             self.has_other_text = true;
-            // Which code page it is, nobody can tell; and it may be no text at all.
-            self.remarks.push(format!(
+            // The code page cannot be detected, and the input may be binary, so nothing is converted.
+            self.warnings.push(format!(
                 "line {} is not UTF-8: its bytes are published as they are. Convert text first, as with \
-                 `iconv -f WINDOWS-1252 -t UTF-8`, or say --raw",
+                 `iconv -f WINDOWS-1252 -t UTF-8`, or use --raw",
                 self.number + 1
             ));
         }
         if self.number > 0 && !self.has_fragment && matches!(text.trim_ascii(), b"[" | b"{") {
             self.has_fragment = true;
-            if self.remarks.is_empty() {
-                self.remarks.push(format!(
+            if self.warnings.is_empty() {
+                self.warnings.push(format!(
                     "line {} begins JSON over several lines, and each of them is a message, because the input does not \
                      begin with it",
                     self.number + 1
@@ -200,14 +196,14 @@ impl<R: Read> LineReader<R> {
 
     fn check_size(&self, bytes: usize) -> Outcome {
         match bytes > BATCH_BYTES_MAX {
-            true => Err(self.wrong(format_args!(
+            true => Err(self.input_error(format_args!(
                 "it has more than {BATCH_BYTES_MAX} bytes (the limit is fixed)"
             ))),
             false => Ok(()),
         }
     }
 
-    /// Key and message of the line, which share its bytes.
+    /// Splits a line into key and message at the first separator.
     fn split(&self, line: &Bytes, separator: &[u8]) -> Outcome<Record> {
         let Some(at) = memmem::find(line, separator) else {
             return Err(self.without(separator));
@@ -221,12 +217,12 @@ impl<R: Read> LineReader<R> {
 
     fn without(&self, separator: &[u8]) -> Failure {
         let separator = separator.escape_ascii();
-        self.wrong(format_args!(
+        self.input_error(format_args!(
             "it has no key: write KEY{separator}MESSAGE, or another --key-separator"
         ))
     }
 
-    fn wrong(&self, why: impl std::fmt::Display) -> Failure {
+    fn input_error(&self, why: impl std::fmt::Display) -> Failure {
         Failure::new(
             Exit::Refused,
             format!("line {} of the input: {why}", self.number + 1),
@@ -240,8 +236,8 @@ mod tests {
 
     use super::*;
 
-    fn shape() -> Shape {
-        Shape {
+    fn line_options() -> LineOptions {
+        LineOptions {
             key: None,
             key_separator: None,
             headers: Vec::new(),
@@ -249,8 +245,8 @@ mod tests {
         }
     }
 
-    fn shown(input: &[u8], shape: Shape) -> String {
-        let mut reader = LineReader::new(input, shape);
+    fn shown(input: &[u8], line_options: LineOptions) -> String {
+        let mut reader = LineReader::new(input, line_options);
         let mut text = String::new();
         while let Some(outcome) = reader.next_chunk() {
             match outcome {
@@ -275,12 +271,12 @@ mod tests {
             None Some(b"\xff") 0
             None Some(b"five") 0
         "#]]
-        .assert_eq(&shown(b"one\n\n\"three\"\r\n\xff\nfive", shape()));
-        assert_eq!(shown(b"", shape()), "");
+        .assert_eq(&shown(b"one\n\n\"three\"\r\n\xff\nfive", line_options()));
+        assert_eq!(shown(b"", line_options()), "");
     }
 
     #[test]
-    fn marks_of_a_file_are_no_part_of_its_lines() {
+    fn the_byte_order_mark_and_carriage_returns_are_stripped() {
         let input = b"\xef\xbb\xbfone\r\ntwo\r\r\n\xef\xbb\xbf\r\n\r";
         expect![[r#"
             None Some(b"one") 0
@@ -288,10 +284,10 @@ mod tests {
             None Some(b"\xef\xbb\xbf") 0
             None Some(b"") 0
         "#]]
-        .assert_eq(&shown(input, shape()));
-        let raw = Shape {
+        .assert_eq(&shown(input, line_options()));
+        let raw = LineOptions {
             is_raw: true,
-            ..shape()
+            ..line_options()
         };
         expect![[r#"
             None Some(b"\xef\xbb\xbfone\r") 0
@@ -300,55 +296,58 @@ mod tests {
             None Some(b"\r") 0
         "#]]
         .assert_eq(&shown(input, raw));
-        assert_eq!(shown(b"\xef\xbb\xbf", shape()), "None Some(b\"\") 0\n");
+        assert_eq!(
+            shown(b"\xef\xbb\xbf", line_options()),
+            "None Some(b\"\") 0\n"
+        );
     }
 
     #[test]
     fn blank_lines_at_the_end_need_no_key() {
-        let shape = Shape {
+        let line_options = LineOptions {
             key_separator: Some(b":".to_vec()),
-            ..shape()
+            ..line_options()
         };
         assert_eq!(
-            shown(b"k:v\r\n\r\n \n", shape.clone()),
+            shown(b"k:v\r\n\r\n \n", line_options.clone()),
             "Some(b\"k\") Some(b\"v\") 0\n"
         );
         expect![[r#"
             Some(b"k") Some(b"v") 0
             ! line 2 of the input: it has no key: write KEY:MESSAGE, or another --key-separator
         "#]]
-        .assert_eq(&shown(b"k:v\n\nk:w\n", shape));
+        .assert_eq(&shown(b"k:v\n\nk:w\n", line_options));
     }
 
     #[test]
     fn keys_stand_before_the_first_separator() {
-        let shape = Shape {
+        let line_options = LineOptions {
             key_separator: Some(b"::".to_vec()),
-            ..shape()
+            ..line_options()
         };
         expect![[r#"
             Some(b"k") Some(b"v::w") 0
             Some(b"") Some(b"") 0
             ! line 3 of the input: it has no key: write KEY::MESSAGE, or another --key-separator
         "#]]
-        .assert_eq(&shown(b"k::v::w\n::\nbad\nk::never\n", shape));
+        .assert_eq(&shown(b"k::v::w\n::\nbad\nk::never\n", line_options));
     }
 
     #[test]
-    fn what_is_common_stands_on_every_line() {
+    fn the_key_and_headers_apply_to_every_line() {
         let header = model::Header {
             name: "h".into(),
             value: None,
         };
-        let shape = Shape {
+        let line_options = LineOptions {
             key: Some("k".into()),
             headers: vec![header],
-            ..shape()
+            ..line_options()
         };
         expect![[r#"
             Some(b"k") Some(b"a") 1
         "#]]
-        .assert_eq(&shown(b"a\n", shape));
+        .assert_eq(&shown(b"a\n", line_options));
     }
 
     #[test]
@@ -363,7 +362,7 @@ mod tests {
             }
         }
         let input = OneByOne(b"a\nb\n".to_vec().into_iter());
-        let mut reader = LineReader::new(input, shape());
+        let mut reader = LineReader::new(input, line_options());
         assert_eq!(reader.next_chunk().unwrap().unwrap().len(), 1);
         assert_eq!(reader.next_chunk().unwrap().unwrap().len(), 1);
         assert!(reader.next_chunk().is_none());
@@ -372,7 +371,7 @@ mod tests {
     #[test]
     fn large_inputs_come_in_chunks() {
         let input = b"0123456789\n".repeat(100_000);
-        let mut reader = LineReader::new(input.as_slice(), shape());
+        let mut reader = LineReader::new(input.as_slice(), line_options());
         let chunks: Vec<Chunk> = std::iter::from_fn(|| reader.next_chunk())
             .map(Result::unwrap)
             .collect();

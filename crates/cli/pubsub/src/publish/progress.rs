@@ -1,4 +1,4 @@
-//! Which lines are safe, and the file that says so.
+//! Tracks which input lines are acknowledged, and writes the `--acks-file`.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,22 +10,22 @@ use hark_client::batcher::ClosedBatch;
 use hark_client::ranges::Ranges;
 use terminal::exit::{Outcome, While as _};
 
-/// What has become of the input.
+/// The delivery status of every input line.
 #[derive(Debug)]
 pub(super) struct Progress {
-    /// Lines that were read.
+    /// The number of lines read.
     read: u64,
-    /// Whether there are more that were not.
+    /// Whether reading stopped before the end of the input.
     has_more: bool,
-    /// Lines from the first on that are acknowledged without a gap.
+    /// The length of the acknowledged prefix of the input, in lines.
     complete: u64,
-    /// Acknowledged lines behind a gap.
+    /// The acknowledged lines after that prefix.
     ahead: Ranges,
-    /// Bytes of the messages of both.
+    /// The payload size of all acknowledged lines.
     bytes: u64,
-    /// Acknowledged lines that were there already when they were sent again.
+    /// The number of lines that the node acknowledged as duplicates of an earlier attempt.
     recognised: u64,
-    /// Batches that were sent and have no answer yet, by their first line.
+    /// The batches in flight, by their first line.
     open: BTreeMap<u64, Arc<Ranges>>,
     acks: Option<File>,
 }
@@ -47,37 +47,35 @@ impl Progress {
         })
     }
 
-    /// This many more lines were read.
     pub(super) const fn read(&mut self, lines: usize) {
         self.read += lines as u64;
     }
 
-    /// The lines that follow will not be read.
-    pub(super) const fn leave_rest(&mut self) {
+    /// Records that the rest of the input will not be read.
+    pub(super) const fn stop_reading(&mut self) {
         self.has_more = true;
     }
 
-    /// This batch goes out.
-    pub(super) fn send(&mut self, load: &ClosedBatch) {
+    /// Records a batch as in flight.
+    pub(super) fn send(&mut self, batch: &ClosedBatch) {
         self.open
-            .insert(load.lines.first(), Arc::clone(&load.lines));
+            .insert(batch.lines.first(), Arc::clone(&batch.lines));
     }
 
-    /// The lines of this batch are known not to be there.
-    pub(super) fn withdraw(&mut self, load: &ClosedBatch) {
-        self.open.remove(&load.lines.first());
+    /// Removes a batch from those in flight.
+    pub(super) fn withdraw(&mut self, batch: &ClosedBatch) {
+        self.open.remove(&batch.lines.first());
     }
 
-    /// They were there already.
-    pub(super) fn recognise(&mut self, load: &ClosedBatch) {
-        self.recognised += load.lines.count();
+    /// Counts a batch as a duplicate.
+    pub(super) fn recognise(&mut self, batch: &ClosedBatch) {
+        self.recognised += batch.lines.count();
     }
 
-    /// They are safe.
-    pub(super) fn acknowledge(&mut self, load: &ClosedBatch) -> Outcome {
-        self.withdraw(load);
-        self.bytes += load.message_bytes as u64;
-        self.ahead.extend(&load.lines);
+    pub(super) fn acknowledge(&mut self, batch: &ClosedBatch) -> Outcome {
+        self.withdraw(batch);
+        self.bytes += batch.message_bytes as u64;
+        self.ahead.extend(&batch.lines);
         let first = self.complete + 1;
         match self.ahead.take_run_at(first) {
             None => Ok(()),
@@ -88,48 +86,46 @@ impl Progress {
         }
     }
 
-    /// Nothing more will come: tells the file of the lines behind a gap, too.
+    /// Writes the acknowledged lines after the first gap to the file. Called once, at the end.
     pub(super) fn finish(&mut self) -> Outcome {
         let runs: Vec<_> = self.ahead.runs().collect();
         let mut runs = runs.into_iter();
         runs.try_for_each(|(first, last)| self.write(first, last))
     }
 
-    /// Lines from the first on that are acknowledged without a gap.
+    /// Returns the length of the acknowledged prefix, in lines.
     pub(super) const fn complete(&self) -> u64 {
         self.complete
     }
 
-    /// All acknowledged lines.
+    /// Returns the number of acknowledged lines.
     pub(super) const fn lines(&self) -> u64 {
         self.complete + self.ahead.count()
     }
 
-    /// Bytes of their messages.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Acknowledged lines that were there already when they were sent again.
     pub(super) const fn recognised(&self) -> u64 {
         self.recognised
     }
 
-    /// Lines that were sent and never had an answer: they are there, or they are not.
+    /// Returns the lines that were sent without a response, and so may or may not be stored.
     pub(super) fn uncertain(&self) -> Ranges {
         let mut lines = Ranges::default();
         self.open.values().for_each(|batch| lines.extend(batch));
         lines
     }
 
-    /// Lines that were read and are not there.
+    /// Returns the lines that were read and are certainly not stored.
     pub(super) fn missing(&self) -> Ranges {
         let mut known = self.uncertain();
         known.extend(&self.ahead);
         known.missing_between(self.complete + 1, self.read)
     }
 
-    /// The first line that was not read, if there is one.
+    /// Returns the first unread line, if reading stopped early.
     pub(super) fn unread_from(&self) -> Option<u64> {
         self.has_more.then_some(self.read + 1)
     }
@@ -151,7 +147,7 @@ mod tests {
 
     use super::*;
 
-    fn load(numbers: &[u64]) -> ClosedBatch {
+    fn batch(numbers: &[u64]) -> ClosedBatch {
         let mut lines = Ranges::default();
         numbers.iter().for_each(|&number| lines.insert(number));
         ClosedBatch {
@@ -167,20 +163,20 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("acks");
         let mut progress = Progress::new(Some(&path)).unwrap();
-        let said = || std::fs::read_to_string(&path).unwrap();
+        let output = || std::fs::read_to_string(&path).unwrap();
         let mut acknowledge = |numbers: &[u64]| {
-            let load = load(numbers);
-            progress.send(&load);
-            progress.acknowledge(&load).unwrap();
+            let batch = batch(numbers);
+            progress.send(&batch);
+            progress.acknowledge(&batch).unwrap();
             (progress.complete(), progress.lines())
         };
         assert_eq!(acknowledge(&[2, 4]), (0, 2));
-        assert_eq!(said(), "");
+        assert_eq!(output(), "");
         assert_eq!(acknowledge(&[1]), (2, 3));
         assert_eq!(acknowledge(&[5, 7, 8]), (2, 6));
-        assert_eq!(said(), "1 2\n");
+        assert_eq!(output(), "1 2\n");
         progress.finish().unwrap();
-        assert_eq!(said(), "1 2\n4 5\n7 8\n");
+        assert_eq!(output(), "1 2\n4 5\n7 8\n");
         assert_eq!((progress.bytes(), progress.uncertain().count()), (30, 0));
     }
 
@@ -188,9 +184,9 @@ mod tests {
     fn every_line_is_safe_uncertain_or_missing() {
         let mut progress = Progress::new(None).unwrap();
         progress.read(12);
-        let [safe, later, lost, refused] = [&[1, 2][..], &[5, 8], &[3, 6], &[4, 9]].map(load);
-        for load in [&safe, &later, &lost, &refused] {
-            progress.send(load);
+        let [safe, later, lost, refused] = [&[1, 2][..], &[5, 8], &[3, 6], &[4, 9]].map(batch);
+        for batch in [&safe, &later, &lost, &refused] {
+            progress.send(batch);
         }
         progress.acknowledge(&safe).unwrap();
         progress.acknowledge(&later).unwrap();
@@ -199,7 +195,7 @@ mod tests {
         assert_eq!(progress.uncertain().to_string(), "3, 6");
         assert_eq!(progress.missing().to_string(), "4, 7, 9-12");
         assert_eq!(progress.unread_from(), None);
-        progress.leave_rest();
+        progress.stop_reading();
         assert_eq!(progress.unread_from(), Some(13));
     }
 }

@@ -1,4 +1,4 @@
-//! Sends lines, many partitions at once, until all are acknowledged.
+//! Publishes a stream of lines to many partitions concurrently, and prints a summary.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hark_client::batcher::{Batcher, ClosedBatch};
-use hark_client::producer::{BatchSender, Undelivered};
+use hark_client::producer::{BatchSender, DeliveryError};
 use hark_client::ranges::Ranges;
 use http_api::BatchReceipt;
 use model::{Record, TopicName};
@@ -24,49 +24,49 @@ use tokio::sync::mpsc::Receiver;
 use super::PublishArgs;
 use super::input::Chunk;
 use super::progress::Progress;
-use crate::sealing::Sealing;
+use crate::sealing::SealingKeys;
 
-/// Batches under way at once, each to another partition.
+/// The maximum number of batches in flight.
 const SENDS_MAX: usize = 16;
-/// Nothing more is read while this many bytes are not acknowledged.
+/// Reading pauses while this many bytes are unacknowledged.
 const BYTES_AHEAD_MAX: usize = 16 << 20;
-/// Nothing more is read this many lines behind the first that is not acknowledged.
+/// Reading pauses this many lines after the first unacknowledged one.
 const LINES_AHEAD_MAX: u64 = 1 << 20;
-/// How long lines are counted that will not be sent.
+/// The time limit for counting the remaining input after a failure.
 const COUNTING_MAX: Duration = Duration::from_secs(2);
-/// An input that is silent for so long has no end yet.
+/// Counting stops when the input is idle for this long.
 const COUNTING_PAUSE: Duration = Duration::from_millis(100);
-/// How long answers are waited for when the rest has failed already.
-const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// The grace period for in-flight batches after a failure.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a run did.
+/// The result that `hark pub` prints.
 #[derive(Debug, Serialize)]
 struct Summary {
     topic: String,
-    /// Lines acknowledged: each is there exactly once.
+    /// The number of acknowledged lines. Each is stored exactly once.
     lines: u64,
-    /// Bytes of their messages.
+    /// The payload size of those lines.
     bytes: u64,
-    /// Of them, lines that were sent again although they were there: the node recognised them.
+    /// The number of acknowledged lines that the node deduplicated.
     recognised: u64,
-    /// Lines sent whose acknowledgement never came: each is there once or not at all.
+    /// The number of lines sent without an acknowledgement. Each is stored once or not at all.
     uncertain: u64,
-    /// Which ones: first and last of each run.
+    /// The uncertain lines, as inclusive ranges.
     uncertain_lines: Vec<(u64, u64)>,
-    /// Lines that are not there.
+    /// The number of lines that are certainly not stored.
     missing: u64,
-    /// Which ones.
+    /// The missing lines, as inclusive ranges.
     missing_lines: Vec<(u64, u64)>,
-    /// The first line that was not even read; none after it was sent either.
+    /// The first line that was not read, if reading stopped early.
     #[serde(skip_serializing_if = "Option::is_none")]
     unread_from: Option<u64>,
 }
 
-/// Sends everything; then, however it ended, tells which lines are safe.
+/// Publishes all lines, and prints the summary even after a failure.
 pub(super) async fn run(
     topic: TopicName,
     args: &PublishArgs,
-    sealing: Option<Sealing>,
+    sealing: Option<SealingKeys>,
     mut context: Context,
     mut lines: Receiver<Outcome<Chunk>>,
 ) -> Outcome {
@@ -96,7 +96,7 @@ pub(super) async fn run(
     end
 }
 
-/// Reads on, so that lines that were not sent are counted, but waits neither for a long input nor for a slow one.
+/// Counts the unsent lines for the summary. Gives up on a long or slow input.
 async fn count_rest(lines: &mut Receiver<Outcome<Chunk>>, progress: &mut Progress) {
     let until = Instant::now() + COUNTING_MAX;
     while Instant::now() < until {
@@ -106,13 +106,13 @@ async fn count_rest(lines: &mut Receiver<Outcome<Chunk>>, progress: &mut Progres
             Ok(Some(Err(_))) | Err(_) => break,
         }
     }
-    progress.leave_rest();
+    progress.stop_reading();
 }
 
 async fn send_all(
     topic: &TopicName,
     args: &PublishArgs,
-    sealing: Option<Sealing>,
+    sealing: Option<SealingKeys>,
     context: &Context,
     lines: &mut Receiver<Outcome<Chunk>>,
     progress: &mut Progress,
@@ -120,7 +120,7 @@ async fn send_all(
     let interrupted = || Err(Failure::new(Exit::Interrupted, "interrupted"));
     let mut stop = StopSignal::new()?;
     let mut interrupt = std::pin::pin!(stop.next());
-    // Nobody is asked for anything before there is something to publish.
+    // Contacts the server only when there is something to publish.
     let first = tokio::select! {
         _ = &mut interrupt => return interrupted(),
         first = lines.recv() => first,
@@ -129,7 +129,7 @@ async fn send_all(
         None => return Ok(()),
         Some(Ok(first)) => first,
         Some(Err(failure)) => {
-            progress.leave_rest();
+            progress.stop_reading();
             return Err(failure);
         }
     };
@@ -144,7 +144,7 @@ async fn send_all(
         producer: &producer,
         batcher,
         sealing,
-        under_way: FuturesUnordered::new(),
+        in_flight: FuturesUnordered::new(),
         lines,
         read: 0,
         ended: false,
@@ -157,26 +157,24 @@ async fn send_all(
         outcome = sender.run() => outcome,
     };
     if outcome.is_err() {
-        sender.wind_up().await;
+        sender.drain().await;
     }
     outcome
 }
 
-/// A batch and what became of it.
-type Delivery = (ClosedBatch, Result<BatchReceipt, Undelivered>);
+type Delivery = (ClosedBatch, Result<BatchReceipt, DeliveryError>);
 
-/// The state of one run.
 struct Sender<'a> {
     topic: &'a TopicName,
     producer: &'a BatchSender,
     batcher: Batcher,
-    sealing: Option<Sealing>,
-    under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
+    sealing: Option<SealingKeys>,
+    in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
-    /// Lines that went into the batcher.
+    /// The number of lines added to the batcher.
     read: u64,
     ended: bool,
-    /// What ended the input, to be told once everything before it is safe.
+    /// The input error, which is reported after all earlier lines are acknowledged.
     failure: Option<Failure>,
     progress: &'a mut Progress,
 }
@@ -185,31 +183,31 @@ impl Sender<'_> {
     async fn run(&mut self) -> Outcome {
         loop {
             self.send();
-            if self.ended && self.under_way.is_empty() {
+            if self.ended && self.in_flight.is_empty() {
                 return self.failure.take().map_or(Ok(()), Err);
             }
-            // Without room there is something under way, so one of the two always comes.
+            // A full buffer implies a batch in flight, so at least one branch is always enabled.
             let may_take = !self.ended && self.has_capacity();
             tokio::select! {
-                Some(delivery) = self.under_way.next() => self.on_delivery(delivery)?,
+                Some(delivery) = self.in_flight.next() => self.on_delivery(delivery)?,
                 chunk = self.lines.recv(), if may_take => self.take(chunk),
             }
         }
     }
 
-    /// Sends what can be sent. A batch that could still grow waits only for lines that are there.
+    /// Sends the batches that are ready. A partial batch is held back only while more input is already waiting.
     fn send(&mut self) {
         let all = self.ended || self.lines.is_empty() || !self.has_capacity();
-        while self.under_way.len() < SENDS_MAX
-            && let Some(load) = self.batcher.next(all)
+        while self.in_flight.len() < SENDS_MAX
+            && let Some(batch) = self.batcher.next(all)
         {
-            self.progress.send(&load);
+            self.progress.send(&batch);
             let producer = self.producer;
             let delivery = async move {
-                let outcome = producer.deliver(&load).await;
-                (load, outcome)
+                let outcome = producer.deliver(&batch).await;
+                (batch, outcome)
             };
-            self.under_way.push(Box::pin(delivery));
+            self.in_flight.push(Box::pin(delivery));
         }
     }
 
@@ -222,7 +220,7 @@ impl Sender<'_> {
         match chunk {
             None => self.ended = true,
             Some(Err(failure)) => {
-                self.progress.leave_rest();
+                self.progress.stop_reading();
                 self.end_with(failure);
             }
             Some(Ok(chunk)) => {
@@ -239,7 +237,7 @@ impl Sender<'_> {
     }
 
     fn push_all(&mut self, chunk: Chunk) -> Outcome {
-        if let Some(recipients) = self.sealing.as_mut().and_then(Sealing::changed) {
+        if let Some(recipients) = self.sealing.as_mut().and_then(SealingKeys::changed) {
             self.batcher.seal_for(recipients);
         }
         let timestamp = timestamp();
@@ -264,38 +262,37 @@ impl Sender<'_> {
         self.ended = true;
     }
 
-    /// Takes note of what became of a batch.
-    fn on_delivery(&mut self, (load, outcome): Delivery) -> Outcome {
+    fn on_delivery(&mut self, (batch, outcome): Delivery) -> Outcome {
         match outcome {
             Ok(receipt) => {
-                self.batcher.done(&load);
+                self.batcher.done(&batch);
                 if receipt.receipt.duplicate {
-                    self.progress.recognise(&load);
+                    self.progress.recognise(&batch);
                 }
-                self.progress.acknowledge(&load)
+                self.progress.acknowledge(&batch)
             }
             Err(undelivered) => {
-                if !undelivered.perhaps_there {
-                    self.progress.withdraw(&load);
+                if !undelivered.is_outcome_unknown {
+                    self.progress.withdraw(&batch);
                 }
                 let mut failure = Failure::from(undelivered.error);
-                failure.message = format!("{}: {failure}", load.lines.described());
+                failure.message = format!("{}: {failure}", batch.lines.described());
                 Err(failure)
             }
         }
     }
 
-    /// Takes the answers that are still to come, so that what is safe is known.
-    async fn wind_up(&mut self) {
+    /// Collects the outstanding responses after a failure, so that the summary is as exact as possible.
+    async fn drain(&mut self) {
         self.producer.stop();
         let answers = async {
-            while let Some(delivery) = self.under_way.next().await {
-                // The first failure is told already.
+            while let Some(delivery) = self.in_flight.next().await {
+                // Only the first failure is reported.
                 drop(self.on_delivery(delivery));
             }
         };
-        // What has no answer by then stays uncertain.
-        drop(tokio::time::timeout(LAST_ANSWERS, answers).await);
+        // Batches without a response by then count as uncertain.
+        drop(tokio::time::timeout(DRAIN_TIMEOUT, answers).await);
     }
 }
 

@@ -12,7 +12,7 @@ use terminal::output::{Format, Out};
 use terminal::units::Span;
 
 use super::pattern::Selector;
-use super::show::Style;
+use super::printer::Style;
 use crate::sealing::OpenArgs;
 
 /// Options of `hark sub`.
@@ -22,12 +22,12 @@ pub struct SubscribeArgs {
     /// stands for any characters, and topics that are created later are followed too.
     #[arg(value_name = "TOPIC")]
     pub(super) topics: Vec<Selector>,
-    /// Where to start: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
+    /// Start position: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
     /// if there is none].
     #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked)]
     pub(super) from: Option<String>,
-    /// Where to stop: `end` means everything published before the command started.
+    /// Stop position: `end` means everything published before the command started.
     #[arg(long, env = "HARK_SUB_UNTIL", value_name = "POSITION")]
     pub(super) until: Option<Until>,
     /// Read only these partitions, separated by commas.
@@ -42,7 +42,7 @@ pub struct SubscribeArgs {
     pub(super) partition: Vec<u32>,
     /// Share the topic with the other members of this group and remember its progress. A message
     /// counts as finished when the program that reads the output asks for more, or when --exec says
-    /// so. Unfinished messages come again.
+    /// so. Unfinished messages are redelivered.
     #[arg(long, short, env = "HARK_SUB_GROUP", value_name = "NAME")]
     pub(super) group: Option<String>,
     /// Name of this member; after a restart it gets its old partitions back [default: random].
@@ -67,11 +67,11 @@ pub struct SubscribeArgs {
         conflicts_with_all = ["json", "key_separator", "topic_separator"]
     )]
     pub(super) exec: Option<String>,
-    /// How often a command that fails runs again for the same message, after growing pauses
+    /// Number of retries for a failing command, with exponential backoff
     /// [default: 3].
     #[arg(long, env = "HARK_SUB_RETRIES", value_name = "N", requires = "exec")]
     pub(super) retries: Option<u32>,
-    /// Publish messages whose command keeps failing to this topic and go on. Without it `hark sub`
+    /// Publish messages whose command keeps failing to this topic and continue. Without it `hark sub`
     /// ends with code 1.
     #[arg(
         long,
@@ -80,7 +80,7 @@ pub struct SubscribeArgs {
         requires = "exec"
     )]
     pub(super) failed_topic: Option<TopicName>,
-    /// How many commands run at once; those for messages with the same key run one after the other
+    /// Number of commands that run at once; messages with the same key are processed in order
     /// [default: 1].
     #[arg(
         long,
@@ -138,7 +138,7 @@ pub struct SubscribeArgs {
     /// alone means seconds.
     #[arg(long, short, env = "HARK_SUB_TIMEOUT", value_name = "DURATION", value_parser = timeout)]
     pub(super) timeout: Option<Span>,
-    /// How long this member may be silent before others get its partitions [default: 10s].
+    /// Time without a heartbeat after which other members get this one's partitions [default: 10s].
     #[arg(
         long,
         env = "HARK_SUB_SESSION_TIMEOUT",
@@ -146,7 +146,7 @@ pub struct SubscribeArgs {
         requires = "group"
     )]
     pub(super) session_timeout: Option<Span>,
-    /// How long to retry when no server answers [default: without end, once one has answered].
+    /// Retry period when no server responds [default: unlimited, once a server has responded].
     #[arg(long, env = "HARK_SUB_RETRY_FOR", value_name = "DURATION")]
     pub(super) retry_for: Option<Span>,
 }
@@ -166,7 +166,7 @@ pub(super) enum Until {
 }
 
 impl SubscribeArgs {
-    /// The topic, unless there may be several.
+    /// Returns the topic if exactly one is named, without a pattern.
     pub(super) fn only_topic(&self) -> Option<&TopicName> {
         match self.topics.as_slice() {
             [only] => only.name(),
@@ -178,7 +178,7 @@ impl SubscribeArgs {
         self.topics.iter().any(|it| it.name().is_none())
     }
 
-    /// Whether it stands on the command line itself.
+    /// Returns whether the topic is named explicitly, not by a pattern.
     pub(super) fn names(&self, topic: &TopicName) -> bool {
         self.topics.iter().any(|it| it.name() == Some(topic))
     }
@@ -203,10 +203,10 @@ impl SubscribeArgs {
         }
     }
 
-    /// Refuses what the parser cannot see.
+    /// Rejects the invalid combinations that clap cannot express.
     pub(super) fn check(&self) -> Outcome {
         let why = match (&self.exec, &self.failed_topic) {
-            // To the shell nothing is a command that succeeds, so every message would count as done.
+            // The shell treats an empty command as a success, so every message would be committed unprocessed.
             (Some(exec), _) if exec.trim().is_empty() => "--exec: the command is empty",
             (_, Some(failed)) if self.names(failed) => {
                 "--failed-topic: name another topic than the one that is read"
@@ -225,22 +225,22 @@ fn checked(text: &str) -> Result<String, String> {
     start.map_or_else(|| Err(format!("write {STARTS}")), |_| Ok(text.to_owned()))
 }
 
-/// Where to begin, as every server understands it. How long ago that is counts from now on, also when the command
-/// connects again later.
-pub(super) fn place(text: &str, now: Timestamp) -> String {
+/// Converts a time or an age in `--from` to `@MILLISECONDS`. All server releases accept that form, and it does not
+/// drift on a reconnect.
+pub(super) fn absolute_start(text: &str, now: Timestamp) -> String {
     match parse_start(text, now) {
         Some(StartAt::Time(time)) => format!("@{}", time.as_millis()),
         _ => text.to_owned(),
     }
 }
 
-/// Whether a place depends on what time it is.
-pub(super) fn is_ago(text: &str) -> bool {
+/// Returns whether a start position is relative to the current time, like `1h`.
+pub(super) fn is_relative(text: &str) -> bool {
     let at = |millis| parse_start(text, Timestamp::from_millis(millis).unwrap_or_default());
     at(i64::MAX) != at(i64::MAX - 1)
 }
 
-/// A duration; a number alone is seconds.
+/// Parses a duration. A bare number means seconds.
 fn timeout(text: &str) -> Result<Span, String> {
     match text.parse::<u64>() {
         Ok(seconds) => Ok(Span(Duration::from_secs(seconds))),

@@ -1,4 +1,4 @@
-//! Topics that match a pattern and may not be read. They are probed until the right is granted.
+//! Topics that match a pattern but that the user may not read. They are probed until permission is granted.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,16 +10,14 @@ use hark_client::{CallError, Client, Request};
 use model::TopicName;
 use tokio::time::Instant;
 
-/// Between two probes of a topic.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBES_AT_ONCE: usize = 16;
 
-/// The cursor at which a reading without a group has stopped, shared with the reading that resumes it.
+/// The cursor at which a standalone reader stopped, shared with the reader that resumes the topic.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Bookmark(Rc<RefCell<Option<String>>>);
 
-/// The topics that are left out.
 #[derive(Debug, Default)]
 pub(super) struct DeniedTopics(BTreeMap<TopicName, DeniedTopic>);
 
@@ -76,13 +74,13 @@ impl DeniedTopics {
     }
 }
 
-/// Returns the topics that may be read now. A probe does not join the group, so it causes no rebalance.
+/// Returns the topics that have become readable. A probe does not join the group, so it causes no rebalance.
 pub(super) async fn readable(client: &Client, due: Vec<(TopicName, Bookmark)>) -> Vec<TopicName> {
     let probe = async |(topic, bookmark): (TopicName, Bookmark)| {
         let request = Request::poll(&topic, 1, Duration::ZERO)
-            .answers_within(PROBE_TIMEOUT)
+            .with_timeout(PROBE_TIMEOUT)
             .query_opt("cursor", bookmark.get());
-        let answer = client.ask_bytes(&request).await;
+        let answer = client.call_bytes(&request).await;
         if answer.as_ref().is_err_and(CallError::is_stale_cursor) {
             bookmark.set(None);
         }

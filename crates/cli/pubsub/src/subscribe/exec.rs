@@ -1,14 +1,14 @@
-//! `--exec`: a command runs for each message, and its exit code says whether the message is done.
+//! `--exec`: runs a command for each message. Exit code 0 marks the message as done.
 //!
-//! In a group the member reads ahead, and commits everything before the first message that is not done. A poll is always in
-//! flight, which keeps the session and the hold on revoked partitions however long a command takes.
+//! In a group, the member fetches ahead and commits up to the first message that is not done. A poll is always in
+//! flight, which keeps the session alive and holds revoked partitions however long a command takes.
 
 mod command;
 mod failed_topic;
 mod polling;
 mod process;
 mod queue;
-mod turns;
+mod slots;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,45 +25,45 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::cursor::Cursor;
 
-use self::command::{Phase, Work};
+use self::command::{CommandHandler, Phase};
 use self::failed_topic::FailedTopic;
 use self::polling::Committing;
 use self::queue::{Job, JobEnd, Queue};
-pub(super) use self::turns::Turns;
+pub(super) use self::slots::JobSlots;
 use super::idle::Idle;
-use super::{DRAIN_TIMEOUT, End, Ending, Reading, SubscribeArgs};
+use super::{DRAIN_TIMEOUT, StopEvents, StopReason, SubscribeArgs, TopicReader};
 use crate::group_request;
-use crate::sealing::Opened;
+use crate::sealing::OpenResult;
 
 const RETRIES_DEFAULT: u32 = 3;
 
-/// Reads a topic and runs the command.
+/// The event loop of `--exec` for one topic.
 #[derive(Debug)]
 struct Runner {
-    reading: Reading,
+    reader: TopicReader,
     /// `None` without a group.
     member: Option<Arc<Membership>>,
-    work: Arc<Work>,
+    work: Arc<CommandHandler>,
     phase: watch::Sender<Phase>,
     jobs: usize,
     queue: Queue,
-    /// The cursor of the last answer.
+    /// The cursor of the last poll response.
     fetched: Option<Cursor>,
     /// The `after` of the poll in flight.
     after: Option<Cursor>,
     revocations: Revocations,
-    /// The server is of a release that always reads from the group's commits.
+    /// Whether the server is of an earlier release that always reads from the group's commits.
     reads_at_commits: bool,
     idle: Idle,
     tasks: JoinSet<Event>,
     running: usize,
     is_polling: bool,
     committing: Committing,
-    /// Whether something has happened since the last commit began.
+    /// Whether a job, poll or commit has succeeded since the last commit started.
     may_commit: bool,
-    /// The pause before the next poll.
+    /// The delay before the next poll.
     pause: Duration,
-    /// The refusal that ends a reading without a group, once its fetched messages are done.
+    /// The authorization error that stops a standalone reader once its fetched messages are done.
     denied: Option<Failure>,
 }
 
@@ -75,61 +75,61 @@ enum Event {
     Ran(Box<Job>, Outcome<JobEnd>),
 }
 
-/// Runs the command for each message until the end; then commits what is done, and leaves the group.
+/// Runs the command for each message. At the end, commits the finished messages and leaves the group.
 pub(super) async fn run(
-    reading: Reading,
+    reader: TopicReader,
     args: &SubscribeArgs,
     command: &str,
-    turns: &Arc<Turns>,
-    mut ending: Ending,
+    slots: &Arc<JobSlots>,
+    mut stop_events: StopEvents,
 ) -> Outcome {
-    let mut runner = Runner::new(reading, args, command, Arc::clone(turns));
-    let end = ending.of(runner.follow()).await;
-    let is_orderly = end.as_ref().is_ok_and(|end| *end != End::ReaderGone);
+    let mut runner = Runner::new(reader, args, command, Arc::clone(slots));
+    let end = stop_events.of(runner.follow()).await;
+    let is_orderly = end.as_ref().is_ok_and(|end| *end != StopReason::ReaderGone);
     let is_over = tokio::select! {
         () = runner.shut_down(is_orderly) => true,
-        () = ending.stop.again() => false,
+        () = stop_events.stop.again() => false,
     };
     // Terminates the commands that still run.
     runner.tasks.shutdown().await;
     if !is_over && let Some(member) = &runner.member {
-        let _ = timeout(HURRY, member.leave(&runner.reading.context.client)).await;
+        let _ = timeout(HURRY, member.leave(&runner.reader.context.client)).await;
     }
-    runner.reading.finish(end?, &mut ending).await
+    runner.reader.finish(end?, &mut stop_events).await
 }
 
 impl Runner {
-    fn new(reading: Reading, args: &SubscribeArgs, command: &str, turns: Arc<Turns>) -> Self {
+    fn new(reader: TopicReader, args: &SubscribeArgs, command: &str, slots: Arc<JobSlots>) -> Self {
         let phase = watch::Sender::new(Phase::Running);
         let failed_topic = args.failed_topic.clone().map(|name| FailedTopic {
             name,
-            source: reading.topic.clone(),
+            source: reader.topic.clone(),
             group: args.group.clone(),
-            client: reading.context.client.clone(),
+            client: reader.context.client.clone(),
             phase: phase.subscribe(),
         });
-        let work = Work {
+        let work = CommandHandler {
             command: command.to_owned(),
-            topic: reading.topic.clone(),
+            topic: reader.topic.clone(),
             retries: args.retries.unwrap_or(RETRIES_DEFAULT),
             failed_topic,
-            turns,
+            slots,
             phase: phase.subscribe(),
         };
         Self {
             member: args
                 .group
                 .as_deref()
-                .map(|group| Arc::new(reading.membership(group, args))),
+                .map(|group| Arc::new(reader.membership(group, args))),
             work: Arc::new(work),
             phase,
             jobs: args.jobs.map_or(1, usize::from),
             queue: Queue::default(),
-            fetched: reading.bookmark.get().and_then(|it| it.parse().ok()),
+            fetched: reader.bookmark.get().and_then(|it| it.parse().ok()),
             after: None,
             revocations: Revocations::new(args.no_commit),
             reads_at_commits: false,
-            idle: Idle::of(reading.origin),
+            idle: Idle::of(reader.origin),
             tasks: JoinSet::new(),
             running: 0,
             is_polling: false,
@@ -137,29 +137,29 @@ impl Runner {
             may_commit: false,
             pause: Duration::ZERO,
             denied: None,
-            reading,
+            reader,
         }
     }
 
-    async fn follow(&mut self) -> Outcome<End> {
+    async fn follow(&mut self) -> Outcome<StopReason> {
         loop {
             self.start_jobs()?;
-            // Commands that were started before a message that cannot be opened still run.
-            if self.reading.printer.is_done() && self.reading.printer.refusal().is_ok() {
-                self.work.turns.close();
+            // After a message that cannot be decrypted, the jobs queued before it still run.
+            if self.reader.printer.is_done() && self.reader.printer.refusal().is_ok() {
+                self.work.slots.close();
             }
             self.start_commit();
-            if self.has_come_to_end().await? {
-                return Ok(End::Complete);
+            if self.is_complete().await? {
+                return Ok(StopReason::Complete);
             }
             if let Some(member) = &self.member {
-                let client = &self.reading.context.client;
+                let client = &self.reader.context.client;
                 self.idle
-                    .tell(client, &member.group, &self.reading.topic)
+                    .warn_if_due(client, &member.group, &self.reader.topic)
                     .await;
             }
             self.start_poll();
-            let quota = self.reading.printer.quota();
+            let quota = self.reader.printer.quota();
             let event = match quota.is_used_up() {
                 true => self.tasks.join_next().await,
                 false => quota.unless_used_up(self.tasks.join_next()).await.flatten(),
@@ -174,14 +174,14 @@ impl Runner {
         *self.phase.borrow() != Phase::Running
     }
 
-    /// Starts as many commands as may run at once.
+    /// Starts jobs up to the `--jobs` limit.
     fn start_jobs(&mut self) -> Outcome {
         while self.running < self.jobs
-            && !self.reading.printer.is_done()
+            && !self.reader.printer.is_done()
             && let Some(job) = self.next_job()
         {
-            let opened = match self.reading.printer.open(&job.message)? {
-                Some(Opened::Nothing) => {
+            let opened = match self.reader.printer.open(&job.message)? {
+                Some(OpenResult::Skipped) => {
                     self.queue.end(job, JobEnd::Done);
                     self.may_commit = true;
                     continue;
@@ -207,7 +207,7 @@ impl Runner {
             return self.queue.start_overtaken();
         }
         // With `--count`, a message beyond the count must not overtake: it would be done, but not committed.
-        let wanted = self.reading.printer.quota().left().unwrap_or(u64::MAX);
+        let wanted = self.reader.printer.quota().left().unwrap_or(u64::MAX);
         let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
         self.queue.start(wanted.saturating_sub(self.running))
     }
@@ -222,11 +222,12 @@ impl Runner {
                 self.queue.end(*job, end);
                 if end == JobEnd::Done {
                     self.may_commit = true;
-                    self.reading.printer.quota().count_one();
+                    self.reader.printer.quota().count_one();
                 }
                 if outcome.is_err() && !self.is_stopping() {
-                    // Ends the other topics too: a refusal by the failed topic is not a reason to leave this one out.
-                    self.reading.printer.quota().give_up();
+                    // Stops the other topics too. Otherwise a permission error of the failed topic would merely skip
+                    // this topic.
+                    self.reader.printer.quota().give_up();
                 }
                 outcome?;
             }
@@ -234,25 +235,27 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns whether everything that was asked for is done.
-    async fn has_come_to_end(&mut self) -> Outcome<bool> {
+    /// Returns whether all requested messages are done.
+    async fn is_complete(&mut self) -> Outcome<bool> {
         if self.running > 0 {
             return Ok(false);
         }
-        if self.reading.printer.is_done() || self.reading.is_gone() {
+        if self.reader.printer.is_done() || self.reader.is_gone() {
             return Ok(true);
         }
         if self.queue.waiting() > 0 {
             return Ok(false);
         }
         self.denied.take().map_or(Ok(()), Err)?;
-        let (Some(ends), Some(fetched)) = (&mut self.reading.until, &self.fetched) else {
+        let (Some(ends), Some(fetched)) = (&mut self.reader.until, &self.fetched) else {
             return Ok(false);
         };
         let Some(member) = &self.member else {
             return Ok(ends.is_reached(fetched));
         };
-        if !ends.is_share_reached(fetched) || self.queue.uncommitted().is_some() || self.is_polling
+        if !ends.is_assignment_reached(fetched)
+            || self.queue.uncommitted().is_some()
+            || self.is_polling
         {
             return Ok(false);
         }
@@ -260,13 +263,13 @@ impl Runner {
             return Ok(true);
         }
         let request = group_request(&member.group, Request::get, &[])?;
-        let group: GroupAnswer = self.reading.context.client.call(&request).await?;
-        let ends = self.reading.until.as_ref();
-        Ok(ends.is_some_and(|ends| ends.is_finished(&self.reading.topic, &group)))
+        let group: GroupAnswer = self.reader.context.client.call(&request).await?;
+        let ends = self.reader.until.as_ref();
+        Ok(ends.is_some_and(|ends| ends.is_finished(&self.reader.topic, &group)))
     }
 
-    /// Lets the running commands finish, commits what is done, and leaves the group. An orderly end also runs the messages
-    /// that were overtaken, so that the commit covers every finished one.
+    /// Waits for the running commands, commits, and leaves the group. An orderly shutdown also runs the messages that
+    /// later ones have overtaken, so that the commit covers every finished message.
     async fn shut_down(&mut self, is_orderly: bool) {
         self.phase.send_replace(Phase::Draining);
         if !self.drain(is_orderly, DRAIN_TIMEOUT).await && self.running > 0 {
@@ -280,10 +283,10 @@ impl Runner {
         }
         // A poll that arrives after the leave would join again.
         self.tasks.shutdown().await;
-        let (Some(member), true) = (&self.member, self.reading.retry.has_reached()) else {
+        let (Some(member), true) = (&self.member, self.reader.retry.has_reached()) else {
             return;
         };
-        let (client, topic) = (&self.reading.context.client, &self.reading.topic);
+        let (client, topic) = (&self.reader.context.client, &self.reader.topic);
         if let Some(place) = self.queue.uncommitted()
             && let Err(error) = member.commit_last(client, topic, &place).await
         {
@@ -308,7 +311,7 @@ impl Runner {
             self.start_commit();
             self.start_poll();
             match timeout_at(deadline, self.tasks.join_next()).await {
-                // A message that fails now is delivered again, and its next reader reports the error.
+                // A message that fails now is redelivered, and its next consumer reports the error.
                 Ok(Some(Ok(event))) => drop(self.handle(event).await),
                 Ok(Some(Err(_)) | None) => return true,
                 Err(_) => return false,

@@ -1,4 +1,4 @@
-//! Following alone: by stored batches, and by server-sent events where those are not to be had.
+//! Reads a topic without a group: from stored batches if possible, otherwise from server-sent events.
 
 use std::time::Duration;
 
@@ -11,121 +11,121 @@ use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
 use tokio::time::Instant;
 
-use super::{End, Ending, Reading, batches};
+use super::{StopEvents, StopReason, TopicReader, batches};
 
-/// A node sends a sign of life every 15 seconds; after this much silence the connection is dead.
-const SILENCE_MAX: Duration = Duration::from_secs(35);
-/// A stream that is cut after this time has worked: a proxy with a short timeout cuts every idle one.
-const WORKED_AFTER: Duration = Duration::from_secs(1);
+/// The idle timeout of a stream. Nodes send a keep-alive every 15 seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
+/// A stream that lasted this long resets the backoff, because a proxy with a short timeout closes every idle stream.
+const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
-/// Shows messages until the end.
-pub(super) async fn run(mut reading: Reading, mut ending: Ending) -> Outcome {
-    let from = reading.from.clone().unwrap_or_else(|| "latest".to_owned());
-    let resumed = reading.bookmark.get();
+pub(super) async fn run(mut reader: TopicReader, mut stop_events: StopEvents) -> Outcome {
+    let from = reader.from.clone().unwrap_or_else(|| "latest".to_owned());
+    let resumed = reader.bookmark.get();
     let mut position = resumed.map_or(Position::From(from), Position::After);
-    let end = ending.of(follow(&mut reading, &mut position)).await;
+    let end = stop_events.of(follow(&mut reader, &mut position)).await;
     if let Position::After(cursor) = position {
-        reading.bookmark.set(Some(cursor));
+        reader.bookmark.set(Some(cursor));
     }
-    reading.finish(end?, &mut ending).await
+    reader.finish(end?, &mut stop_events).await
 }
 
-/// Reads to the end, over as many connections as it takes.
-async fn follow(reading: &mut Reading, position: &mut Position) -> Outcome<End> {
-    // Only events come from the copies of one node or in the order of time, and older servers have nothing else.
-    let mut has_batches = reading.prefer.is_none() && !reading.is_by_time;
-    while !reading.is_done() {
+/// Reads until done, reconnecting as often as necessary.
+async fn follow(reader: &mut TopicReader, position: &mut Position) -> Outcome<StopReason> {
+    // `--prefer-replica` and `--order hlc` need the event stream, and so do servers without the batch endpoint.
+    let mut has_batches = reader.prefer.is_none() && !reader.is_by_time;
+    while !reader.is_done() {
         let read = match has_batches {
-            true => batches::read(reading, position).await?,
-            false => read_once(reading, position).await?,
+            true => batches::read(reader, position).await?,
+            false => read_once(reader, position).await?,
         };
         match read {
             Ok(()) => {}
             Err(error) if error.code() == Some(ErrorCode::MethodNotAllowed) => has_batches = false,
-            Err(error) => reading.retry.pause(error).await?,
+            Err(error) => reader.retry.pause(error).await?,
         }
     }
-    reading.outlet.written().await?;
-    Ok(End::Complete)
+    reader.stdout.written().await?;
+    Ok(StopReason::Complete)
 }
 
-/// One connection, until it breaks or the end is reached.
+/// Reads one event stream until it breaks or the reader is done.
 async fn read_once(
-    reading: &mut Reading,
+    reader: &mut TopicReader,
     position: &mut Position,
 ) -> Outcome<Result<(), CallError>> {
-    let path = ["topics", reading.topic.as_str(), "stream"];
+    let path = ["topics", reader.topic.as_str(), "stream"];
     let request = Request::get(&path).or_post(&path).streams();
-    let request = match &reading.prefer {
+    let request = match &reader.prefer {
         Some(node) => request.query("prefer", node),
-        None if reading.is_by_time => request.query("order", "hlc"),
+        None if reader.is_by_time => request.query("order", "hlc"),
         None => request,
     };
-    let request = request.query_opt("partition", reading.partition_list());
+    let request = request.query_opt("partition", reader.partition_list());
     let request = match position {
         Position::From(from) => request.query("from", from),
         Position::After(id) => request.query("cursor", id),
     };
-    match reading.context.client.open(&request).await {
-        Ok(response) => read_events(reading, position, response).await,
+    match reader.context.client.open(&request).await {
+        Ok(response) => read_events(reader, position, response).await,
         Err(error) => Ok(Err(error)),
     }
 }
 
 async fn read_events(
-    reading: &mut Reading,
+    reader: &mut TopicReader,
     position: &mut Position,
     mut response: Response,
 ) -> Outcome<Result<(), CallError>> {
     let mut parser = Parser::default();
-    reading.reached().await;
+    reader.reached().await;
     let (mut pieces, opened) = (0_u64, Instant::now());
-    while !reading.is_done() {
+    while !reader.is_done() {
         let server = response.url().clone().into();
         let next = next_chunk(&mut response);
-        let next = reading.context.client.while_alive(&server, next);
-        let Some(next) = reading.printer.quota().unless_used_up(next).await else {
+        let next = reader.context.client.while_alive(&server, next);
+        let Some(next) = reader.printer.quota().unless_used_up(next).await else {
             break;
         };
         let chunk = match next.and_then(|chunk| chunk) {
             Ok(chunk) => chunk,
             Err(error) => {
-                if pieces > 0 && opened.elapsed() >= WORKED_AFTER {
-                    reading.retry.succeeded();
+                if pieces > 0 && opened.elapsed() >= HEALTHY_AFTER {
+                    reader.retry.succeeded();
                 }
-                reading.context.client.give_up(&response);
+                reader.context.client.give_up(&response);
                 return Ok(Err(error));
             }
         };
         if parser.push(&chunk).is_err() {
-            return Err(Failure::failed("the server sent an event without end"));
+            return Err(Failure::failed(
+                "the server sent an event that exceeds the size limit",
+            ));
         }
-        let ended = show_all(reading, &mut parser)?;
-        reading.unavailable.look_again();
+        let ended = show_all(reader, &mut parser)?;
+        reader.unavailable.warn_if_due();
         if !parser.last_id().is_empty() {
             *position = Position::After(parser.last_id().to_owned());
-            reading.came_to(parser.last_id());
+            reader.advance_to(parser.last_id());
         }
-        reading.pass_on().await?;
+        reader.queue_output().await?;
         if let Some(error) = ended {
-            if reading.context.client.has_renewed(&response, &error) {
+            if reader.context.client.has_renewed(&response, &error) {
                 break;
             }
-            reading.context.client.give_up(&response);
+            reader.context.client.give_up(&response);
             return Ok(Err(error));
         }
         pieces += 1;
-        // The first piece tells only where the stream begins, and that is told also by a node which
-        // then cannot read.
+        // The first chunk only carries the start position. A node sends it even if it then fails to read.
         if pieces > 1 {
-            reading.retry.succeeded();
+            reader.retry.succeeded();
         }
     }
     Ok(Ok(()))
 }
 
 async fn next_chunk(response: &mut Response) -> Result<Bytes, CallError> {
-    match tokio::time::timeout(SILENCE_MAX, response.chunk()).await {
+    match tokio::time::timeout(IDLE_TIMEOUT, response.chunk()).await {
         Ok(Ok(Some(chunk))) => Ok(chunk),
         Ok(Ok(None)) => Err(CallError::Lost("the server closed it".to_owned())),
         Ok(Err(error)) => Err(CallError::lost(&error)),
@@ -133,40 +133,40 @@ async fn next_chunk(response: &mut Response) -> Result<Bytes, CallError> {
     }
 }
 
-/// Shows the events that are there; gives what ended the stream, as when the topic was deleted.
-fn show_all(reading: &mut Reading, parser: &mut Parser) -> Outcome<Option<CallError>> {
-    while !reading.printer.is_done()
+/// Prints the buffered events. Returns the error event that ends the stream, for example after the topic was deleted.
+fn show_all(reader: &mut TopicReader, parser: &mut Parser) -> Outcome<Option<CallError>> {
+    while !reader.printer.is_done()
         && let Some(event) = parser.next_event()
     {
-        reading.enter(parser.last_id());
+        reader.enter(parser.last_id());
         if event.kind == "error" {
             return decode(&event.data).map(|error| Some(CallError::ended(error)));
         }
-        show(reading, &event)?;
+        show(reader, &event)?;
     }
     Ok(None)
 }
 
-fn show(reading: &mut Reading, event: &Event) -> Outcome {
+fn show(reader: &mut TopicReader, event: &Event) -> Outcome {
     match event.kind.as_str() {
         "" | "message" | "record" => {
             let record: RecordAnswer<'_> = decode(&event.data)?;
-            if reading.is_beyond_end(record.partition, record.offset) {
+            if reader.is_beyond_end(record.partition, record.offset) {
                 return Ok(());
             }
-            reading.printer.record(&mut reading.context.out, &record)
+            reader.printer.record(&mut reader.context.out, &record)
         }
         "gap" => {
-            reading.printer.gap(&decode::<GapAnswer>(&event.data)?);
+            reader.printer.gap(&decode::<GapAnswer>(&event.data)?);
             Ok(())
         }
         "unavailable" => {
             if let SocketFrame::Unavailable { unavailable } = decode(&event.data)? {
-                reading.unavailable.hear(unavailable);
+                reader.unavailable.update(unavailable);
             }
             Ok(())
         }
-        // A later version may tell more.
+        // Newer servers may send other event types.
         _ => Ok(()),
     }
 }
@@ -174,7 +174,7 @@ fn show(reading: &mut Reading, event: &Event) -> Outcome {
 fn decode<'a, T: serde::Deserialize<'a>>(data: &'a str) -> Outcome<T> {
     serde_json::from_str(data).map_err(|error| {
         Failure::failed(format!(
-            "the server sent an event that makes no sense: {error}"
+            "the server sent an event that cannot be decoded: {error}"
         ))
     })
 }

@@ -1,6 +1,6 @@
-//! Signs of life of a member whose reader is busy.
+//! The heartbeats of a group member whose output is blocked.
 //!
-//! They are polls that want almost nothing: each also commits, and takes part in a rebalance.
+//! A heartbeat is a poll for one record, so it also commits and takes part in rebalances.
 
 use std::time::Duration;
 
@@ -9,19 +9,17 @@ use http_api::PollAnswer;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-/// What a node answers to one.
 type Answer = Result<PollAnswer<'static>, CallError>;
 
-/// When the next sign of life is due, and the one that is on its way.
+/// The heartbeat timer, and the heartbeat in flight.
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     interval: Duration,
     due: Instant,
-    asked: Option<JoinHandle<Answer>>,
+    in_flight: Option<JoinHandle<Answer>>,
 }
 
-/// What there is to do.
-pub(super) enum Beat {
+pub(super) enum HeartbeatEvent {
     Due,
     Answered(Answer),
 }
@@ -31,36 +29,36 @@ impl Heartbeat {
         Self {
             interval,
             due: Instant::now() + interval,
-            asked: None,
+            in_flight: None,
         }
     }
 
-    /// The node has heard of the member by other means.
+    /// Restarts the timer, because another request has reached the coordinator.
     pub(super) fn renew(&mut self) {
         self.due = Instant::now() + self.interval;
     }
 
-    /// Sends one, beside whatever else is done.
+    /// Sends a heartbeat in a background task.
     pub(super) fn send(&mut self, client: &Client, request: Request) {
         let client = client.clone();
-        self.asked = Some(tokio::spawn(async move { client.ask(&request).await }));
+        self.in_flight = Some(tokio::spawn(async move { client.ask(&request).await }));
     }
 
-    /// Returns when there is something to do. May be dropped while it waits.
-    pub(super) async fn next(&mut self) -> Beat {
+    /// Waits for the response in flight, or else for the timer. Cancel safe.
+    pub(super) async fn next(&mut self) -> HeartbeatEvent {
         match self.answer().await {
-            Some(answer) => Beat::Answered(answer),
+            Some(answer) => HeartbeatEvent::Answered(answer),
             None => {
                 sleep_until(self.due).await;
-                Beat::Due
+                HeartbeatEvent::Due
             }
         }
     }
 
-    /// The answer to the last one, if it is still to come.
+    /// Waits for the response in flight, if there is one.
     pub(super) async fn answer(&mut self) -> Option<Answer> {
-        let answer = self.asked.as_mut()?.await;
-        self.asked = None;
+        let answer = self.in_flight.as_mut()?.await;
+        self.in_flight = None;
         self.renew();
         Some(answer.unwrap_or_else(|error| Err(CallError::Lost(error.to_string()))))
     }
@@ -68,8 +66,8 @@ impl Heartbeat {
 
 impl Drop for Heartbeat {
     fn drop(&mut self) {
-        if let Some(asked) = &self.asked {
-            asked.abort();
+        if let Some(in_flight) = &self.in_flight {
+            in_flight.abort();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tells a member that has nothing to read why, and what helps: a partition belongs to one member at a time.
+//! Warns when a member has no partitions because its group has more members than partitions.
 
 use std::time::Duration;
 
@@ -10,32 +10,32 @@ use terminal::output::note;
 use terminal::text::counted;
 use tokio::time::Instant;
 
-use super::Origin;
+use super::TopicSource;
 use crate::group_request;
 
-/// How long a member has nothing before it is told: members come and go, and a rebalance takes a moment.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// The time without partitions before the warning. It covers an ordinary rebalance.
+const WARNING_DELAY: Duration = Duration::from_secs(3);
 
-/// Whether this member has something to read.
+/// The state of the warning about an idle member.
 #[derive(Debug, Default)]
 pub(super) struct Idle {
     since: Option<Instant>,
-    is_told: bool,
-    /// The advice is about one topic, and does not fit a member that reads several.
+    has_warned: bool,
+    /// Disables the warning, which does not apply to a member that reads several topics.
     is_silent: bool,
 }
 
 impl Idle {
-    pub(super) fn of(origin: Origin) -> Self {
+    pub(super) fn of(origin: TopicSource) -> Self {
         Self {
-            is_silent: origin != Origin::Alone,
+            is_silent: origin != TopicSource::Alone,
             ..Self::default()
         }
     }
 
-    /// Takes what an answer says of the member's share. Of a topic that does not exist yet nobody has any.
-    pub(super) fn hear(&mut self, answer: &PollAnswer<'_>, is_awaited: bool) {
-        let is_idle = !is_awaited
+    /// Updates the state from a response's assignment. A topic that does not exist yet causes no warning.
+    pub(super) fn update(&mut self, answer: &PollAnswer<'_>, is_missing: bool) {
+        let is_idle = !is_missing
             && !self.is_silent
             && answer.generation.is_some_and(|generation| generation > 0)
             && answer
@@ -44,27 +44,27 @@ impl Idle {
                 .is_some_and(|held| held.is_empty());
         match is_idle {
             true => drop(self.since.get_or_insert_with(Instant::now)),
-            false => (self.since, self.is_told) = (None, false),
+            false => (self.since, self.has_warned) = (None, false),
         }
     }
 
-    /// How long until it is worth a word; `None` while there is nothing to tell.
+    /// Returns the time until the warning is due, or `None` if none is pending.
     pub(super) fn due_in(&self) -> Option<Duration> {
-        let since = self.since.filter(|_| !self.is_told)?;
-        Some(PATIENCE.saturating_sub(since.elapsed()))
+        let since = self.since.filter(|_| !self.has_warned)?;
+        Some(WARNING_DELAY.saturating_sub(since.elapsed()))
     }
 
-    /// Tells the person, if the partitions are too few.
-    pub(super) async fn tell(&mut self, client: &Client, group: &str, topic: &TopicName) {
+    /// Prints the warning if it is due and the topic has too few partitions.
+    pub(super) async fn warn_if_due(&mut self, client: &Client, group: &str, topic: &TopicName) {
         if self.due_in() != Some(Duration::ZERO) {
             return;
         }
-        // Told once: also if it turns out that something else is the matter.
-        self.is_told = true;
+        // Checks only once, even if the member turns out to be idle for another reason.
+        self.has_warned = true;
         let Ok(request) = group_request(group, Request::get, &[]) else {
             return;
         };
-        let request = request.answers_within(PATIENCE);
+        let request = request.with_timeout(WARNING_DELAY);
         let described = client.ask::<GroupAnswer>(&request).await;
         if let Some(crowd) = described.ok().and_then(|it| Crowd::of(&it, topic.as_str())) {
             note(&format!(
@@ -75,7 +75,7 @@ impl Idle {
     }
 }
 
-/// More members than partitions.
+/// A topic with fewer partitions than its group has members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Crowd {
     topic: String,
@@ -84,12 +84,11 @@ pub struct Crowd {
 }
 
 impl Crowd {
-    /// Whether some members of a group have nothing for that reason. Members of which nobody knows what they want are taken
-    /// for readers of this topic.
+    /// Detects a shortage of partitions in a stable group.
     pub fn of(group: &GroupAnswer, topic: &str) -> Option<Self> {
         let held = |member: &http_api::GroupMemberAnswer| {
             let of_topic = member.assignment.get(topic).map(Vec::len);
-            // One that has nothing at all may want this.
+            // A member without any assignment is assumed to read this topic.
             of_topic.or_else(|| member.assignment.is_empty().then_some(0))
         };
         let held: Vec<usize> = group.members.iter().filter_map(held).collect();
@@ -103,7 +102,7 @@ impl Crowd {
         })
     }
 
-    /// The command that gives every member a share.
+    /// Returns the command that creates a partition for every member.
     pub fn remedy(&self) -> String {
         let partitions = format!("--partitions {}", self.members);
         let arguments = advice::arguments(&[&self.topic], &partitions);
@@ -158,7 +157,7 @@ mod tests {
     fn members_are_too_many_only_if_partitions_are_too_few() {
         let one: &Held = &[("t", &[0])];
         let other: &Held = &[("u", &[0])];
-        // In a topic that changes its mode a member has a place, and no partitions yet.
+        // While a topic changes its mode, a member's assignment lists it without partitions.
         let waits: &Held = &[("t", &[])];
         let cases: [(_, &[&Held], _); 6] = [
             (
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_told_once_after_a_while() {
+    fn an_idle_member_is_warned_once_after_a_delay() {
         let answer = |generation, held: &[(&str, &[u32])]| PollAnswer {
             records: Vec::new(),
             gaps: Vec::new(),
@@ -196,17 +195,17 @@ mod tests {
             )),
         };
         let mut idle = Idle::default();
-        idle.hear(&answer(0, &[]), false);
+        idle.update(&answer(0, &[]), false);
         assert_eq!(idle.due_in(), None, "the group still waits for others");
-        idle.hear(&answer(1, &[]), true);
+        idle.update(&answer(1, &[]), true);
         assert_eq!(idle.due_in(), None, "there is no topic yet");
-        idle.hear(&answer(1, &[]), false);
+        idle.update(&answer(1, &[]), false);
         assert!(idle.due_in().is_some_and(|due| !due.is_zero()));
-        idle.is_told = true;
-        idle.hear(&answer(1, &[]), false);
+        idle.has_warned = true;
+        idle.update(&answer(1, &[]), false);
         assert_eq!(idle.due_in(), None);
-        idle.hear(&answer(2, &[("t", &[1])]), false);
-        idle.hear(&answer(3, &[]), false);
+        idle.update(&answer(2, &[("t", &[1])]), false);
+        idle.update(&answer(3, &[]), false);
         assert!(idle.due_in().is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! How a member ends: its reader gets a moment, what is finished is committed, and the group is left.
+//! The shutdown of a group member: wait for the worker, commit, and leave the group.
 
 use std::time::Duration;
 
@@ -9,28 +9,32 @@ use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::member::Member;
-use super::outlet::Reader;
-use super::pipe_reader::Doing;
-use super::reading::LAST_LINES_MAX;
-use super::{DRAIN_TIMEOUT, End};
+use super::reader_probe::ReaderActivity;
+use super::stdout::CloseWatcher;
+use super::topic_reader::FLUSH_TIMEOUT;
+use super::{DRAIN_TIMEOUT, StopReason};
 
-/// How long a reader may take for what it has when it is not seen working.
-pub(super) const READER_PATIENCE: Duration = Duration::from_secs(5);
-/// How often it is looked whether it has finished.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// The grace period for a worker that is not visibly busy.
+pub(super) const WORKER_GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// The shortest interval between probes of the worker.
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Member {
-    /// Commits and leaves. Without an `end` the reading has failed, and the group is only left.
-    pub(super) async fn say_goodbye(&mut self, end: Option<&End>, reader: &Reader) {
-        if !self.reading.context.out.kept().is_empty() {
+    /// Commits and leaves the group. If `end` is `None`, reading has failed and nothing more is committed.
+    pub(super) async fn shut_down(
+        &mut self,
+        end: Option<&StopReason>,
+        close_watcher: &CloseWatcher,
+    ) {
+        if !self.reader.context.out.kept().is_empty() {
             self.group.progress.withdraw();
         }
         if let Some(end) = end {
-            if self.has_reader_finished(*end, reader).await {
+            if self.has_reader_finished(*end, close_watcher).await {
                 self.group.progress.finish();
             }
-            let (client, topic) = (&self.reading.context.client, &self.reading.topic);
-            if let Some(place) = self.group.progress.news()
+            let (client, topic) = (&self.reader.context.client, &self.reader.topic);
+            if let Some(place) = self.group.progress.uncommitted()
                 && let Err(error) = self
                     .group
                     .membership
@@ -43,17 +47,17 @@ impl Member {
                 ));
             }
         }
-        // A poll that arrives after the farewell would join again.
+        // A heartbeat that arrived after the leave request would join again.
         let _ = timeout(HURRY, self.heartbeat.answer()).await;
-        let client = &self.reading.context.client;
-        if !self.reading.retry.has_reached() {
-            // The first one may not have come that far yet. Polls of one consumer join one after the other, so it has when
-            // another one is answered.
+        let client = &self.reader.context.client;
+        if !self.reader.retry.has_reached() {
+            // The first poll may not have joined yet. A consumer's polls join in order, so it has once a second poll
+            // returns.
             let (poll, _) = self.group.poll(1, Duration::ZERO);
             let _ = timeout(HURRY * 2, client.ask::<PollAnswer<'_>>(&poll)).await;
         }
         let leave = self.group.membership.leave(client);
-        if !self.reading.retry.has_reached() {
+        if !self.reader.retry.has_reached() {
             let _ = timeout(HURRY, leave).await;
         } else if let Err(error) = leave.await
             && end.is_some()
@@ -62,73 +66,74 @@ impl Member {
         }
     }
 
-    /// Gives the reader time for what it has. Whether it has finished that: one that ends before it asks for more may have
-    /// failed.
-    async fn has_reader_finished(&mut self, end: End, reader: &Reader) -> bool {
-        let is_stopped = matches!(end, End::Interrupt | End::Terminate);
-        let patience = if is_stopped {
-            READER_PATIENCE
+    /// Waits for the worker, and returns whether it finished its last messages. A worker that exits before reading
+    /// again may have failed.
+    async fn has_reader_finished(&mut self, end: StopReason, close_watcher: &CloseWatcher) -> bool {
+        let is_stopped = matches!(end, StopReason::Interrupt | StopReason::Terminate);
+        let grace_period = if is_stopped {
+            WORKER_GRACE_PERIOD
         } else {
-            LAST_LINES_MAX
+            FLUSH_TIMEOUT
         };
-        let (begun, mut until) = (Instant::now(), Instant::now() + patience);
+        let (begun, mut until) = (Instant::now(), Instant::now() + grace_period);
         let (mut has_taken, mut is_announced) = (false, false);
         loop {
-            // A worker that leaves offered lines in the pipe is busy with those before.
-            let mut is_working = self.group.progress.in_hand_since().is_some();
-            if self.reading.outlet.is_taken() {
+            // A worker that leaves new lines unread is still busy with the previous ones.
+            let mut is_working = self.group.progress.processing_since().is_some();
+            if self.reader.stdout.is_taken() {
                 self.note_taken();
-                if self.group.progress.in_hand_since().is_none() {
+                if self.group.progress.processing_since().is_none() {
                     return true;
                 }
-                match self.reading.outlet.doing().await {
-                    Doing::Asks | Doing::Collects => return true,
-                    // Nothing else is to be done, however long it takes.
-                    Doing::Works if end == End::Complete => {
-                        until = Instant::now() + READER_PATIENCE;
+                match self.reader.stdout.reader_activity().await {
+                    ReaderActivity::Waiting | ReaderActivity::Capturing => return true,
+                    // After a normal end there is no hurry, so a busy worker gets unlimited time.
+                    ReaderActivity::Busy if end == StopReason::Complete => {
+                        until = Instant::now() + WORKER_GRACE_PERIOD;
                     }
-                    Doing::Works => {}
-                    Doing::Unknown => is_working = false,
+                    ReaderActivity::Busy => {}
+                    ReaderActivity::Unknown => is_working = false,
                 }
                 if !std::mem::replace(&mut has_taken, true) {
-                    until = until.max(begun + READER_PATIENCE);
+                    until = until.max(begun + WORKER_GRACE_PERIOD);
                 }
             }
             if is_working {
-                // Leaving now would give its message to another worker at the same time.
-                until = until.max((Instant::now() + READER_PATIENCE).min(begun + DRAIN_TIMEOUT));
+                // Leaving now would let another worker process the same message concurrently.
+                until =
+                    until.max((Instant::now() + WORKER_GRACE_PERIOD).min(begun + DRAIN_TIMEOUT));
                 if is_stopped
-                    && begun.elapsed() > READER_PATIENCE
+                    && begun.elapsed() > WORKER_GRACE_PERIOD
                     && !std::mem::replace(&mut is_announced, true)
                 {
                     note("hark: waiting for the worker to finish; a second signal ends the wait");
                 }
             }
-            if Instant::now() >= until || self.reading.outlet.failure().is_err() {
+            if Instant::now() >= until || self.reader.stdout.failure().is_err() {
                 if has_taken {
                     note(
-                        "hark: the last message comes again: nobody can tell whether it was finished",
+                        "hark: the last message will be delivered again: cannot detect whether the worker finished it",
                     );
                 }
                 return false;
             }
             tokio::select! {
                 biased;
-                () = reader.gone() => return false,
+                () = close_watcher.gone() => return false,
                 beat = self.heartbeat.next() => self.beat(beat),
-                () = sleep(LOOK_INTERVAL.max(begun.elapsed() / 50)) => {}
+                () = sleep(PROBE_INTERVAL.max(begun.elapsed() / 50)) => {}
             }
         }
     }
 
-    /// Commits what is finished and was not committed yet.
+    /// Commits the finished messages.
     pub(super) async fn commit(&mut self) -> Result<(), CallError> {
-        let Some(news) = self.group.progress.news().cloned() else {
+        let Some(uncommitted) = self.group.progress.uncommitted().cloned() else {
             return Ok(());
         };
-        let client = &self.reading.context.client;
-        self.group.membership.commit(client, &news).await?;
-        self.group.progress.committed(Some(news));
+        let client = &self.reader.context.client;
+        self.group.membership.commit(client, &uncommitted).await?;
+        self.group.progress.committed(Some(uncommitted));
         Ok(())
     }
 }

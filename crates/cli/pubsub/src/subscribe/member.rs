@@ -1,4 +1,4 @@
-//! Following as a member of a group, by long polls.
+//! Prints a topic as a member of a consumer group, at the pace of the program that reads the output.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -13,68 +13,68 @@ use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::handover::HandoverDeadline;
-use super::heartbeat::{Beat, Heartbeat};
+use super::heartbeat::{Heartbeat, HeartbeatEvent};
 use super::idle::Idle;
-use super::leave::READER_PATIENCE;
-use super::pipe_reader::Doing;
-use super::{End, Ending, Reading, SubscribeArgs};
+use super::leave::WORKER_GRACE_PERIOD;
+use super::reader_probe::ReaderActivity;
+use super::{StopEvents, StopReason, SubscribeArgs, TopicReader};
 use crate::group_request;
 
-/// The same of the first one: its answer tells that there is a server, which is waited for from then on.
+/// The duration of the first poll. It is short because its response enables unlimited retries.
 const POLL_WAIT_FIRST: Duration = Duration::from_millis(300);
-/// The same before the end that was asked for, and while a revoked partition is not released.
+/// The poll duration with `--until end`, and while a revoked partition is still held.
 const POLL_WAIT_AT_END: Duration = Duration::from_millis(200);
 
-/// One member.
+/// A group member that writes to standard output.
 #[derive(Debug)]
 pub(super) struct Member {
-    pub(super) reading: Reading,
+    pub(super) reader: TopicReader,
     pub(super) group: GroupMember,
-    /// Whether the group may know of this member.
-    has_asked: bool,
+    /// Whether a poll was sent, so that the member may have joined.
+    has_polled: bool,
     pub(super) heartbeat: Heartbeat,
     idle: Idle,
     pub(super) handover: Option<HandoverDeadline>,
     heartbeat_cursors: PollCursors,
 }
 
-/// Shows messages until the end; then commits what was finished, and leaves.
+/// Prints messages until stopped, then commits the finished ones and leaves the group.
 pub(super) async fn run(
-    reading: Reading,
+    reader: TopicReader,
     group: &str,
     args: &SubscribeArgs,
-    mut ending: Ending,
+    mut stop_events: StopEvents,
 ) -> Outcome {
-    let membership = reading.membership(group, args);
+    let membership = reader.membership(group, args);
     let mut member = Member {
-        idle: Idle::of(reading.origin),
+        idle: Idle::of(reader.origin),
         heartbeat: Heartbeat::new(membership.heartbeat_interval()),
-        group: GroupMember::new(reading.topic.clone(), membership),
-        reading,
-        has_asked: false,
+        group: GroupMember::new(reader.topic.clone(), membership),
+        reader,
+        has_polled: false,
         handover: None,
         heartbeat_cursors: PollCursors::default(),
     };
-    let end = ending.of(member.follow()).await;
-    if member.has_asked {
+    let end = stop_events.of(member.follow()).await;
+    if member.has_polled {
         let is_over = tokio::select! {
-            () = member.say_goodbye(end.as_ref().ok(), &ending.reader) => true,
-            () = ending.stop.again() => false,
+            () = member.shut_down(end.as_ref().ok(), &stop_events.close_watcher) => true,
+            () = stop_events.stop.again() => false,
         };
         if !is_over {
-            // Else the others would have to wait for the end of the session.
-            let client = &member.reading.context.client;
+            // Otherwise the other members would wait for the session timeout.
+            let client = &member.reader.context.client;
             let _ = timeout(HURRY, member.group.membership.leave(client)).await;
         }
     }
-    // What the reader was not given comes again.
-    member.reading.context.out.kept().clear();
-    member.reading.finish(end?, &mut ending).await
+    // Unwritten output is uncommitted, and will be redelivered.
+    member.reader.context.out.kept().clear();
+    member.reader.finish(end?, &mut stop_events).await
 }
 
 impl Member {
-    async fn follow(&mut self) -> Outcome<End> {
-        while !self.reading.is_done() && !self.has_come_to_end().await? {
+    async fn follow(&mut self) -> Outcome<StopReason> {
+        while !self.reader.is_done() && !self.is_complete().await? {
             if let Some(answer) = self.heartbeat.answer().await {
                 self.on_heartbeat(answer);
             }
@@ -82,64 +82,65 @@ impl Member {
                 self.group.progress.finish();
             }
             self.end_overdue_handover().await;
-            let client = &self.reading.context.client;
-            let (group, topic) = (&self.group.membership.group, &self.reading.topic);
-            self.idle.tell(client, group, topic).await;
+            let client = &self.reader.context.client;
+            let (group, topic) = (&self.group.membership.group, &self.reader.topic);
+            self.idle.warn_if_due(client, group, topic).await;
             let (request, sent) = self.poll();
-            self.has_asked = true;
-            let output = Rc::clone(&self.reading.printer.output);
+            self.has_polled = true;
+            let output = Rc::clone(&self.reader.printer.output);
             let Some(answer) = output.quota.unless_used_up(self.ask(&request)).await else {
                 break;
             };
             match answer {
                 Ok(answer) => {
-                    self.reading.reached().await;
+                    self.reader.reached().await;
                     self.show(sent, answer).await?;
                 }
                 Err(error) => self.recover(&sent, error).await?,
             }
         }
-        Ok(End::Complete)
+        Ok(StopReason::Complete)
     }
 
-    /// Polls. What the reader finishes meanwhile is committed at once.
+    /// Sends a poll. If the worker finishes its messages meanwhile, commits them at once.
     async fn ask(&mut self, request: &Request) -> Result<PollAnswer<'static>, CallError> {
-        let client = self.reading.context.client.clone();
+        let client = self.reader.context.client.clone();
         let mut answer = pin!(client.ask(request));
-        if let Some(since) = self.group.progress.in_hand_since() {
+        if let Some(since) = self.group.progress.processing_since() {
             tokio::select! {
                 biased;
                 answer = &mut answer => return answer,
-                () = self.reading.outlet.asked_for_more(since) => self.group.progress.finish(),
+                () = self.reader.stdout.until_reader_waits(since) => self.group.progress.finish(),
             }
-            // If this fails, the next poll commits it, or tells what is wrong.
+            // If this fails, the next poll retries the commit or reports the error.
             let _ = self.commit().await;
         }
         answer.await
     }
 
     fn poll(&self) -> (Request, PollCursors) {
-        let wait = match self.reading.retry.is_connected() {
+        let wait = match self.reader.retry.is_connected() {
             false => POLL_WAIT_FIRST,
-            true if self.reading.until.is_some() || self.group.progress.has_revoked() => {
+            true if self.reader.until.is_some() || self.group.progress.has_revoked() => {
                 POLL_WAIT_AT_END
             }
             true => self.idle.due_in().unwrap_or(POLL_WAIT),
         };
-        // As many as a quick reader takes, so that it does not wait for a commit after every few.
-        let pace = match self.reading.outlet.is_pipe() {
+        // Fetches as many records as a fast worker reads at once, so that it does not wait for a commit after every
+        // few.
+        let pace = match self.reader.stdout.is_pipe() {
             true => self.group.progress.burst(),
             false => POLL_RECORDS_MAX,
         };
         let most = pace.clamp(POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX) as u64;
-        let left = self.reading.printer.quota().left().unwrap_or(u64::MAX);
+        let left = self.reader.printer.quota().left().unwrap_or(u64::MAX);
         self.group
-            .poll(left.min(most), self.reading.context.client.poll_wait(wait))
+            .poll(left.min(most), self.reader.context.client.poll_wait(wait))
     }
 
-    /// Shows an answer as fast as the reader takes it, and stays a member meanwhile.
+    /// Prints a poll response at the worker's pace, sending heartbeats meanwhile.
     async fn show(&mut self, sent: PollCursors, mut answer: PollAnswer<'static>) -> Outcome {
-        self.reading.retry.succeeded();
+        self.reader.retry.succeeded();
         self.heartbeat.renew();
         let has_only_duplicates = self.group.on_records(sent, &mut answer)?;
         if answer.generation == Some(0) {
@@ -148,29 +149,29 @@ impl Member {
         answer
             .gaps
             .iter()
-            .for_each(|gap| self.reading.printer.gap(gap));
-        self.reading.hear_of_topic(&answer.cursor);
+            .for_each(|gap| self.reader.printer.gap(gap));
+        self.reader.check_topic_exists(&answer.cursor);
         self.idle
-            .hear(&answer, self.reading.missing_topic.is_awaited());
-        self.reading.unavailable.hear(answer.unavailable);
+            .update(&answer, self.reader.missing_topic.is_missing());
+        self.reader.unavailable.update(answer.unavailable);
         if has_only_duplicates {
             sleep(POLL_WAIT_FIRST).await;
         }
-        while !self.group.buffered().is_empty() && !self.reading.printer.is_done() {
+        while !self.group.buffered().is_empty() && !self.reader.printer.is_done() {
             self.show_burst().await?;
         }
         Ok(())
     }
 
     async fn show_burst(&mut self) -> Outcome {
-        let burst = match self.reading.outlet.is_pipe() {
+        let burst = match self.reader.stdout.is_pipe() {
             true => self.group.progress.burst_of(self.group.buffered().len()),
             false => usize::MAX,
         };
         let Some(mut up_to) = self.group.progress.last_offered() else {
             return Ok(());
         };
-        let (printer, out) = (&mut self.reading.printer, &mut self.reading.context.out);
+        let (printer, out) = (&mut self.reader.printer, &mut self.reader.context.out);
         for _ in 0..burst {
             let Some(record) = self.group.buffered().front().filter(|_| !printer.is_done()) else {
                 break;
@@ -185,19 +186,19 @@ impl Member {
             tokio::select! {
                 biased;
                 // Waits while the lines of other topics fill the pipe.
-                passed = self.reading.pass_on() => break passed?,
+                passed = self.reader.queue_output() => break passed?,
                 beat = self.heartbeat.next() => self.beat(beat),
             }
         }
         self.until_taken().await
     }
 
-    /// Waits for the reader, and tells the group meanwhile that this member lives.
+    /// Sends heartbeats until the worker has read the output.
     async fn until_taken(&mut self) -> Outcome {
         loop {
             tokio::select! {
                 biased;
-                taken = self.reading.outlet.taken() => {
+                taken = self.reader.stdout.taken() => {
                     taken?;
                     self.note_taken();
                     return Ok(());
@@ -207,21 +208,21 @@ impl Member {
         }
     }
 
-    /// Tells the group that this member lives, and hears what it says.
-    pub(super) fn beat(&mut self, beat: Beat) {
+    /// Sends a heartbeat that is due, or applies the response to one.
+    pub(super) fn beat(&mut self, beat: HeartbeatEvent) {
         match beat {
-            Beat::Due => {
+            HeartbeatEvent::Due => {
                 let (request, sent) = self.group.poll(1, Duration::ZERO);
                 self.heartbeat_cursors = sent;
-                self.heartbeat.send(&self.reading.context.client, request);
+                self.heartbeat.send(&self.reader.context.client, request);
             }
-            Beat::Answered(answer) => self.on_heartbeat(answer),
+            HeartbeatEvent::Answered(answer) => self.on_heartbeat(answer),
         }
     }
 
     pub(super) fn note_taken(&mut self) {
         self.group.progress.taken(Instant::now());
-        if !self.reading.outlet.is_pipe() {
+        if !self.reader.stdout.is_pipe() {
             self.group.progress.finish();
         }
     }
@@ -234,24 +235,26 @@ impl Member {
     async fn recover(&mut self, sent: &PollCursors, error: CallError) -> Outcome {
         match self.group.recover(sent, &error) {
             true => Ok(()),
-            false => self.reading.retry.pause(error).await,
+            false => self.reader.retry.pause(error).await,
         }
     }
 
-    /// Whether the group has finished everything before the end that was asked for.
-    async fn has_come_to_end(&mut self) -> Outcome<bool> {
-        let (Some(ends), Some(fetched)) = (&mut self.reading.until, &self.group.progress.fetched)
+    /// Returns whether the group has committed everything up to `--until end`.
+    async fn is_complete(&mut self) -> Outcome<bool> {
+        let (Some(ends), Some(fetched)) = (&mut self.reader.until, &self.group.progress.fetched)
         else {
             return Ok(false);
         };
-        if !ends.is_share_reached(fetched) {
+        if !ends.is_assignment_reached(fetched) {
             return Ok(false);
         }
-        if let Some(since) = self.group.progress.in_hand_since() {
-            match self.reading.outlet.doing().await {
-                Doing::Asks | Doing::Collects => self.group.progress.finish(),
-                Doing::Unknown if since.elapsed() >= READER_PATIENCE => return Ok(true),
-                Doing::Works | Doing::Unknown => return Ok(false),
+        if let Some(since) = self.group.progress.processing_since() {
+            match self.reader.stdout.reader_activity().await {
+                ReaderActivity::Waiting | ReaderActivity::Capturing => self.group.progress.finish(),
+                ReaderActivity::Unknown if since.elapsed() >= WORKER_GRACE_PERIOD => {
+                    return Ok(true);
+                }
+                ReaderActivity::Busy | ReaderActivity::Unknown => return Ok(false),
             }
         }
         if let Err(error) = self.commit().await {
@@ -265,8 +268,8 @@ impl Member {
             return Ok(true);
         }
         let request = group_request(&self.group.membership.group, Request::get, &[])?;
-        let group: GroupAnswer = self.reading.context.client.call(&request).await?;
-        let ends = self.reading.until.as_ref();
-        Ok(ends.is_some_and(|ends| ends.is_finished(&self.reading.topic, &group)))
+        let group: GroupAnswer = self.reader.context.client.call(&request).await?;
+        let ends = self.reader.until.as_ref();
+        Ok(ends.is_some_and(|ends| ends.is_finished(&self.reader.topic, &group)))
     }
 }

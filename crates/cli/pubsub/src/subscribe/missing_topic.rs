@@ -1,12 +1,12 @@
-//! A topic that does not exist yet. The node waits for it, and a person who has mistyped its name must learn of that.
+//! Warns when a topic does not exist. The node silently waits for it, which would hide a mistyped name.
 
 use model::TopicName;
 use wire::cursor::Cursor;
 
-/// Whether the topic is there, as the last answer said.
+/// The existence of a topic, according to the last response.
 #[derive(Debug)]
 pub(super) struct MissingTopic {
-    /// The cursor of those who wait.
+    /// The cursor that the server returns for a missing topic.
     text: String,
     state: State,
 }
@@ -14,8 +14,8 @@ pub(super) struct MissingTopic {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Unknown,
-    Awaited,
-    There,
+    Missing,
+    Exists,
 }
 
 impl Default for MissingTopic {
@@ -28,31 +28,31 @@ impl Default for MissingTopic {
 }
 
 impl MissingTopic {
-    /// What to tell the person, once, when it turns out that there is no topic.
-    pub(super) fn hear(&mut self, cursor: &str, topic: &TopicName) -> Option<String> {
-        let is_awaited = cursor == self.text;
-        let state = match is_awaited {
-            true => State::Awaited,
-            false => State::There,
+    /// Updates the state from a response's cursor. Returns a warning when the topic is first found missing.
+    pub(super) fn update(&mut self, cursor: &str, topic: &TopicName) -> Option<String> {
+        let is_missing = cursor == self.text;
+        let state = match is_missing {
+            true => State::Missing,
+            false => State::Exists,
         };
         match (std::mem::replace(&mut self.state, state), state) {
-            (State::Unknown, State::Awaited) => Some(format!(
+            (State::Unknown, State::Missing) => Some(format!(
                 "hark: topic '{topic}' does not exist yet; waiting for its first message"
             )),
-            (State::There, State::Awaited) => Some(format!(
+            (State::Exists, State::Missing) => Some(format!(
                 "hark: topic '{topic}' was deleted; waiting until it exists again"
             )),
             _ => None,
         }
     }
 
-    pub(super) fn is_awaited(&self) -> bool {
-        self.state == State::Awaited
+    pub(super) fn is_missing(&self) -> bool {
+        self.state == State::Missing
     }
 
-    /// Why nothing comes.
-    pub(super) fn trouble(&self, topic: &TopicName) -> Option<String> {
-        self.is_awaited()
+    /// Returns the explanation for a timeout, if the topic is missing.
+    pub(super) fn explanation(&self, topic: &TopicName) -> Option<String> {
+        self.is_missing()
             .then(|| format!("topic '{topic}' does not exist"))
     }
 }

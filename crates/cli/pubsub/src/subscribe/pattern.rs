@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use model::TopicName;
 
-/// What `hark sub` is told to follow.
+/// A topic argument of `hark sub`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Selector {
     Name(TopicName),
@@ -41,7 +41,7 @@ impl FromStr for Selector {
     }
 }
 
-/// Each part between two stars takes the first place where it fits, which leaves most room for the others.
+/// Matches a pattern. Each part between two stars takes its leftmost match, which leaves the most room for the rest.
 fn matches(pattern: &str, topic: &str) -> Option<()> {
     let mut parts = pattern.split('*');
     let (first, last) = (parts.next()?, parts.next_back()?);

@@ -1,11 +1,11 @@
-//! How many messages are still wanted, of all topics together.
+//! The `--count` limit, shared by all topics.
 
 use std::cell::Cell;
 use std::pin::pin;
 
 use tokio::sync::Notify;
 
-/// It is used up when `--count` messages have come, or when the command gives up.
+/// The remaining number of messages. The quota is used up when it reaches zero or the command aborts.
 #[derive(Debug)]
 pub(super) struct Quota {
     left: Cell<Option<u64>>,
@@ -22,12 +22,11 @@ impl Quota {
         }
     }
 
-    /// How many messages are still wanted; `None` without a count, or when all have come.
+    /// Returns the number of messages still expected, or `None` if there is no count or it is reached.
     pub(super) fn left(&self) -> Option<u64> {
         self.left.get().filter(|left| *left > 0)
     }
 
-    /// Whether all messages that were wanted have come.
     pub(super) fn is_reached(&self) -> bool {
         self.left.get() == Some(0)
     }
@@ -47,13 +46,13 @@ impl Quota {
         }
     }
 
-    /// Nothing more is wanted of any topic.
+    /// Aborts the readers of all topics.
     pub(super) fn give_up(&self) {
         self.is_given_up.set(true);
         self.ended.notify_waiters();
     }
 
-    /// Waits for something, unless nothing more is wanted meanwhile.
+    /// Awaits a future. Returns `None` if the quota is used up first.
     pub(super) async fn unless_used_up<T>(&self, waiting: impl Future<Output = T>) -> Option<T> {
         let ended = pin!(self.ended.notified());
         if self.is_used_up() {

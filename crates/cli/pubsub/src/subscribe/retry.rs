@@ -1,4 +1,4 @@
-//! Waiting for a server that is away.
+//! The retry policy of `hark sub`, and its messages about outages.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,98 +10,99 @@ use terminal::exit::Outcome;
 use terminal::output::note;
 use terminal::units::Span;
 
-/// A refused certificate is reported once for each outage, however many topics the command reads.
+/// A certificate error is reported once per outage, however many topics the command reads.
 static HAS_REPORTED_CERTIFICATE: AtomicBool = AtomicBool::new(false);
 
-/// Tries again while the server is away: as long as asked; if nobody has asked, briefly until it was there once, and
-/// then without end.
+/// The retry state of one topic. Retries last for `--retry-for`. Without it they are brief until a server has responded
+/// once, and unlimited after that.
 #[derive(Debug)]
 pub(super) struct Retry {
-    patience: Backoff,
+    backoff: Backoff,
     lasting: Duration,
-    is_asked_for: bool,
-    was_there: bool,
-    told: bool,
-    /// How many readings try again. The person hears of the first and the last.
-    troubled: Rc<Cell<usize>>,
-    /// Why nothing has come yet.
+    is_explicit: bool,
+    has_reached: bool,
+    has_warned: bool,
+    /// The number of topics that are retrying. The user is notified when it leaves zero and when it returns to zero.
+    retrying_topics: Rc<Cell<usize>>,
     pub(super) last_error: Option<String>,
 }
 
 impl Retry {
-    pub(super) fn new(lasting: Option<Span>, troubled: Rc<Cell<usize>>) -> Self {
+    pub(super) fn new(lasting: Option<Span>, retrying_topics: Rc<Cell<usize>>) -> Self {
         Self {
-            patience: first_patience(lasting),
-            is_asked_for: lasting.is_some(),
+            backoff: initial_backoff(lasting),
+            is_explicit: lasting.is_some(),
             lasting: lasting.map_or(Duration::MAX, |span| span.0),
-            was_there: false,
-            told: false,
-            troubled,
+            has_reached: false,
+            has_warned: false,
+            retrying_topics,
             last_error: None,
         }
     }
 
-    /// Whether a server has answered.
+    /// Returns whether a server has ever responded.
     pub(super) const fn has_reached(&self) -> bool {
-        self.was_there
+        self.has_reached
     }
 
     /// Returns whether the last request succeeded. If not, the next poll should be brief, so that its answer ends the retries.
     pub(super) const fn is_connected(&self) -> bool {
-        self.was_there && !self.told
+        self.has_reached && !self.has_warned
     }
 
-    /// Why nothing comes, while the server that was there is away.
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.last_error.clone().filter(|_| self.told)
+    /// Returns the last error during an outage.
+    pub(super) fn explanation(&self) -> Option<String> {
+        self.last_error.clone().filter(|_| self.has_warned)
     }
 
-    /// There is a server: from now on it is waited for as long as asked. Whether it is the first.
+    /// Records that a server has responded, which enables the full retry period. Returns true the first time.
     pub(super) fn reached(&mut self) -> bool {
-        if self.was_there {
+        if self.has_reached {
             return false;
         }
-        self.was_there = true;
-        self.patience = Backoff::lasting(self.lasting);
+        self.has_reached = true;
+        self.backoff = Backoff::lasting(self.lasting);
         true
     }
 
-    /// Somebody else has reached a server, so it is waited for as long as asked.
+    /// Enables the full retry period, because another request has already reached a server.
     pub(super) fn expect_server(&mut self) {
-        self.patience = Backoff::lasting(self.lasting);
+        self.backoff = Backoff::lasting(self.lasting);
     }
 
-    /// An answer came.
+    /// Resets the backoff, and reports the end of an outage.
     pub(super) fn succeeded(&mut self) {
-        if std::mem::take(&mut self.told) && self.troubled.replace(self.troubled.get() - 1) == 1 {
+        if std::mem::take(&mut self.has_warned)
+            && self.retrying_topics.replace(self.retrying_topics.get() - 1) == 1
+        {
             note("hark: connected again");
         }
         HAS_REPORTED_CERTIFICATE.store(false, Ordering::Relaxed);
-        self.patience.renew();
+        self.backoff.renew();
     }
 
-    /// Pauses before the next try, or gives the error back.
+    /// Sleeps before the next attempt. Returns the error if it is permanent or the retry period is over.
     pub(super) async fn pause(&mut self, error: CallError) -> Outcome {
-        if !error.is_passing() {
+        if !error.is_transient() {
             return Err(error.into());
         }
         if matches!(error, CallError::Lost(_)) {
-            // A server that went away before its first answer was there, too.
+            // A lost connection proves that the address is right.
             self.reached();
         }
         self.last_error = Some(error.to_string());
-        let is_new_cause = error.has_refused_certificate()
+        let is_new_cause = error.has_certificate_error()
             && !HAS_REPORTED_CERTIFICATE.swap(true, Ordering::Relaxed);
-        if is_new_cause && self.told {
+        if is_new_cause && self.has_warned {
             note(&format!("hark: {error}\nhark: trying again"));
         }
-        if (self.was_there || self.is_asked_for)
-            && !std::mem::replace(&mut self.told, true)
-            && self.troubled.replace(self.troubled.get() + 1) == 0
+        if (self.has_reached || self.is_explicit)
+            && !std::mem::replace(&mut self.has_warned, true)
+            && self.retrying_topics.replace(self.retrying_topics.get() + 1) == 0
         {
             note(&format!("hark: {error}\nhark: trying again"));
         }
-        if self.patience.pause(&error).await {
+        if self.backoff.pause(&error).await {
             Ok(())
         } else {
             Err(error.into())
@@ -109,7 +110,7 @@ impl Retry {
     }
 }
 
-/// How long a server is waited for that was never there.
-pub(super) fn first_patience(asked_for: Option<Span>) -> Backoff {
+/// Returns the backoff that applies until a server has responded.
+pub(super) fn initial_backoff(asked_for: Option<Span>) -> Backoff {
     asked_for.map_or_else(Backoff::brief, |span| Backoff::lasting(span.0))
 }

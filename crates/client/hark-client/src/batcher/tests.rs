@@ -4,7 +4,7 @@ use wire::Batch;
 
 use super::*;
 
-const TERMS: BatchSettings = BatchSettings {
+const SETTINGS: BatchSettings = BatchSettings {
     producer: ProducerId(9),
     epoch: ProducerEpoch(0),
     partitions: 4,
@@ -20,60 +20,64 @@ fn record(key: Option<&'static str>, size: usize) -> Record {
     }
 }
 
-/// Partition, first sequence, and lines of a batch.
-fn told(load: &ClosedBatch) -> (u32, i32, Vec<(u64, u64)>) {
-    let header = Batch::parse(load.bytes.clone()).unwrap().header();
+/// Returns a batch's partition, first sequence number and line ranges.
+fn summary(closed: &ClosedBatch) -> (u32, i32, Vec<(u64, u64)>) {
+    let header = Batch::parse(closed.bytes.clone()).unwrap().header();
     let producer = header.producer.unwrap();
-    assert_eq!(producer.id, TERMS.producer);
-    assert_eq!(u64::from(header.record_count), load.lines.count());
-    let lines = load.lines.runs().collect();
-    (load.partition.0, producer.base_sequence.to_wire(), lines)
+    assert_eq!(producer.id, SETTINGS.producer);
+    assert_eq!(u64::from(header.record_count), closed.lines.count());
+    let lines = closed.lines.runs().collect();
+    (closed.partition.0, producer.base_sequence.to_wire(), lines)
 }
 
 #[test]
-fn a_key_has_its_partition_and_one_batch_under_way() {
-    let mut lanes = Batcher::new(TERMS, None);
+fn a_key_selects_the_partition_and_partial_batches_are_not_pipelined() {
+    let mut batcher = Batcher::new(SETTINGS, None);
     let (a, b) = (key_of(1, "a"), key_of(2, "b"));
     for (line, key) in [(1, a), (2, b), (3, a)] {
-        lanes.push(line, &record(Some(key), 10)).unwrap();
+        batcher.push(line, &record(Some(key), 10)).unwrap();
     }
-    assert_eq!(lanes.next(false), None, "they could still grow");
-    let first = lanes.next(true).unwrap();
-    let second = lanes.next(true).unwrap();
-    lanes.push(4, &record(Some(a), 10)).unwrap();
-    assert_eq!(lanes.next(true), None, "its lane has one under way");
+    assert_eq!(batcher.next(false), None, "no batch is full");
+    let first = batcher.next(true).unwrap();
+    let second = batcher.next(true).unwrap();
+    batcher.push(4, &record(Some(a), 10)).unwrap();
+    assert_eq!(
+        batcher.next(true),
+        None,
+        "its partition has a batch in flight"
+    );
 
-    assert_eq!(told(&first), (1, 0, vec![(1, 1), (3, 3)]));
-    assert_eq!(told(&second), (2, 0, vec![(2, 2)]));
-    lanes.done(&first);
-    lanes.done(&second);
-    assert_eq!(told(&lanes.next(true).unwrap()), (1, 2, vec![(4, 4)]));
+    assert_eq!(summary(&first), (1, 0, vec![(1, 1), (3, 3)]));
+    assert_eq!(summary(&second), (2, 0, vec![(2, 2)]));
+    batcher.done(&first);
+    batcher.done(&second);
+    assert_eq!(summary(&batcher.next(true).unwrap()), (1, 2, vec![(4, 4)]));
 }
 
 #[test]
 fn bytes_are_counted_until_they_are_acknowledged() {
-    let mut lanes = Batcher::new(TERMS, None);
+    let mut batcher = Batcher::new(SETTINGS, None);
     for line in 1..=5000 {
         let key = ["a", "b", "c"][line as usize % 3];
-        lanes.push(line, &record(Some(key), 300)).unwrap();
+        batcher.push(line, &record(Some(key), 300)).unwrap();
     }
-    assert!(lanes.bytes() > 5000 * 300);
-    while let Some(load) = lanes.next(true) {
-        assert!(load.bytes.len() <= BATCH_BYTES);
-        lanes.done(&load);
+    assert!(batcher.bytes() > 5000 * 300);
+    while let Some(closed) = batcher.next(true) {
+        assert!(closed.bytes.len() <= BATCH_BYTES);
+        batcher.done(&closed);
     }
-    assert_eq!(lanes.bytes(), 0);
+    assert_eq!(batcher.bytes(), 0);
 }
 
 #[test]
 fn records_without_a_key_are_spread() {
-    let mut lanes = Batcher::new(TERMS, None);
+    let mut batcher = Batcher::new(SETTINGS, None);
     for line in 1..=6 {
-        lanes.push(line, &record(None, 10)).unwrap();
+        batcher.push(line, &record(None, 10)).unwrap();
     }
-    // Producer 9 of 4 partitions begins with 1.
-    let mut sent: Vec<_> = std::iter::from_fn(|| lanes.next(true))
-        .map(|load| told(&load))
+    // With 4 partitions, producer 9 starts at partition 1.
+    let mut sent: Vec<_> = std::iter::from_fn(|| batcher.next(true))
+        .map(|closed| summary(&closed))
         .collect();
     sent.sort_unstable();
     let expected = [
@@ -87,31 +91,34 @@ fn records_without_a_key_are_spread() {
 
 #[test]
 fn a_fixed_partition_takes_everything() {
-    let mut lanes = Batcher::new(TERMS, Some(PartitionIndex(3)));
-    lanes.push(1, &record(Some("a"), 1)).unwrap();
-    lanes.push(2, &record(None, 1)).unwrap();
-    assert_eq!(told(&lanes.next(true).unwrap()), (3, 0, vec![(1, 2)]));
+    let mut batcher = Batcher::new(SETTINGS, Some(PartitionIndex(3)));
+    batcher.push(1, &record(Some("a"), 1)).unwrap();
+    batcher.push(2, &record(None, 1)).unwrap();
+    assert_eq!(summary(&batcher.next(true).unwrap()), (3, 0, vec![(1, 2)]));
 }
 
 #[test]
-fn a_record_too_large_is_refused_and_the_others_go_on() {
-    let terms = BatchSettings {
+fn an_oversized_record_is_rejected_without_affecting_others() {
+    let settings = BatchSettings {
         max_bytes: 400,
-        ..TERMS
+        ..SETTINGS
     };
-    let mut lanes = Batcher::new(terms, Some(PartitionIndex(0)));
-    lanes.push(1, &record(None, 200)).unwrap();
-    let before = lanes.bytes();
-    let unfit = lanes.push(2, &record(None, 400)).unwrap_err();
-    assert!(matches!(unfit, Unfit::TooLarge { max: 400, .. }), "{unfit}");
-    assert_eq!(lanes.bytes(), before);
-    // Exactly as large as the topic takes.
+    let mut batcher = Batcher::new(settings, Some(PartitionIndex(0)));
+    batcher.push(1, &record(None, 200)).unwrap();
+    let before = batcher.bytes();
+    let error = batcher.push(2, &record(None, 400)).unwrap_err();
+    assert!(
+        matches!(error, RecordError::TooLarge { max: 400, .. }),
+        "{error}"
+    );
+    assert_eq!(batcher.bytes(), before);
+    // This record fills the topic's limit exactly.
     let overhead = before - 200;
-    lanes.push(2, &record(None, 400 - overhead)).unwrap();
+    batcher.push(2, &record(None, 400 - overhead)).unwrap();
     let sent: Vec<_> = std::iter::from_fn(|| {
-        let load = lanes.next(true)?;
-        lanes.done(&load);
-        Some((told(&load), load.bytes.len()))
+        let closed = batcher.next(true)?;
+        batcher.done(&closed);
+        Some((summary(&closed), closed.bytes.len()))
     })
     .collect();
     assert_eq!(
@@ -122,43 +129,43 @@ fn a_record_too_large_is_refused_and_the_others_go_on() {
 
 #[test]
 fn sequences_wrap_inside_a_batch() {
-    let mut lanes = Batcher::new(TERMS, Some(PartitionIndex(0)));
-    let mut lane = Lane::new();
-    lane.next = Sequence::from_wire(i32::MAX).unwrap();
-    lanes.lanes.insert(PartitionIndex(0), lane);
+    let mut batcher = Batcher::new(SETTINGS, Some(PartitionIndex(0)));
+    let mut queue = PartitionQueue::new();
+    queue.next = Sequence::from_wire(i32::MAX).unwrap();
+    batcher.queues.insert(PartitionIndex(0), queue);
     let mut sent = Vec::new();
     for lines in [1..=3, 4..=4] {
         for line in lines {
-            lanes.push(line, &record(None, 1)).unwrap();
+            batcher.push(line, &record(None, 1)).unwrap();
         }
-        let load = lanes.next(true).unwrap();
-        lanes.done(&load);
-        sent.push(told(&load).1);
+        let closed = batcher.next(true).unwrap();
+        batcher.done(&closed);
+        sent.push(summary(&closed).1);
     }
     assert_eq!(sent, [i32::MAX, 2]);
 }
 
 #[test]
-fn every_lane_has_its_turn() {
-    let mut lanes = Batcher::new(TERMS, None);
+fn partitions_are_served_round_robin() {
+    let mut batcher = Batcher::new(SETTINGS, None);
     let mut turns = Vec::new();
     for line in 0..12 {
         for partition in 0..4 {
             let key = key_of(partition, "k");
-            lanes
+            batcher
                 .push(line * 4 + partition + 1, &record(Some(key), 1))
                 .unwrap();
         }
-        let load = lanes.next(true).unwrap();
-        lanes.done(&load);
-        turns.push(load.partition.0);
+        let closed = batcher.next(true).unwrap();
+        batcher.done(&closed);
+        turns.push(closed.partition.0);
     }
     let mut counts = [0; 4];
     turns.iter().for_each(|turn| counts[*turn as usize] += 1);
     assert_eq!(counts, [3, 3, 3, 3], "{turns:?}");
 }
 
-/// A key that belongs to this partition.
+/// Finds a key that hashes to this partition.
 fn key_of(partition: u64, prefix: &str) -> &'static str {
     let candidates = (0..1000).map(|n| format!("{prefix}-{n}"));
     let mut fitting = candidates
@@ -169,14 +176,14 @@ fn key_of(partition: u64, prefix: &str) -> &'static str {
 #[test]
 fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
     let secret = envelope::SecretKey::generate();
-    let terms = BatchSettings {
+    let settings = BatchSettings {
         max_bytes: 1000,
-        ..TERMS
+        ..SETTINGS
     };
-    let mut lanes = Batcher::new(terms, Some(PartitionIndex(0)));
-    lanes.seal_for(Recipients::new(vec![secret.public()]).unwrap());
-    (1..=20).for_each(|line| lanes.push(line, &record(Some("k"), 100)).unwrap());
-    lanes
+    let mut batcher = Batcher::new(settings, Some(PartitionIndex(0)));
+    batcher.seal_for(Recipients::new(vec![secret.public()]).unwrap());
+    (1..=20).for_each(|line| batcher.push(line, &record(Some("k"), 100)).unwrap());
+    batcher
         .push(
             21,
             &Record {
@@ -186,15 +193,15 @@ fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
         )
         .unwrap();
     assert!(matches!(
-        lanes.push(22, &record(None, 900)),
-        Err(Unfit::TooLarge { .. })
+        batcher.push(22, &record(None, 900)),
+        Err(RecordError::TooLarge { .. })
     ));
     let mut opener = envelope::Opener::new([secret]);
     let (mut wrapped, mut messages) = (std::collections::BTreeSet::new(), Vec::new());
     let mut batches = 0;
-    while let Some(load) = lanes.next(true) {
-        lanes.done(&load);
-        let batch = Batch::parse(load.bytes.clone()).unwrap();
+    while let Some(closed) = batcher.next(true) {
+        batcher.done(&closed);
+        let batch = Batch::parse(closed.bytes.clone()).unwrap();
         let values = Vec::from_iter(
             compress::records(&batch)
                 .unwrap()
@@ -202,7 +209,7 @@ fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
         );
         batches += usize::from(values[0].is_some());
         wrapped.extend(values.iter().flatten().map(|sealed| sealed.slice(..93)));
-        assert!(wrapped.len() == batches && load.bytes.len() <= 1000);
+        assert!(wrapped.len() == batches && closed.bytes.len() <= 1000);
         messages.extend(
             values
                 .into_iter()

@@ -73,9 +73,9 @@ impl FetchRequest {
             };
             let mut backoff = Backoff::lasting(retry_for);
             loop {
-                match client.ask_bytes(&self.build(&client)).await {
+                match client.call_bytes(&self.build(&client)).await {
                     Ok(body) => return FetchedBatches::parse(body, permit),
-                    Err(error) if error.is_passing() && backoff.pause(&error).await => {}
+                    Err(error) if error.is_transient() && backoff.pause(&error).await => {}
                     Err(error) => return Err(error),
                 }
             }
@@ -210,7 +210,7 @@ fn skip(part: &mut BatchesPart, last: Offset, why: impl ToString) -> Error {
 }
 
 fn invalid(why: impl ToString) -> CallError {
-    CallError::Strange(why.to_string())
+    CallError::InvalidResponse(why.to_string())
 }
 
 #[cfg(test)]

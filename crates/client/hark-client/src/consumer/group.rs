@@ -128,7 +128,7 @@ impl GroupConsumer {
         let mut backoff = Backoff::lasting(self.driver.retry_for.min(COMMIT_RETRY_MAX));
         loop {
             match self.driver.commit().await {
-                Err(error) if error.is_passing() && backoff.pause(&error).await => {}
+                Err(error) if error.is_transient() && backoff.pause(&error).await => {}
                 result => return Ok(result?),
             }
         }
@@ -188,8 +188,8 @@ impl Driver {
         loop {
             let (request, sent) = {
                 let member = &self.state.lock().member;
-                let is_idle =
-                    member.progress.fetched.is_some() && member.progress.in_hand_since().is_none();
+                let is_idle = member.progress.fetched.is_some()
+                    && member.progress.processing_since().is_none();
                 let wait = if is_idle && !is_retry {
                     POLL_WAIT
                 } else {
@@ -215,7 +215,7 @@ impl Driver {
                 continue;
             }
             is_retry = true;
-            if !(error.is_passing() && backoff.pause(&error).await) {
+            if !(error.is_transient() && backoff.pause(&error).await) {
                 return Err(error);
             }
         }
@@ -258,7 +258,7 @@ impl Driver {
         };
         match self.membership.commit(&self.client, &cursor).await {
             // A commit request is rejected if it names a revoked partition, but the commit of a poll is not.
-            Err(error) if error.is_membership_lost() => drop(self.client.ask_bytes(&poll).await?),
+            Err(error) if error.is_membership_lost() => drop(self.client.call_bytes(&poll).await?),
             result => result?,
         }
         self.state.lock().member.progress.committed(Some(cursor));
@@ -273,7 +273,7 @@ impl Driver {
         }
         let (topic, cursor) = {
             let member = &self.state.lock().member;
-            (member.topic.clone(), member.progress.news().cloned())
+            (member.topic.clone(), member.progress.uncommitted().cloned())
         };
         let committed = match &cursor {
             Some(cursor) => {
@@ -291,7 +291,7 @@ impl State {
     fn recover(&mut self, sent: &PollCursors, error: &CallError) -> bool {
         let progress = &self.member.progress;
         if error.is_membership_lost()
-            && (progress.in_hand_since().is_some() || progress.news().is_some())
+            && (progress.processing_since().is_some() || progress.uncommitted().is_some())
         {
             self.lost = Some(error.clone());
         }

@@ -60,7 +60,8 @@ impl GroupMember {
     /// Removes the next buffered record, and advances the delivery position `up_to` past it.
     pub fn pop(&mut self, up_to: &mut Cursor) -> Option<RecordAnswer<'static>> {
         let record = self.buffered.pop_front()?;
-        self.progress.pass(up_to, record.partition, record.offset);
+        self.progress
+            .advance_past(up_to, record.partition, record.offset);
         if self.buffered.is_empty() {
             *up_to = self.progress.with_fetched(up_to.clone());
         }
@@ -80,7 +81,7 @@ impl GroupMember {
             .after()
             .or_else(fetched)
             .filter(|_| !self.reads_at_commits);
-        let commit = self.progress.news().cloned();
+        let commit = self.progress.uncommitted().cloned();
         let request = self
             .membership
             .identify(Request::poll(&self.topic, max, wait))
@@ -120,7 +121,7 @@ impl GroupMember {
             });
         }
         if self.buffered.is_empty() {
-            self.progress.pass_over();
+            self.progress.skip_fetched();
         }
         Ok(has_records && self.buffered.is_empty())
     }
@@ -167,7 +168,7 @@ impl GroupMember {
     /// Restarts from the group's commits. The buffered records may now belong to another member.
     fn rewind(&mut self) {
         self.buffered.clear();
-        self.progress.forget();
+        self.progress.reset();
     }
 
     /// Returns the partitions in `cursor`, or none if it belongs to another topic id than the one being read.

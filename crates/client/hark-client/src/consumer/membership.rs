@@ -71,7 +71,7 @@ impl Membership {
             ..SubscribeRequest::default()
         });
         client
-            .ask_bytes(&request.waits(self.session()))
+            .call_bytes(&request.waits(self.session()))
             .await
             .map(drop)
     }
@@ -124,8 +124,8 @@ impl Membership {
             result => return result,
         }
         let poll = Request::poll(topic, 1, Duration::ZERO).query("cursor", cursor);
-        let poll = self.identify(poll).answers_within(REQUEST_TIMEOUT);
-        client.ask_bytes(&poll).await.map(drop)
+        let poll = self.identify(poll).with_timeout(REQUEST_TIMEOUT);
+        client.call_bytes(&poll).await.map(drop)
     }
 
     /// Leaves the group, so that the other members need not wait for the session timeout. Does nothing if `is_shared`.
@@ -143,7 +143,7 @@ impl Membership {
 }
 
 async fn send(client: &Client, request: Request) -> Result<(), CallError> {
-    let request = request.answers_within(REQUEST_TIMEOUT);
+    let request = request.with_timeout(REQUEST_TIMEOUT);
     client.ask::<CommitAnswer>(&request).await.map(drop)
 }
 
@@ -155,5 +155,5 @@ pub fn keep_alive(after: &Cursor) -> Cursor {
 
 pub(super) fn parse_cursor(text: &str) -> Result<Cursor, CallError> {
     text.parse()
-        .map_err(|error| CallError::Strange(format!("broken cursor: {error}")))
+        .map_err(|error| CallError::InvalidResponse(format!("broken cursor: {error}")))
 }

@@ -1,9 +1,8 @@
-//! How far the reader behind a pipe has come, as a member of a group must know it.
+//! The positions of a group member, from fetched to committed.
 //!
-//! Nobody tells when a message is finished, but a reader that works through what it has takes more only then. So it is
-//! given little at once: a burst, and the next one when that is taken. A reader that takes a burst has finished the one before.
-//! Bursts grow as long as the reader comes back quickly. The last burst is [in hand](Progress::in_hand) until the reader
-//! comes back for more.
+//! An application reports when it has finished a message. A worker process behind a pipe cannot, but it reads more
+//! input only after it has processed the previous input. So it is offered one small burst of messages at a time, and
+//! reading a burst marks the previous burst as finished. Bursts grow while the worker keeps up.
 
 #[cfg(test)]
 mod tests;
@@ -15,38 +14,37 @@ use model::{Offset, PartitionIndex};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-/// A reader that comes back so soon gets twice as much next time. One that lets a burst lie for longer gets one message.
-const QUICK: Duration = Duration::from_millis(10);
-/// Most messages at once.
+/// The latency below which the burst size doubles. A slower reader gets one message at a time.
+const FAST_READ: Duration = Duration::from_millis(10);
 const BURST_MAX: usize = 4096;
 
-/// Places in the topic, each further than the next.
+/// A member's cursors, from newest to oldest.
 #[derive(Debug)]
 pub struct Progress {
-    /// Behind all that was fetched.
+    /// The cursor after the last fetched record.
     pub fetched: Option<Cursor>,
-    /// Behind what the reader was offered, and since when.
+    /// The end of the burst that was written but not yet read, and the time of writing.
     offered: Option<(Cursor, Instant)>,
-    /// Behind what it has taken, and since when it holds that.
-    in_hand: Option<(Cursor, Instant)>,
-    /// Behind what it has finished.
+    /// The end of the records being processed, and the time of their delivery.
+    processing: Option<(Cursor, Instant)>,
+    /// The end of the processed records.
     finished: Option<Cursor>,
-    /// Behind what the group knows to be finished.
+    /// The last commit.
     committed: Option<Cursor>,
-    /// Behind the last offered message of each partition, until that is committed. A revoked partition is kept until then.
+    /// The offset after the last offered record of each partition, until it is committed. A revoked partition is held
+    /// that long.
     pending: BTreeMap<PartitionIndex, Offset>,
     burst: usize,
-    /// When the reader took something last.
+    /// The time at which the reader last took a burst.
     last_taken: Option<Instant>,
 }
 
 impl Progress {
-    /// A reader that has been given nothing.
     pub(super) const fn new() -> Self {
         Self {
             fetched: None,
             offered: None,
-            in_hand: None,
+            processing: None,
             finished: None,
             committed: None,
             pending: BTreeMap::new(),
@@ -55,27 +53,27 @@ impl Progress {
         }
     }
 
-    /// How many messages the reader is offered next at most.
+    /// Returns the current burst size.
     pub const fn burst(&self) -> usize {
         self.burst
     }
 
-    /// The same while it has these many to come. The last one goes alone: when that is taken, only that is in hand, however
-    /// long nothing follows.
+    /// Returns the size of the next burst when `count` records are buffered. The last record is offered alone, so that
+    /// only one stays uncommitted while the topic is idle.
     pub fn burst_of(&self, count: usize) -> usize {
         self.burst.min(count.saturating_sub(1)).max(1)
     }
 
-    /// The place behind everything offered before, to be moved on by the next burst.
+    /// Returns the cursor after all records offered so far, or `None` before the first fetch.
     pub fn last_offered(&self) -> Option<Cursor> {
         let topic = self.fetched.as_ref()?.topic();
-        let known = self.offered.as_ref().or(self.in_hand.as_ref());
+        let known = self.offered.as_ref().or(self.processing.as_ref());
         let known = known.map(|(place, _)| place).or(self.finished.as_ref());
         let known = known.filter(|known| known.topic() == topic);
         Some(known.map_or_else(|| Cursor::new(topic, []), Cursor::clone))
     }
 
-    /// Everything before this place was fetched, by a poll that went on `after` another one.
+    /// Records a fetch that started at `after` and ended at `up_to`.
     pub(super) fn fetch(&mut self, mut up_to: Cursor, after: Option<&Cursor>) {
         if self.fetched.as_ref().map(Cursor::topic) != Some(up_to.topic()) {
             // The previous topic is fully committed, or deleted.
@@ -91,10 +89,10 @@ impl Progress {
         self.fetched = Some(up_to);
     }
 
-    /// Moves past fetched positions that had no message for the reader.
-    pub(super) fn pass_over(&mut self) {
+    /// Advances past fetched positions that contained no records to deliver.
+    pub(super) fn skip_fetched(&mut self) {
         let up_to = self.last_offered().map(|it| self.with_fetched(it));
-        match (&mut self.in_hand, up_to) {
+        match (&mut self.processing, up_to) {
             (Some((taken, _)), Some(up_to)) => *taken = up_to,
             (_, up_to) => self.finished = up_to,
         }
@@ -108,61 +106,61 @@ impl Progress {
         place
     }
 
-    /// Moves `place` past a message that is about to be offered.
-    pub(super) fn pass(&mut self, place: &mut Cursor, partition: u32, offset: u64) {
+    /// Advances `place` past a record that is about to be offered.
+    pub(super) fn advance_past(&mut self, place: &mut Cursor, partition: u32, offset: u64) {
         if let Some(next) = Offset::new(offset.saturating_add(1)) {
             place.set(PartitionIndex(partition), next);
             self.pending.insert(PartitionIndex(partition), next);
         }
     }
 
-    /// The reader is given everything before this place.
+    /// Records that all records before `up_to` were written to the reader.
     pub fn offer(&mut self, up_to: Cursor, now: Instant) {
         self.offered = Some((up_to, now));
     }
 
-    /// Takes back an offer that was never written.
+    /// Cancels an offer that was never written.
     pub fn withdraw(&mut self) {
         self.offered = None;
     }
 
-    /// It has taken everything offered.
+    /// Records that the reader took the offered burst, which finishes the previous burst.
     pub fn taken(&mut self, now: Instant) {
         let Some((taken, offered)) = self.offered.take() else {
             return;
         };
         if let Some(last) = self.last_taken.replace(now) {
             let time = now.duration_since(last);
-            if now.duration_since(offered) >= QUICK {
+            if now.duration_since(offered) >= FAST_READ {
                 self.burst = 1;
-            } else if time < QUICK {
+            } else if time < FAST_READ {
                 self.burst = (self.burst * 2).min(BURST_MAX);
             }
         }
-        if let Some((finished, _)) = self.in_hand.replace((taken, now)) {
+        if let Some((finished, _)) = self.processing.replace((taken, now)) {
             self.finished = Some(finished);
         }
     }
 
     /// Records a delivery to an application that reports completion itself, by calling [`finish`](Self::finish).
     pub(super) fn deliver(&mut self, up_to: Cursor) {
-        self.in_hand = Some((up_to, Instant::now()));
+        self.processing = Some((up_to, Instant::now()));
     }
 
-    /// Since when the reader has held what it has not finished.
-    pub fn in_hand_since(&self) -> Option<Instant> {
-        self.in_hand.as_ref().map(|(_, since)| *since)
+    /// Returns when the records now being processed were delivered, if there are any.
+    pub fn processing_since(&self) -> Option<Instant> {
+        self.processing.as_ref().map(|(_, since)| *since)
     }
 
-    /// Everything taken is finished.
+    /// Marks all delivered records as processed.
     pub fn finish(&mut self) {
-        if let Some((taken, _)) = self.in_hand.take() {
+        if let Some((taken, _)) = self.processing.take() {
             self.finished = Some(taken);
         }
     }
 
-    /// What the group is to be told.
-    pub fn news(&self) -> Option<&Cursor> {
+    /// Returns the cursor to commit, unless it is committed already.
+    pub fn uncommitted(&self) -> Option<&Cursor> {
         let finished = self.finished.as_ref();
         finished.filter(|_| self.finished != self.committed)
     }
@@ -180,15 +178,15 @@ impl Progress {
         self.keep(&self.owned());
     }
 
-    /// Returns the next poll's `after`. It names revoked partitions too, so that their new owners wait.
+    /// Returns the next poll's `after`. It includes revoked partitions, so that their new owners wait.
     pub(super) fn after(&self) -> Option<Cursor> {
         let after = self.last_offered().map(|it| self.with_fetched(it));
-        let is_busy = self.offered.is_some() || self.in_hand.is_some();
-        // With everything finished, the poll reads from the group's commits, which a reset may have moved.
+        let is_busy = self.offered.is_some() || self.processing.is_some();
+        // Without `after`, the poll reads from the group's commits, and so notices an offset reset.
         after.filter(|after| is_busy || Some(after) != self.finished.as_ref())
     }
 
-    /// Drops all but the `owned` partitions, and those whose offered messages are not committed yet.
+    /// Drops all partitions except the `owned` ones and those with uncommitted offered records.
     pub(super) fn keep(&mut self, owned: &BTreeSet<PartitionIndex>) {
         let retain = |place: &mut Cursor, is_kept: &dyn Fn(&PartitionIndex) -> bool| {
             let kept = place.positions().iter().copied();
@@ -197,7 +195,9 @@ impl Progress {
         if let Some(fetched) = &mut self.fetched {
             retain(fetched, &|index| owned.contains(index));
         }
-        let given = [&mut self.offered, &mut self.in_hand].into_iter().flatten();
+        let given = [&mut self.offered, &mut self.processing]
+            .into_iter()
+            .flatten();
         let done = [&mut self.finished, &mut self.committed];
         for place in given
             .map(|(place, _)| place)
@@ -209,13 +209,13 @@ impl Progress {
         }
     }
 
-    /// Returns whether offered messages of a revoked partition are not committed yet.
+    /// Returns whether a revoked partition has offered records that are not committed yet.
     pub fn has_revoked(&self) -> bool {
         let owned = self.owned();
         self.pending.keys().any(|index| !owned.contains(index))
     }
 
-    /// Leaves the unfinished messages of revoked partitions to their new owners.
+    /// Releases the revoked partitions, so that their new owners receive the unfinished records.
     pub fn abandon_revoked(&mut self) {
         let owned = self.owned();
         self.pending.retain(|index, _| owned.contains(index));
@@ -227,8 +227,8 @@ impl Progress {
         positions.map(|(index, _)| *index).collect()
     }
 
-    /// The group goes on from its commits, whatever was fetched.
-    pub(super) fn forget(&mut self) {
+    /// Drops all positions, so that the next poll starts at the group's commits.
+    pub(super) fn reset(&mut self) {
         *self = Self {
             burst: self.burst,
             last_taken: self.last_taken,

@@ -1,8 +1,8 @@
-//! Finds the partitions that a rebalance has taken from this member.
+//! Detects the partitions that a rebalance has revoked from this member.
 //!
-//! An answer's cursor names the member's own partitions, and also revoked ones in which its `after` has unfinished messages.
-//! The assignment tells them apart, except in a topic that has a successor, whose partitions it does not list. So the assignment
-//! is consulted only once per generation: a partition that is given up by mistake is just fetched again.
+//! A response's cursor lists the member's own partitions, plus revoked ones in which the poll's `after` has uncommitted
+//! records. The assignment distinguishes them, but it omits the partitions of a topic that has a successor. So the
+//! assignment is consulted only once per generation: a partition that is dropped by mistake is simply fetched again.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use wire::cursor::Cursor;
 use super::membership::parse_cursor;
 use crate::CallError;
 
-/// The revoked partitions that answers still name.
+/// The revoked partitions that still appear in poll responses.
 #[derive(Debug, Default)]
 pub struct Revocations {
-    /// Whether the member never commits. It holds no partitions then, so answers name no revoked ones.
+    /// Whether the member never commits. The coordinator then holds no revoked partitions for it.
     never_commits: bool,
     generation: Option<u32>,
     revoked: BTreeSet<PartitionIndex>,
@@ -32,7 +32,7 @@ impl Revocations {
         }
     }
 
-    /// Returns the cursor of the answer to a poll with this `after`, without the revoked partitions.
+    /// Returns the response's cursor without the revoked partitions. `after` is the cursor that the poll has sent.
     pub fn owned(
         &mut self,
         topic: &TopicName,
@@ -52,7 +52,7 @@ impl Revocations {
                 self.revoked.remove(&PartitionIndex(*index));
             }
         }
-        // The coordinator only echoes the position of a revoked partition.
+        // For a revoked partition, the coordinator only echoes the requested position.
         let after = after.filter(|after| after.topic() == places.topic());
         self.revoked.retain(|index| {
             let asked = after.and_then(|after| after.position(*index));
@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn a_partition_is_revoked_while_answers_only_echo_its_position() {
-        // The generation, the poll's `after`, the answer's cursor, and the result. Partition 0 is always assigned.
+        // Columns: the generation, the poll's `after`, the response's cursor, the result. Partition 0 is always
+        // assigned.
         let steps: [(u32, Positions, Positions, Positions); 6] = [
             (1, &[], &[(0, 5), (1, 5)], &[(0, 5), (1, 5)]),
             (1, &[(0, 5), (1, 5)], &[(0, 5), (1, 5)], &[(0, 5), (1, 5)]),

@@ -1,4 +1,4 @@
-//! Takes batches to the topic: each as often as it must be, so that it is there once.
+//! Sends the batches of one producer id, and retries them until they are acknowledged. The server deduplicates retries.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -14,25 +14,25 @@ use tokio::time::Instant;
 use crate::batcher::{BatchSettings, ClosedBatch};
 use crate::{Backoff, CallError, Client, ErrorCode, Request};
 
-/// Time that a server has to acknowledge a batch, before the same is sent to another.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time that a server has at least to give an identity, and to make the topic: with less, one that is busy
-/// would never be heard.
-const INTRODUCTION_MIN: Duration = Duration::from_secs(5);
+/// The timeout of one attempt to publish a batch.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The minimum timeout for obtaining a producer id and creating the topic. A busy server would always miss a shorter
+/// one.
+const REGISTER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// A batch that came before its turn is sent again after this time.
-const EARLY_PAUSE: Duration = Duration::from_millis(50);
+/// The retry delay for a batch that overtook its predecessor.
+const OUT_OF_ORDER_DELAY: Duration = Duration::from_millis(50);
 
-/// How long to try again.
+/// The retry policy of a producer.
 #[derive(Debug, Clone, Copy)]
 pub struct Retry {
-    /// Counted from the first failed attempt.
+    /// The retry period, counted from the start of the first failed attempt.
     pub time: Duration,
-    /// Whether a server that was never there is waited for as long, too.
-    pub is_asked_for: bool,
+    /// Whether the user has set `time`. If not, connecting fails fast when no server is reachable.
+    pub is_explicit: bool,
 }
 
-/// What a message waits for, as servers read it.
+/// The replicas that must store a message before it is acknowledged, as the value of the `acks` parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acks(pub String);
 
@@ -66,16 +66,16 @@ impl FromStr for Acks {
     }
 }
 
-/// What a producer's user may want to show.
+/// An event that the application may want to log.
 #[derive(Debug)]
 pub enum Notice<'a> {
-    /// The topic did not exist. Its name may have been mistyped.
+    /// The producer has created the topic, which may indicate a mistyped name.
     Created(&'a ProducerTopic),
-    /// A request failed and is retried. Given once until one succeeds.
+    /// A request failed and is being retried. Reported once per outage.
     Retrying(&'a CallError),
 }
 
-/// A publisher with an identity. The cluster that gave it recognises batches that it took before.
+/// The network half of a producer: it owns a producer id and delivers batches.
 #[derive(Debug)]
 pub struct BatchSender {
     client: Client,
@@ -83,34 +83,34 @@ pub struct BatchSender {
     terms: BatchSettings,
     acks: Option<Acks>,
     retry: Retry,
-    /// Whether the person knows that something is being tried again.
+    /// Whether the current outage was reported.
     warned: AtomicBool,
     warned_of_certificate: AtomicBool,
     notify: fn(Notice<'_>),
-    /// Nothing is tried again any more.
+    /// Disables further retries.
     stopped: AtomicBool,
-    /// Batches without an answer, by partition and first line.
-    under_way: Mutex<BTreeSet<(PartitionIndex, u64)>>,
+    /// The batches in flight, by partition and first record number.
+    in_flight: Mutex<BTreeSet<(PartitionIndex, u64)>>,
 }
 
-/// A batch is under way for as long as this lives.
-struct UnderWay<'a> {
+/// A guard that registers a batch as in flight.
+struct InFlightGuard<'a> {
     producer: &'a BatchSender,
     batch: (PartitionIndex, u64),
 }
 
-/// A batch without an acknowledgement.
+/// The failure of a batch after all retries.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{error}")]
-pub struct Undelivered {
-    /// The last error.
+pub struct DeliveryError {
+    /// The error of the last attempt.
     pub error: CallError,
-    /// Whether it may be in the topic all the same.
-    pub perhaps_there: bool,
+    /// Whether the batch may have been stored anyway.
+    pub is_outcome_unknown: bool,
 }
 
 impl BatchSender {
-    /// Asks for an identity, and for what there is to know of the topic, which is made if need be.
+    /// Obtains a producer id and the topic's limits. The server creates a missing topic.
     pub async fn new(
         client: &Client,
         topic: &TopicName,
@@ -120,10 +120,10 @@ impl BatchSender {
     ) -> Result<Self, CallError> {
         let request = Request::post(&["producers"])
             .query("topic", topic)
-            .answers_within(retry.time.clamp(INTRODUCTION_MIN, ANSWER_TIMEOUT));
-        let answer = introduce(client, &request, retry, notify).await?;
+            .with_timeout(retry.time.clamp(REGISTER_TIMEOUT_MIN, RESPONSE_TIMEOUT));
+        let answer = register(client, &request, retry, notify).await?;
         client.discover_servers().await;
-        let strange = || CallError::Strange("it says nothing of the topic".to_owned());
+        let strange = || CallError::InvalidResponse("it does not describe the topic".to_owned());
         let topic = answer.topic.ok_or_else(strange)?;
         if topic.is_new {
             notify(Notice::Created(&topic));
@@ -144,33 +144,33 @@ impl BatchSender {
             warned_of_certificate: AtomicBool::new(false),
             notify,
             stopped: AtomicBool::new(false),
-            under_way: Mutex::default(),
+            in_flight: Mutex::default(),
         })
     }
 
-    /// Tries again without telling.
+    /// Disables notices.
     pub const fn quietly(mut self) -> Self {
         self.notify = |_| {};
         self
     }
 
-    /// What its batches must be built with.
+    /// Returns the settings that batches must be built with.
     pub const fn terms(&self) -> BatchSettings {
         self.terms
     }
 
-    /// Sends a batch until it is acknowledged or refused, or the time for trying again is over.
-    pub async fn deliver(&self, load: &ClosedBatch) -> Result<BatchReceipt, Undelivered> {
-        let request = self.request(load);
+    /// Sends a batch until it is acknowledged or rejected, or the retry period ends.
+    pub async fn deliver(&self, batch: &ClosedBatch) -> Result<BatchReceipt, DeliveryError> {
+        let request = self.request(batch);
         let mut backoff = None;
-        let mut perhaps_there = false;
-        let under_way = UnderWay::new(self, load);
+        let mut is_outcome_unknown = false;
+        let in_flight = InFlightGuard::new(self, batch);
         loop {
             let tried = Instant::now();
             let answer: Result<BatchReceipt, CallError> = match self.topic.mode {
-                // Sent again, it is recognised by the leader.
-                Some(ModeName::Leader) => self.client.ask_anyone(&request).await,
-                // Two nodes would both keep it.
+                // The partition leader deduplicates, so hedging is safe.
+                Some(ModeName::Leader) => self.client.call_hedged(&request).await,
+                // In a gossip topic, two nodes would each store a hedged batch.
                 _ => self.client.ask(&request).await,
             };
             let error = match answer {
@@ -181,48 +181,48 @@ impl BatchSender {
                 }
                 Err(error) => error,
             };
-            if under_way.is_early(&error) && !self.stopped.load(Relaxed) {
-                tokio::time::sleep(EARLY_PAUSE).await;
+            if in_flight.is_early(&error) && !self.stopped.load(Relaxed) {
+                tokio::time::sleep(OUT_OF_ORDER_DELAY).await;
                 continue;
             }
-            perhaps_there |= error.may_be_done();
-            // Waiting for the first failure counts as time for trying.
+            is_outcome_unknown |= error.may_have_executed();
+            // The duration of the first failed attempt counts towards the retry period.
             let backoff =
                 backoff.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
             if !self.try_again(&error, backoff).await {
-                return Err(Undelivered {
+                return Err(DeliveryError {
                     error,
-                    perhaps_there,
+                    is_outcome_unknown,
                 });
             }
         }
     }
 
-    /// Lets every delivery end with the answer it waits for.
+    /// Stops retrying. Each delivery ends with the result of its current attempt.
     pub fn stop(&self) {
         self.stopped.store(true, Relaxed);
     }
 
-    fn request(&self, load: &ClosedBatch) -> Request {
-        let body: Bytes = load.bytes.clone();
+    fn request(&self, batch: &ClosedBatch) -> Request {
+        let body: Bytes = batch.bytes.clone();
         let request = Request::post(&["topics", &self.topic.name, "batches"]);
         let request = match &self.acks {
             Some(Acks(acks)) => request.query("acks", acks),
             None => request,
         };
         request
-            .query("partition", load.partition)
+            .query("partition", batch.partition)
             .query("topic_id", &self.topic.id)
             .body("application/octet-stream", body)
-            .answers_within(ANSWER_TIMEOUT)
+            .with_timeout(RESPONSE_TIMEOUT)
     }
 
     async fn try_again(&self, error: &CallError, backoff: &mut Backoff) -> bool {
-        if self.stopped.load(Relaxed) || !error.may_pass() || !backoff.has_time_after(error) {
+        if self.stopped.load(Relaxed) || !error.is_retryable() || !backoff.has_time_after(error) {
             return false;
         }
         let is_new_cause =
-            error.has_refused_certificate() && !self.warned_of_certificate.swap(true, Relaxed);
+            error.has_certificate_error() && !self.warned_of_certificate.swap(true, Relaxed);
         if !self.warned.swap(true, Relaxed) || is_new_cause {
             (self.notify)(Notice::Retrying(error));
         }
@@ -230,31 +230,31 @@ impl BatchSender {
     }
 }
 
-impl<'a> UnderWay<'a> {
-    fn new(producer: &'a BatchSender, load: &ClosedBatch) -> Self {
-        let batch = (load.partition, load.lines.first());
-        producer.under_way.lock().insert(batch);
+impl<'a> InFlightGuard<'a> {
+    fn new(producer: &'a BatchSender, batch: &ClosedBatch) -> Self {
+        let batch = (batch.partition, batch.lines.first());
+        producer.in_flight.lock().insert(batch);
         Self { producer, batch }
     }
 
-    /// Whether the batch was refused only because the one before it is still under way.
+    /// Returns whether the batch was rejected only because an earlier batch is still in flight.
     fn is_early(&self, error: &CallError) -> bool {
         let (partition, _) = self.batch;
-        let under_way = self.producer.under_way.lock();
-        let before = under_way.range((partition, 0)..self.batch).next();
+        let in_flight = self.producer.in_flight.lock();
+        let before = in_flight.range((partition, 0)..self.batch).next();
         error.code() == Some(ErrorCode::OutOfOrderSequence) && before.is_some()
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        self.producer.under_way.lock().remove(&self.batch);
+        self.producer.in_flight.lock().remove(&self.batch);
     }
 }
 
-/// A node that is not there now may be starting; but a person who never had one is told soon, unless a time was asked
-/// for. What a node takes to say that it cannot counts as time for trying.
-async fn introduce(
+/// Requests a producer id, with retries. If no server was ever reachable and the user set no retry period, it fails
+/// fast, because the address is probably wrong.
+async fn register(
     client: &Client,
     request: &Request,
     retry: Retry,
@@ -262,27 +262,27 @@ async fn introduce(
 ) -> Result<ProducerAnswer, CallError> {
     let begun = Instant::now();
     let lasting = || Backoff::lasting(retry.time).since(begun);
-    let mut was_there = retry.is_asked_for;
-    let mut backoff = if was_there {
+    let mut has_reached = retry.is_explicit;
+    let mut backoff = if has_reached {
         lasting()
     } else {
         Backoff::brief()
     };
-    let mut is_told = false;
+    let mut is_reported = false;
     loop {
-        let error = match client.ask_anyone(request).await {
+        let error = match client.call_hedged(request).await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        if !was_there && !matches!(error, CallError::Unreachable(_)) {
-            was_there = true;
+        if !has_reached && !matches!(error, CallError::Unreachable(_)) {
+            has_reached = true;
             backoff = lasting();
         }
-        let is_worth_a_notice = retry.is_asked_for || matches!(error, CallError::Proxy(_));
-        if is_worth_a_notice && error.may_pass() && !std::mem::replace(&mut is_told, true) {
+        let is_worth_a_notice = retry.is_explicit || matches!(error, CallError::Proxy(_));
+        if is_worth_a_notice && error.is_retryable() && !std::mem::replace(&mut is_reported, true) {
             notify(Notice::Retrying(&error));
         }
-        if !(error.may_pass() && backoff.pause(&error).await) {
+        if !(error.is_retryable() && backoff.pause(&error).await) {
             return Err(error);
         }
     }

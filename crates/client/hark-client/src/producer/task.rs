@@ -9,7 +9,7 @@ use model::{Record, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
-use super::{BatchSender, ProducerBuilder, Undelivered};
+use super::{BatchSender, DeliveryError, ProducerBuilder};
 use crate::batcher::{Batcher, ClosedBatch};
 use crate::{Error, Receipt};
 
@@ -88,9 +88,9 @@ pub(super) async fn run(
 /// Returns the error for a message that was never sent because of `cause`.
 fn not_sent(cause: &Error) -> Error {
     match cause.clone() {
-        Error::Call(error) | Error::Undelivered(Undelivered { error, .. }) => Undelivered {
+        Error::Call(error) | Error::DeliveryError(DeliveryError { error, .. }) => DeliveryError {
             error,
-            perhaps_there: false,
+            is_outcome_unknown: false,
         }
         .into(),
         other => other,
@@ -132,7 +132,7 @@ impl Session {
         }
     }
 
-    fn complete(&mut self, batch: &ClosedBatch, result: Result<BatchReceipt, Undelivered>) {
+    fn complete(&mut self, batch: &ClosedBatch, result: Result<BatchReceipt, DeliveryError>) {
         self.batcher.done(batch);
         let numbers = batch.lines.runs().flat_map(|(first, last)| first..=last);
         let replies = numbers.filter_map(|number| self.replies.remove(&number));

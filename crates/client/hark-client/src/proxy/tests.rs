@@ -13,13 +13,13 @@ const HAPROXY_503: &str =
 const ENVOY_503: &str = "upstream connect error or disconnect/reset before headers";
 
 /// A server that sends its responses in order, and then repeats the last one.
-struct Scripted {
+struct ScriptedServer {
     url: String,
-    /// The request lines so far.
+    /// The request lines received so far.
     requests: Arc<Mutex<Vec<String>>>,
 }
 
-impl Scripted {
+impl ScriptedServer {
     fn start(responses: Vec<String>) -> Self {
         Self::with_delay(Duration::ZERO, responses)
     }
@@ -50,7 +50,7 @@ impl Scripted {
     }
 }
 
-/// Each header ends with CRLF.
+/// Builds a response. Each line in `headers` must end with CRLF.
 fn response(status: u16, headers: &str, body: &str) -> String {
     let length = body.len();
     format!(
@@ -62,14 +62,14 @@ fn success() -> String {
     response(200, "", "7")
 }
 
-fn patient() -> Backoff {
+fn long_backoff() -> Backoff {
     Backoff::lasting(Duration::from_secs(30))
 }
 
 #[tokio::test]
 async fn reads_are_retried_and_changes_only_if_they_were_not_forwarded() {
     let gateway_json = r#"{"error":{"code":"BadGateway","message":"no"}}"#;
-    // The status, the body, and whether a change is retried.
+    // Columns: the status, the body, and whether a write is retried.
     let rows = [
         (502, "", false),
         (502, gateway_json, false),
@@ -86,17 +86,17 @@ async fn reads_are_retried_and_changes_only_if_they_were_not_forwarded() {
         (524, "", false),
     ];
     let check = async |(status, body, is_retried): (u16, &str, bool)| {
-        let client = || Scripted::start(vec![response(status, "", body), success()]).client();
+        let client = || ScriptedServer::start(vec![response(status, "", body), success()]).client();
         let (read, change) = (Request::get(&["a"]), Request::post(&["a"]));
         assert_eq!(
-            client().call_with(&read, patient()).await,
+            client().call_with(&read, long_backoff()).await,
             Ok(7),
             "{status}"
         );
-        match client().call_with::<u8>(&change, patient()).await {
+        match client().call_with::<u8>(&change, long_backoff()).await {
             Ok(_) => assert!(is_retried, "{status} {body}"),
             Err(error) => {
-                assert!(!is_retried && error.may_be_done(), "{error}");
+                assert!(!is_retried && error.may_have_executed(), "{error}");
                 assert!(error.to_string().contains("outcome is unknown"), "{error}");
             }
         }
@@ -111,8 +111,8 @@ async fn an_unknown_outcome_outlasts_later_attempts() {
         (Request::patch(&["a"]), true),
         (Request::get(&["a"]), false),
     ] {
-        let client = Scripted::start(responses()).client();
-        let error = client.call_with::<u8>(&request, patient()).await;
+        let client = ScriptedServer::start(responses()).client();
+        let error = client.call_with::<u8>(&request, long_backoff()).await;
         let message = error.unwrap_err().to_string();
         assert!(message.contains("403"), "{message}");
         assert_eq!(message.contains("outcome is unknown"), is_unknown);
@@ -164,7 +164,7 @@ async fn permanent_answers_are_explained_and_not_retried() {
         (526, "", "", "certificate"),
     ];
     for (status, headers, body, expected) in rows {
-        let proxy = Scripted::start(vec![response(status, headers, body), success()]);
+        let proxy = ScriptedServer::start(vec![response(status, headers, body), success()]);
         let error = proxy.client().call::<u8>(&Request::get(&["a"])).await;
         let message = error.unwrap_err().to_string();
         assert!(message.contains(expected), "{message}");
@@ -194,9 +194,9 @@ fn retry_after_is_seconds_or_a_date() {
 async fn retry_after_is_obeyed_if_there_is_time() {
     let call = async |status, seconds| {
         let refusal = response(status, &format!("retry-after: {seconds}\r\n"), "");
-        let client = Scripted::start(vec![refusal, success()]).client();
+        let client = ScriptedServer::start(vec![refusal, success()]).client();
         client
-            .call_with::<u8>(&Request::get(&["a"]), patient())
+            .call_with::<u8>(&Request::get(&["a"]), long_backoff())
             .await
     };
     let begun = Instant::now();
@@ -204,15 +204,17 @@ async fn retry_after_is_obeyed_if_there_is_time() {
     assert!(begun.elapsed() >= Duration::from_secs(1));
     let message = call(429, 3600).await.unwrap_err().to_string();
     assert!(message.contains("wait 3600 s"), "{message}");
-    // A maintenance page's estimate is no reason to give up.
+    // The long `Retry-After` of a maintenance page is ignored.
     assert_eq!(call(503, 3600).await, Ok(7));
 }
 
 #[tokio::test]
 async fn nodes_behind_one_proxy_differ_by_their_path_prefix() {
-    let proxy = Scripted::start(vec![response(502, "", ""), success()]);
+    let proxy = ScriptedServer::start(vec![response(502, "", ""), success()]);
     let client = Client::new(&format!("{0}/one,{0}/two/", proxy.url).into()).unwrap();
-    let answer = client.call_with(&Request::get(&["a"]), patient()).await;
+    let answer = client
+        .call_with(&Request::get(&["a"]), long_backoff())
+        .await;
     assert_eq!(answer, Ok(7));
     let expected = ["GET /one/a HTTP/1.1", "GET /two/a HTTP/1.1"];
     assert_eq!(*proxy.requests.lock(), expected);
@@ -220,10 +222,12 @@ async fn nodes_behind_one_proxy_differ_by_their_path_prefix() {
 
 #[tokio::test]
 async fn a_retry_does_not_wait_for_nodes_that_only_the_proxy_reaches() {
-    let proxy = Scripted::start(vec![response(502, "", ""), success()]);
-    let (client, hidden) = (proxy.client(), Scripted::start(vec![success()]));
+    let proxy = ScriptedServer::start(vec![response(502, "", ""), success()]);
+    let (client, hidden) = (proxy.client(), ScriptedServer::start(vec![success()]));
     client.servers.lock().learn(Some("c"), [hidden.url.clone()]);
-    let answer = client.call_with(&Request::get(&["a"]), patient()).await;
+    let answer = client
+        .call_with(&Request::get(&["a"]), long_backoff())
+        .await;
     assert_eq!((answer, hidden.count()), (Ok(7), 0));
 }
 
@@ -232,18 +236,18 @@ async fn requests_fail_over_to_a_node_that_is_reachable_without_the_proxy() {
     let denied = r#"{"error":{"code":"not_authorized","message":"no"}}"#;
     let whoami = r#"{"admin":false,"login":"off","cluster":"c","time":0,"servers":[]}"#;
     let overview = [response(403, "", denied), response(200, "", whoami)];
-    let node = Scripted::start([&overview[..], &[success()]].concat());
-    let client = Scripted::start(vec![response(502, "", "")]).client();
+    let node = ScriptedServer::start([&overview[..], &[success()]].concat());
+    let client = ScriptedServer::start(vec![response(502, "", "")]).client();
     client.servers.lock().learn(Some("c"), [node.url.clone()]);
     let request = Request::get(&["a"]);
     client.ask::<u8>(&request).await.unwrap_err();
     client.learn().await;
-    assert_eq!(client.call_with(&request, patient()).await, Ok(7));
+    assert_eq!(client.call_with(&request, long_backoff()).await, Ok(7));
 }
 
 #[tokio::test]
 async fn polls_become_shorter_than_the_timeout_of_the_proxy() {
-    let proxy = Scripted::with_delay(Duration::from_secs(1), vec![response(504, "", "")]);
+    let proxy = ScriptedServer::with_delay(Duration::from_secs(1), vec![response(504, "", "")]);
     let (client, wait) = (proxy.client(), Duration::from_secs(60));
     assert_eq!(client.poll_wait(wait), wait);
     let error = client.ask::<u8>(&Request::get(&["poll"]).waits(wait)).await;

@@ -1,4 +1,4 @@
-//! The command: one run for each message, and retries after a pause, until it succeeds or is given up.
+//! Runs the `--exec` command for one message, with retries.
 
 use std::ffi::OsStr;
 use std::io::ErrorKind;
@@ -15,28 +15,27 @@ use terminal::output::note;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::Turns;
+use super::JobSlots;
 use super::failed_topic::{Cause, FailedTopic};
 use super::process::Process;
 use super::queue::JobEnd;
-use crate::sealing::Opened;
-use crate::subscribe::show::contents;
+use crate::sealing::OpenResult;
+use crate::subscribe::printer::contents;
 
-/// First and longest pause before a command runs again.
+/// The first and the longest retry delay.
 const PAUSE_FIRST: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Linux takes variables of up to 128 KiB.
+/// Linux limits an environment variable to 128 KiB.
 const VARIABLE_BYTES_MAX: usize = 100 * 1024;
 
-/// The handling of each message.
+/// The `--exec` command and its retry policy.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct CommandHandler {
     pub(super) command: String,
     pub(super) topic: TopicName,
-    /// How often a command that fails is run again.
     pub(super) retries: u32,
     pub(super) failed_topic: Option<FailedTopic>,
-    pub(super) turns: Arc<Turns>,
+    pub(super) slots: Arc<JobSlots>,
     pub(super) phase: watch::Receiver<Phase>,
 }
 
@@ -50,30 +49,30 @@ pub(super) enum Phase {
     Terminating,
 }
 
-impl Work {
-    /// Waits for a turn, unless the phase changes first, and runs the command until the message is done. Only the command
-    /// gets the `opened` content of a sealed message: the failed topic gets it sealed.
+impl CommandHandler {
+    /// Acquires a job slot and runs the command until the message is done, unless the shutdown phase changes first.
+    /// Only the command sees the decrypted payload; the failed topic gets it sealed.
     pub(super) async fn handle(
         &self,
         message: &RecordAnswer<'_>,
-        opened: Opened,
+        opened: OpenResult,
         started_in: Phase,
     ) -> Outcome<JobEnd> {
-        let turn = match self.during(started_in, self.turns.take()).await {
-            Some(Some(turn)) => turn,
+        let slot = match self.during(started_in, self.slots.take()).await {
+            Some(Some(slot)) => slot,
             Some(None) => return Ok(JobEnd::Unfinished),
             None => return Ok(JobEnd::NotStarted),
         };
         let end = match opened {
-            Opened::Message(bytes) => self.run_until_done(message, &bytes).await?,
-            Opened::Unopenable(why) => self.give_up(message, &Cause::Unopenable(why)).await?,
-            Opened::AsItIs | Opened::Nothing => {
+            OpenResult::Message(bytes) => self.run_until_done(message, &bytes).await?,
+            OpenResult::Unopenable(why) => self.give_up(message, &Cause::Unopenable(why)).await?,
+            OpenResult::Unchanged | OpenResult::Skipped => {
                 let bytes = contents(message)?.1.unwrap_or_default();
                 self.run_until_done(message, &bytes).await?
             }
         };
         if end == JobEnd::Done {
-            turn.use_up();
+            slot.use_up();
         }
         Ok(end)
     }
@@ -116,7 +115,7 @@ impl Work {
         }
     }
 
-    /// Awaits a future; `None` if the shutdown passes `phase` first.
+    /// Awaits a future. Returns `None` if the shutdown advances beyond `phase` first.
     async fn during<T>(&self, phase: Phase, waiting: impl Future<Output = T>) -> Option<T> {
         let mut current = self.phase.clone();
         tokio::select! {
@@ -158,7 +157,7 @@ impl Work {
     }
 }
 
-/// Sets a variable if the system can take its value, and otherwise removes an inherited one.
+/// Sets an environment variable, or removes the inherited one if the value is absent, too long or contains NUL.
 fn variable(command: &mut Command, name: &str, value: Option<&[u8]>) {
     let fits = |value: &&[u8]| value.len() <= VARIABLE_BYTES_MAX && !value.contains(&0);
     match value.filter(fits) {

@@ -1,7 +1,7 @@
-//! `--failed-topic`: the dead-letter topic for messages that cannot be handled.
+//! `--failed-topic`: the dead-letter topic for messages that cannot be processed.
 //!
-//! No message may block the worker, so one that the topic refuses is published with less and less of its content. Every form
-//! says where the original is.
+//! No message may block the worker. If the topic rejects a message, it is published again with fewer parts. Every form
+//! identifies the original.
 
 use std::time::Duration;
 
@@ -23,13 +23,13 @@ use tokio::time::sleep;
 
 use super::command::{Phase, place};
 use super::queue::JobEnd;
-use crate::subscribe::show::contents;
+use crate::subscribe::printer::contents;
 
 /// The prefix of the headers that describe a failure.
 const HEADER_PREFIX: &str = "hark-failed-";
 /// The longest message that a topic with the smallest `max_message_bytes` accepts, with a margin.
 const REFERENCE_BYTES_MAX: usize = 56;
-/// Attempts, and the pause between them, while a raised limit has not reached the partition's leader.
+/// The retry limit and delay while a raised size limit propagates to the partition leader.
 const ATTEMPTS_AFTER_RAISE: u32 = 5;
 const PAUSE_AFTER_RAISE: Duration = Duration::from_millis(300);
 
@@ -43,7 +43,7 @@ pub(super) struct FailedTopic {
     pub(super) phase: watch::Receiver<Phase>,
 }
 
-/// The reason why a message is set aside.
+/// The reason why a message goes to the failed topic.
 #[derive(Debug)]
 pub(super) enum Cause {
     Command { code: i32, runs: u32 },
@@ -76,7 +76,7 @@ impl FailedTopic {
             let request = Request::post(&["publish"]).json(&self.record(message, cause, form)?);
             let error = match self.publish(&request).await {
                 Ok(()) => break,
-                Err(error) if error.is_passing() => return Ok(JobEnd::Unfinished),
+                Err(error) if error.is_transient() => return Ok(JobEnd::Unfinished),
                 Err(error) => error,
             };
             attempts += 1;
@@ -119,13 +119,14 @@ impl FailedTopic {
                 return Ok(());
             };
             let is_running = *self.phase.borrow() == Phase::Running;
-            if !(error.is_passing() && is_running && backoff.pause(&error).await) {
+            if !(error.is_transient() && is_running && backoff.pause(&error).await) {
                 return Err(error);
             }
         }
     }
 
-    /// Gives the topic the highest size limit, unless it has a limit of its own. Returns whether it has the highest now.
+    /// Raises the topic's size limit to the maximum, unless it has an explicit one. Returns whether the limit is now
+    /// the maximum.
     async fn raise_limit(&self) -> bool {
         let (path, highest) = (
             ["admin", "topics", self.name.as_str()],
@@ -254,7 +255,7 @@ impl Form {
     }
 }
 
-/// Returns whether another record might be accepted. A proxy refuses a large body with a page of its own.
+/// Returns whether a smaller record might be accepted. A proxy rejects a large body with its own error page.
 fn is_about_record(error: &CallError) -> bool {
     match error {
         CallError::Refused { status, .. } => {

@@ -12,9 +12,10 @@ use wire::cursor::Cursor;
 
 use super::{Event, Runner};
 
-/// The wait of the first poll, whose answer resolves "latest"; also with `--until` and during a hand-over.
+/// The duration of the first poll, whose response resolves "latest". Also used with `--until` and while a partition is
+/// revoked.
 const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
-/// Most messages in an answer.
+/// The maximum number of messages in a poll response.
 const RECORDS_MAX: usize = 100;
 
 /// The commit in flight. There is at most one, because `POST /commit` can move a group back.
@@ -22,9 +23,10 @@ const RECORDS_MAX: usize = 100;
 pub(super) enum Committing {
     Idle,
     ByRequest,
-    /// The request was refused, because it named a revoked partition or the membership is lost. A poll tells these apart.
+    /// The commit request was rejected, because of a revoked partition or a lost membership. The next poll
+    /// distinguishes the two.
     Refused,
-    /// A poll's `cursor`, which never moves a commit back and is not refused for a revoked partition.
+    /// The commit is a poll's `cursor`, which never moves the group back and is accepted for a revoked partition.
     ByPoll(Cursor),
 }
 
@@ -40,7 +42,7 @@ impl Runner {
             return;
         }
         self.committing = Committing::ByRequest;
-        let (client, member) = (self.reading.context.client.clone(), Arc::clone(member));
+        let (client, member) = (self.reader.context.client.clone(), Arc::clone(member));
         self.tasks.spawn(async move {
             let result = member.commit(&client, &place).await;
             Event::Committed(place, result)
@@ -66,8 +68,8 @@ impl Runner {
             return;
         }
         let commit = self.commit_for_poll();
-        let is_brief = !self.reading.retry.is_connected()
-            || self.reading.until.is_some()
+        let is_brief = !self.reader.retry.is_connected()
+            || self.reader.until.is_some()
             || self.queue.is_handing_over();
         let (pause, most, wait) = match &self.member {
             Some(member) if is_full => (member.heartbeat_interval(), 1, Duration::ZERO),
@@ -89,7 +91,7 @@ impl Runner {
         let busy_after = self.after.as_ref().filter(|_| self.running > 0);
         let commit = commit.or_else(|| busy_after.map(keep_alive));
         let request = self.poll(most, wait).query_opt("cursor", commit);
-        let client = self.reading.context.client.clone();
+        let client = self.reader.context.client.clone();
         self.is_polling = true;
         self.tasks.spawn(async move {
             sleep(pause).await;
@@ -113,20 +115,20 @@ impl Runner {
     }
 
     fn poll(&self, most: usize, wait: Duration) -> Request {
-        let wait = self.reading.context.client.poll_wait(wait);
-        let request = Request::poll(&self.reading.topic, most as u64, wait);
+        let wait = self.reader.context.client.poll_wait(wait);
+        let request = Request::poll(&self.reader.topic, most as u64, wait);
         if let Some(member) = &self.member {
             return member
                 .identify(request)
                 .query_opt("after", self.after.as_ref());
         }
         let request = request
-            .query_opt("partition", self.reading.partition_list())
-            .query_opt("prefer", self.reading.prefer.as_ref())
-            .query_opt("order", self.reading.is_by_time.then_some("hlc"));
+            .query_opt("partition", self.reader.partition_list())
+            .query_opt("prefer", self.reader.prefer.as_ref())
+            .query_opt("order", self.reader.is_by_time.then_some("hlc"));
         match &self.fetched {
             Some(fetched) => request.query("cursor", fetched),
-            None => request.query_opt("from", self.reading.from.as_ref()),
+            None => request.query_opt("from", self.reader.from.as_ref()),
         }
     }
 
@@ -149,35 +151,35 @@ impl Runner {
     }
 
     async fn accept(&mut self, mut answer: PollAnswer<'static>) -> Outcome {
-        self.reading.reached().await;
-        self.reading.retry.succeeded();
+        self.reader.reached().await;
+        self.reader.retry.succeeded();
         self.may_commit = true;
         if answer.generation == Some(0) {
             // The rebalance is still waiting for other members.
             return Ok(());
         }
-        let (topic, after) = (&self.reading.topic, self.after.as_ref());
+        let (topic, after) = (&self.reader.topic, self.after.as_ref());
         let up_to = self.revocations.owned(topic, &answer, after)?;
-        self.reading.enter(&answer.cursor);
-        self.reading.hear_of_topic(&answer.cursor);
+        self.reader.enter(&answer.cursor);
+        self.reader.check_topic_exists(&answer.cursor);
         self.idle
-            .hear(&answer, self.reading.missing_topic.is_awaited());
-        self.reading.unavailable.hear(answer.unavailable);
+            .update(&answer, self.reader.missing_topic.is_missing());
+        self.reader.unavailable.update(answer.unavailable);
         answer
             .gaps
             .iter()
-            .for_each(|gap| self.reading.printer.gap(gap));
+            .for_each(|gap| self.reader.printer.gap(gap));
         if self.member.is_some() {
             let came = answer.records.len();
-            // A server of an earlier release repeats what is not committed, without waiting.
+            // A server of an earlier release redelivers uncommitted messages at once, so the next poll must wait.
             let has_repeats = self.queue.fetch(answer.records, &up_to) < came;
             self.pause = match has_repeats {
                 true => POLL_WAIT_BRIEF,
                 false => Duration::ZERO,
             };
         } else {
-            let reading = &self.reading;
-            let is_asked = |it: &RecordAnswer<'_>| !reading.is_beyond_end(it.partition, it.offset);
+            let reader = &self.reader;
+            let is_asked = |it: &RecordAnswer<'_>| !reader.is_beyond_end(it.partition, it.offset);
             answer.records.retain(is_asked);
             self.queue.extend(answer.records);
         }
@@ -195,12 +197,12 @@ impl Runner {
                 self.reads_at_commits = true;
                 return Ok(());
             }
-            (None, Some(fetched)) if error.is_about_login() && self.reading.origin.is_matched() => {
-                self.reading.bookmark.set(Some(fetched.encode()));
+            (None, Some(fetched)) if error.is_about_login() && self.reader.origin.is_matched() => {
+                self.reader.bookmark.set(Some(fetched.encode()));
                 self.denied = Some(error.into());
                 return Ok(());
             }
-            _ => return self.reading.retry.pause(error).await,
+            _ => return self.reader.retry.pause(error).await,
         }
         self.fetched = None;
         Ok(())

@@ -1,4 +1,4 @@
-//! A running command. It has a process group of its own, so Ctrl-C reaches only `hark sub`, which lets the command finish.
+//! A running command. It has its own process group, so Ctrl-C reaches only `hark sub`, which lets the command finish.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -19,7 +19,7 @@ const SIGNAL_BASE: i32 = 128;
 /// A command and its descendants, which are sent SIGTERM if this is dropped while it runs.
 #[derive(Debug)]
 pub(super) struct Process {
-    /// `None` once the command has ended.
+    /// `None` once the command has exited.
     group: Option<Pid>,
     exit_code: JoinHandle<io::Result<i32>>,
 }
@@ -40,7 +40,7 @@ impl Process {
         code?
     }
 
-    /// Ends the command and its descendants, by force if they ignore SIGTERM.
+    /// Sends SIGTERM to the command and its descendants, and SIGKILL after [`KILL_AFTER`].
     pub(super) async fn terminate(mut self) {
         let Some(group) = self.group else {
             return;
@@ -60,8 +60,8 @@ impl Drop for Process {
     }
 }
 
-/// Waits for the command, and kills it if it uses the terminal: the system stops a background process group that does, and
-/// nothing would ever continue it.
+/// Waits for the command to exit. Kills it if it uses the terminal: the kernel stops a background process group that
+/// does so, and nothing would resume it.
 fn wait_for_exit(pid: Pid) -> io::Result<i32> {
     let terminal_signals = [Signal::TTIN, Signal::TTOU].map(Signal::as_raw);
     let mut stopped_by = None;
@@ -88,7 +88,7 @@ fn wait_for_exit(pid: Pid) -> io::Result<i32> {
 }
 
 fn signal(group: Pid, signal: Signal) {
-    // The group may have just ended.
+    // The process group may have just exited.
     let _ = kill_process_group(group, signal);
 }
 

@@ -1,7 +1,7 @@
-//! Fetched messages: which may start now, and up to which offset each partition can be committed.
+//! The queue of fetched messages. It decides which may start, and up to which offset each partition can be committed.
 //!
-//! With `--jobs`, a message can overtake earlier ones that wait for their key. A commit cannot express such a hole, so a
-//! partition is given up only after every message before the last started one has run.
+//! With `--jobs`, a message can overtake earlier ones that wait for their key. A commit cannot express such a hole, so
+//! a partition is released only after every message before the last started one has run.
 
 #[cfg(test)]
 mod tests;
@@ -35,11 +35,10 @@ pub(super) struct Job {
     topic: Option<TopicId>,
 }
 
-/// How a job ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum JobEnd {
     Done,
-    /// The shutdown came before its command.
+    /// The shutdown began before the command could start.
     NotStarted,
     /// Its command ran without success. The message will be delivered again.
     Unfinished,
@@ -71,7 +70,7 @@ impl Queue {
         self.waiting.extend(messages);
     }
 
-    /// Adds the answer to a group poll, whose cursor names the member's partitions. Returns the number of new messages.
+    /// Adds a group poll's response, whose cursor lists the member's partitions. Returns the number of new messages.
     pub(super) fn fetch(&mut self, messages: Vec<Message>, up_to: &Cursor) -> usize {
         if self.topic.replace(up_to.topic()) != Some(up_to.topic()) {
             // The previous topic is fully committed, or deleted.
@@ -184,7 +183,6 @@ impl Queue {
         partition.open.get_mut(&message.offset)
     }
 
-    /// Returns the number of waiting messages.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.len()
     }
@@ -204,7 +202,7 @@ impl Queue {
         self.partitions.values().any(Partition::is_handing_over)
     }
 
-    /// Returns whether [`Self::uncommitted`] covers such messages.
+    /// Returns whether some of the messages kept at a revocation are ready to commit.
     pub(super) fn has_handover_commit(&self) -> bool {
         let mut partitions = self.partitions.values();
         partitions.any(|it| it.is_handing_over() && it.uncommitted().is_some())
@@ -244,17 +242,17 @@ impl Partition {
         }
     }
 
-    /// Applies an answer that begins with the message at `first` and ends before `next`.
+    /// Applies a response whose first message is at `first` and whose cursor is at `next`.
     fn advance(&mut self, first: Option<u64>, next: u64) {
         if self.fetched.is_none() {
-            // The answer began at the group's commit. If it is empty, its position still has to be committed: the records
-            // before it may have been deleted, and the group moves on to a successor topic only from the end.
+            // The response began at the group's commit. Even an empty response must be committed: the records before it
+            // may have been deleted, and the group moves on to a successor topic only from the end.
             self.open = self.open.split_off(&first.unwrap_or(next));
             self.committed = first.unwrap_or(0);
             self.handover_end = 0;
         }
         self.is_revoked = false;
-        // A coordinator of an earlier release may answer from before the requested position.
+        // A coordinator of an earlier release may respond from before the requested position.
         self.fetched = self.fetched.max(Some(next));
     }
 

@@ -7,7 +7,7 @@ fn place(next: u64) -> Cursor {
     Cursor::new(TopicId::from_bytes([7; 16]), [(PartitionIndex(0), next)])
 }
 
-/// A reader that takes each burst so long after the one before. How large the bursts become.
+/// Simulates a reader that takes each burst after the given milliseconds, and returns the resulting burst sizes.
 fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
     let (mut progress, mut now) = (Progress::new(), Instant::now());
     progress.fetch(place(100), None);
@@ -26,15 +26,15 @@ fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
 #[test]
 fn a_burst_is_finished_when_the_next_is_taken() {
     let (mut progress, _, _) = bursts(&[0]);
-    assert_eq!(progress.news(), None);
+    assert_eq!(progress.uncommitted(), None);
     progress.offer(place(2), Instant::now());
-    assert_eq!(progress.news(), None, "it is only offered");
+    assert_eq!(progress.uncommitted(), None, "it is only offered");
     progress.taken(Instant::now());
-    assert_eq!(progress.news(), Some(&place(1)));
+    assert_eq!(progress.uncommitted(), Some(&place(1)));
     progress.committed(Some(place(1)));
-    assert_eq!(progress.news(), None);
+    assert_eq!(progress.uncommitted(), None);
     progress.finish();
-    assert_eq!(progress.news(), Some(&place(2)));
+    assert_eq!(progress.uncommitted(), Some(&place(2)));
 }
 
 #[test]
@@ -53,42 +53,45 @@ fn the_last_message_goes_alone() {
 }
 
 #[test]
-fn what_is_in_hand_stays_open_until_the_reader_asks_for_more() {
+fn the_last_burst_is_not_committed_until_it_is_finished() {
     let (mut progress, taken, _) = bursts(&[0, 1]);
     progress.committed(Some(place(1)));
-    assert_eq!(progress.in_hand_since(), Some(taken));
-    assert_eq!(progress.news(), None);
+    assert_eq!(progress.processing_since(), Some(taken));
+    assert_eq!(progress.uncommitted(), None);
     progress.finish();
     assert_eq!(
-        (progress.in_hand_since(), progress.news()),
+        (progress.processing_since(), progress.uncommitted()),
         (None, Some(&place(2)))
     );
 }
 
-/// A reader that has taken the first of five fetched messages, whose partition is then revoked.
+/// Returns the state after one of five fetched records was taken and its partition was revoked.
 fn revoked() -> Progress {
     let mut progress = Progress::new();
     progress.fetch(place(5), None);
     let mut up_to = progress.last_offered().unwrap();
-    progress.pass(&mut up_to, 0, 0);
+    progress.advance_past(&mut up_to, 0, 0);
     progress.offer(up_to, Instant::now());
     assert_eq!(progress.after(), Some(place(5)));
     progress.taken(Instant::now());
     progress.keep(&BTreeSet::new());
-    progress.pass_over();
+    progress.skip_fetched();
     progress
 }
 
 #[test]
 fn a_revoked_partition_is_kept_until_its_offered_messages_are_committed() {
     let mut progress = revoked();
-    assert_eq!((progress.after(), progress.news()), (Some(place(1)), None));
+    assert_eq!(
+        (progress.after(), progress.uncommitted()),
+        (Some(place(1)), None)
+    );
     progress.finish();
-    assert_eq!(progress.news(), Some(&place(1)));
+    assert_eq!(progress.uncommitted(), Some(&place(1)));
     assert!(progress.has_revoked());
     progress.committed(Some(place(1)));
     assert!(!progress.has_revoked() && progress.after().is_none_or(|it| it.positions().is_empty()));
-    assert_eq!(progress.news(), None);
+    assert_eq!(progress.uncommitted(), None);
 }
 
 #[test]
@@ -97,5 +100,9 @@ fn an_abandoned_partition_is_released_without_a_commit() {
     progress.abandon_revoked();
     assert!(progress.after().is_none_or(|it| it.positions().is_empty()));
     progress.finish();
-    assert!(progress.news().is_none_or(|it| it.positions().is_empty()));
+    assert!(
+        progress
+            .uncommitted()
+            .is_none_or(|it| it.positions().is_empty())
+    );
 }

@@ -10,7 +10,7 @@ struct Worker {
 }
 
 impl Worker {
-    /// Fetches one message of partition 0 for each character, which is its key; `-` has none.
+    /// Fetches one message of partition 0 for each character. The character is the key, and `-` means no key.
     fn with(keys: &str) -> Self {
         let mut worker = Self::default();
         worker.fetch(0, keys);
@@ -158,7 +158,7 @@ fn a_lost_membership_neither_repeats_nor_skips_messages() {
     worker.finish(0);
     worker.queue.rewind();
     assert_eq!(worker.commit(), None);
-    // The answer ends before message 1, which has not run.
+    // The response ends before message 1, which has not run.
     assert_eq!(worker.fetch(0, "a"), 0);
     assert_eq!(worker.commit(), Some(1));
     assert_eq!(worker.fetch(1, "ab-"), 2);

@@ -1,6 +1,6 @@
-//! Standard output, written by a thread of its own: a reader that takes its time holds up nothing else.
+//! Writes standard output on a separate thread, so that a slow reader does not block heartbeats or signals.
 //!
-//! Of a pipe the system says how much its reader has not taken yet.
+//! For a pipe, the kernel reports how many bytes are still unread.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -21,51 +21,52 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::pipe_reader::{Doing, look};
+use super::reader_probe::{ReaderActivity, probe};
 
-/// A pipe takes this much whole or not at all (`PIPE_BUF`), so no line is cut off when the command ends.
-const WHOLE_BYTES: usize = rustix::pipe::PIPE_BUF;
-/// First and longest pause between two looks at what the reader has taken.
-const LOOK_FIRST: Duration = Duration::from_millis(1);
-const LOOK_MAX: Duration = Duration::from_millis(50);
-/// First and longest pause between two looks at what the reader does.
-const WATCH_FIRST: Duration = Duration::from_millis(4);
-const WATCH_MAX: Duration = Duration::from_secs(1);
-/// The pause is this many times as long as a look takes, at least.
-const WATCH_TIMES: u32 = 20;
+/// Pipe writes up to `PIPE_BUF` are atomic, so no line is cut off when the command exits.
+const ATOMIC_WRITE_BYTES: usize = rustix::pipe::PIPE_BUF;
+/// The shortest and longest interval between checks for unread bytes.
+const READ_CHECK_MIN: Duration = Duration::from_millis(1);
+const READ_CHECK_MAX: Duration = Duration::from_millis(50);
+/// The shortest and longest interval between probes of the reader's activity.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(4);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The interval is at least this multiple of a probe's duration, which bounds the CPU use.
+const PROBE_INTERVAL_FACTOR: u32 = 20;
 
-/// The way to whatever reads the output. Each topic has a clone, which waits only for its own lines.
+/// A handle to standard output. Each topic has a clone, which waits only for its own lines.
 #[derive(Debug, Clone)]
-pub(super) struct Outlet {
+pub(super) struct StdoutWriter {
     chunks: mpsc::Sender<Vec<u8>>,
-    written: watch::Receiver<Written>,
-    /// Bytes that all clones have handed over.
+    written: watch::Receiver<WriteProgress>,
+    /// The number of bytes queued by all clones.
     all_sent: Rc<Cell<u64>>,
-    /// Where the last lines of this one end among those.
+    /// The stream position after this clone's last line.
     sent: u64,
-    /// `all_sent` when those lines were first seen taken. Later bytes cannot have been part of the same read.
+    /// The value of `all_sent` when this clone's lines were first seen as read. Later bytes must belong to a later
+    /// read.
     next_read: Cell<Option<u64>>,
     pipe: Option<Arc<File>>,
 }
 
-/// What the system has taken.
+/// The progress of the writer thread.
 #[derive(Debug, Default)]
-struct Written {
+struct WriteProgress {
     bytes: u64,
     failed: Option<Failure>,
 }
 
-impl Outlet {
+impl StdoutWriter {
     pub(super) fn new() -> Outcome<Self> {
         let (file, is_pipe) = standard_output()?;
         let pipe = is_pipe
             .then(|| file.try_clone())
             .transpose()
             .while_doing("open standard output")?;
-        // While one chunk is written, the next is made.
+        // A capacity of one lets the next chunk be formatted while the previous one is written.
         let (chunks, to_write) = mpsc::channel(1);
-        let (tell, written) = watch::channel(Written::default());
-        std::thread::spawn(move || write(file, is_pipe, to_write, &tell));
+        let (sender, written) = watch::channel(WriteProgress::default());
+        std::thread::spawn(move || write(file, is_pipe, to_write, &sender));
         Ok(Self {
             chunks,
             written,
@@ -76,13 +77,12 @@ impl Outlet {
         })
     }
 
-    /// Whether it is known how much the reader has taken.
     pub(super) const fn is_pipe(&self) -> bool {
         self.pipe.is_some()
     }
 
-    /// Hands over what `out` has kept. May be dropped while it waits: then all of it is still there.
-    pub(super) async fn pass_on(&mut self, out: &mut Out) -> Outcome {
+    /// Queues the output buffered in `out`. Cancel safe: the output then stays in `out`.
+    pub(super) async fn queue_output(&mut self, out: &mut Out) -> Outcome {
         if out.kept().is_empty() {
             return Ok(());
         }
@@ -97,26 +97,26 @@ impl Outlet {
         Ok(())
     }
 
-    /// Returns when the system has everything.
+    /// Waits until this clone's lines are written.
     pub(super) async fn written(&self) -> Outcome {
         let mut written = self.written.clone();
-        let is_over = |now: &Written| now.bytes >= self.sent || now.failed.is_some();
-        // The thread ends only after it has told why.
+        let is_over = |now: &WriteProgress| now.bytes >= self.sent || now.failed.is_some();
+        // The writer thread reports its error before it exits.
         let _ = written.wait_for(is_over).await;
         self.failure()
     }
 
-    /// Returns when the reader of a pipe has taken everything; otherwise when the system has.
+    /// Waits until this clone's lines are written and, for a pipe, read.
     pub(super) async fn taken(&self) -> Outcome {
         self.written().await?;
         let begun = Instant::now();
         while !self.is_taken() {
-            sleep((begun.elapsed() / 8).clamp(LOOK_FIRST, LOOK_MAX)).await;
+            sleep((begun.elapsed() / 8).clamp(READ_CHECK_MIN, READ_CHECK_MAX)).await;
         }
         Ok(())
     }
 
-    /// Whether the reader has taken everything by now.
+    /// Returns whether this clone's lines are written and, for a pipe, read.
     pub(super) fn is_taken(&self) -> bool {
         let is_taken = self.taken_bytes() >= self.sent;
         if is_taken && self.next_read.get().is_none() {
@@ -126,47 +126,51 @@ impl Outlet {
     }
 
     fn taken_bytes(&self) -> u64 {
-        // In this order, lines that are being written can only make it look as if less were taken.
+        // With this order of reads, a concurrent write can only lower the result.
         let written = self.written.borrow().bytes;
         written.saturating_sub(self.unread())
     }
 
-    /// What the reader of a pipe does that has taken everything.
-    pub(super) async fn doing(&self) -> Doing {
+    /// Probes the activity of the pipe's reader. Returns `Unknown` while it has unread lines.
+    pub(super) async fn reader_activity(&self) -> ReaderActivity {
         let Some(pipe) = self.pipe.clone().filter(|_| self.is_taken()) else {
-            return Doing::Unknown;
+            return ReaderActivity::Unknown;
         };
         if self
             .next_read
             .get()
             .is_some_and(|at| self.taken_bytes() > at)
         {
-            // It has come back for the lines of another topic.
-            return Doing::Asks;
+            // The reader has since read the lines of another topic.
+            return ReaderActivity::Waiting;
         }
-        let looked = spawn_blocking(move || look(&pipe)).await;
-        looked.ok().and_then(Result::ok).unwrap_or(Doing::Unknown)
+        let probed = spawn_blocking(move || probe(&pipe)).await;
+        probed
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or(ReaderActivity::Unknown)
     }
 
-    /// Returns when the reader, which has held the last messages since then, asks for more. Never, if that cannot be seen.
-    pub(super) async fn asked_for_more(&self, since: Instant) {
+    /// Waits until the reader blocks on the pipe again. Never returns if that cannot be observed. `since` scales the
+    /// probe interval.
+    pub(super) async fn until_reader_waits(&self, since: Instant) {
         loop {
             let begun = Instant::now();
-            if self.doing().await == Doing::Asks {
+            if self.reader_activity().await == ReaderActivity::Waiting {
                 return;
             }
-            let pause = (since.elapsed() / 8).clamp(WATCH_FIRST, WATCH_MAX);
-            sleep(pause.max(begun.elapsed() * WATCH_TIMES)).await;
+            let pause = (since.elapsed() / 8).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
+            sleep(pause.max(begun.elapsed() * PROBE_INTERVAL_FACTOR)).await;
         }
     }
 
     fn unread(&self) -> u64 {
         let unread = self.pipe.as_deref().map(unread_bytes);
-        // A system that cannot say so has taken it, as far as anybody knows.
+        // If the kernel cannot report it, written bytes count as read.
         unread.and_then(Result::ok).unwrap_or(0)
     }
 
-    /// What kept the last lines from being written.
+    /// Returns the write error, if there was one.
     pub(super) fn failure(&self) -> Outcome {
         match &self.written.borrow().failed {
             Some(failure) => Err(failure.clone()),
@@ -175,44 +179,44 @@ impl Outlet {
     }
 }
 
-/// Notices that the reader has gone, also while there is nothing to write.
+/// Detects that standard output was closed, even while nothing is written.
 #[derive(Debug, Clone)]
-pub(super) struct Reader(watch::Receiver<bool>);
+pub(super) struct CloseWatcher(watch::Receiver<bool>);
 
-impl Reader {
+impl CloseWatcher {
     pub(super) fn new() -> Outcome<Self> {
         let (file, _) = standard_output()?;
-        let (tell, gone) = watch::channel(false);
+        let (sender, gone) = watch::channel(false);
         std::thread::spawn(move || {
-            // Asked for no event, the system reports only that the other end is closed. A file has no other end.
+            // With no events requested, `poll` reports only hang-ups and errors. For a file it never returns.
             let mut other_end = [PollFd::new(&file, PollFlags::empty())];
             let seen = std::iter::repeat_with(|| poll(&mut other_end, None));
             if seen.into_iter().find(|seen| *seen != Err(Errno::INTR)) == Some(Ok(1)) {
-                tell.send_replace(true);
+                sender.send_replace(true);
             }
         });
         Ok(Self(gone))
     }
 
-    /// Returns when nobody reads any more.
+    /// Waits until the output is closed.
     pub(super) async fn gone(&self) {
         if self.0.clone().wait_for(|gone| *gone).await.is_err() {
-            // Nobody will ever know.
+            // The watcher thread has failed, so a closed output cannot be detected.
             std::future::pending::<()>().await;
         }
     }
 }
 
-/// Whether a command ended because nobody reads its output any more.
+/// Returns whether a failure is a broken pipe on standard output.
 pub(super) fn is_reader_gone(failure: &Failure) -> bool {
     failure.exit == Exit::Ok
 }
 
-/// Standard output past the library's own buffer, and whether it is a pipe.
+/// Returns an unbuffered handle to standard output, and whether it is a pipe.
 fn standard_output() -> Outcome<(File, bool)> {
     let file = io::stdout().as_fd().try_clone_to_owned().map(File::from);
     let file = file.while_doing("open standard output")?;
-    let kind = file.metadata().while_doing("look at standard output")?;
+    let kind = file.metadata().while_doing("inspect standard output")?;
     Ok((file, kind.file_type().is_fifo()))
 }
 
@@ -220,7 +224,7 @@ fn write(
     mut file: File,
     is_pipe: bool,
     mut chunks: mpsc::Receiver<Vec<u8>>,
-    written: &watch::Sender<Written>,
+    written: &watch::Sender<WriteProgress>,
 ) {
     while let Some(chunk) = chunks.blocking_recv() {
         let result = match is_pipe {
@@ -238,19 +242,19 @@ fn write(
     }
 }
 
-/// Writes whole lines at a time, as many as the pipe takes at once. A longer one goes alone.
+/// Writes only as many whole lines as fit into the pipe without blocking. A line that does not fit is written alone.
 fn write_lines(pipe: &mut File, mut lines: &[u8]) -> io::Result<()> {
-    let size = pipe_capacity(pipe).unwrap_or(WHOLE_BYTES);
+    let size = pipe_capacity(pipe).unwrap_or(ATOMIC_WRITE_BYTES);
     while !lines.is_empty() {
-        // Asked again after a signal, or if the reader has gone: the write then says so.
+        // Errors are ignored: after a signal the write blocks instead, and for a closed pipe it fails.
         let _ = poll(&mut [PollFd::new(&*pipe, PollFlags::OUT)], None);
         let room = match unread_bytes(pipe).map(usize::try_from) {
             Ok(Ok(0)) => size,
-            // It stores pages, and those may be only half full.
-            Ok(Ok(unread)) => size.saturating_sub(2 * (unread + WHOLE_BYTES)),
+            // A pipe stores pages, which may be only half full.
+            Ok(Ok(unread)) => size.saturating_sub(2 * (unread + ATOMIC_WRITE_BYTES)),
             _ => 0,
         };
-        let room = room.max(WHOLE_BYTES);
+        let room = room.max(ATOMIC_WRITE_BYTES);
         let piece;
         (piece, lines) = lines.split_at(whole_lines(lines, room));
         pipe.write_all(piece)?;
@@ -258,7 +262,7 @@ fn write_lines(pipe: &mut File, mut lines: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// The length of the lines that fit into `room`, or else of the first.
+/// Returns the length of the whole lines that fit into `room`, or of the first line if none fits.
 fn whole_lines(lines: &[u8], room: usize) -> usize {
     if lines.len() <= room {
         return lines.len();

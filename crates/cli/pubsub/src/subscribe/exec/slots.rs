@@ -1,25 +1,25 @@
-//! Whose command runs next. `--jobs` and `--count` hold for all topics together, and topics take turns.
+//! Enforces `--jobs` and `--count` across all topics.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::subscribe::SubscribeArgs;
 
-/// Commands wait here in the order in which they came.
+/// The slots for running commands, granted in FIFO order so that no topic starves.
 #[derive(Debug)]
-pub(in crate::subscribe) struct Turns {
+pub(in crate::subscribe) struct JobSlots {
     jobs: Semaphore,
-    /// A permit for each message that is still wanted.
+    /// One permit for each message that `--count` still allows.
     wanted: Semaphore,
     has_count: bool,
 }
 
-/// The right to run the command for one message.
-pub(super) struct Turn<'a> {
+/// The permission to run the command for one message.
+pub(super) struct JobSlot<'a> {
     _job: SemaphorePermit<'a>,
     wanted: Option<SemaphorePermit<'a>>,
 }
 
-impl Turns {
+impl JobSlots {
     pub(in crate::subscribe) fn new(args: &SubscribeArgs) -> Self {
         let count = usize::try_from(args.count.unwrap_or(0)).unwrap_or(usize::MAX);
         Self {
@@ -29,25 +29,25 @@ impl Turns {
         }
     }
 
-    /// Waits for a turn; `None` once nothing more is begun.
-    pub(super) async fn take(&self) -> Option<Turn<'_>> {
+    /// Waits for a slot. Returns `None` after [`Self::close`].
+    pub(super) async fn take(&self) -> Option<JobSlot<'_>> {
         let wanted = match self.has_count {
             true => Some(self.wanted.acquire().await.ok()?),
             false => None,
         };
         let _job = self.jobs.acquire().await.ok()?;
-        Some(Turn { _job, wanted })
+        Some(JobSlot { _job, wanted })
     }
 
-    /// Nothing more is begun.
+    /// Prevents further commands from starting.
     pub(super) fn close(&self) {
         self.jobs.close();
         self.wanted.close();
     }
 }
 
-impl Turn<'_> {
-    /// Its message is done, and counts.
+impl JobSlot<'_> {
+    /// Counts the message towards `--count`.
     pub(super) fn use_up(self) {
         if let Some(wanted) = self.wanted {
             wanted.forget();

@@ -1,6 +1,7 @@
-//! Several topics at once. Each has a reading of its own, and the list of topics is watched for new ones that match.
+//! Reads several topics at once, each with its own reader, and polls the topic list for new matches.
 //!
-//! In a group the command is one member that reads all of them, so that topics with one partition are shared too.
+//! In a group the command is a single member that subscribes to all its topics, so that single-partition topics are
+//! also spread over the members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,38 +20,37 @@ use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::denied::{Bookmark, DeniedTopics, readable};
-use super::ending::{End, Ending};
 use super::pattern::Selector;
-use super::retry::first_patience;
-use super::{Ends, Following, Origin, time_of_cluster};
+use super::retry::initial_backoff;
+use super::stop::{StopEvents, StopReason};
+use super::{Ends, Subscription, TopicSource, time_of_cluster};
 use crate::group_request;
 
-/// Maximum number of topics, the same as for a member of a group. Each topic takes one connection.
+/// The maximum number of topics, the same as for a group member. Each topic uses one connection.
 const TOPICS_MAX: usize = GROUP_TOPICS_PER_MEMBER_MAX;
-/// Between two looks for new topics, at least; a long list is asked for less often.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-const LOOK_TIMES: u32 = 20;
-/// Every member that runs has found a topic of this age.
+/// The shortest interval between fetches of the topic list. A slow fetch lengthens it.
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+const LIST_INTERVAL_FACTOR: u32 = 20;
+/// The age at which every running member is assumed to have discovered a topic.
 const YOUNG_MILLIS: i64 = 30_000;
-/// Topics whose ends are asked for at once.
-const ASKED_AT_ONCE: usize = 16;
+/// The maximum number of concurrent topic descriptions.
+const CONCURRENT_DESCRIBES: usize = 16;
 
-/// The readings of all topics.
-struct Several<'a> {
-    following: &'a Following,
+/// The readers of all topics.
+struct MultiTopicReader<'a> {
+    subscription: &'a Subscription,
     member: Option<&'a Membership>,
-    ending: Ending,
-    readings: FuturesUnordered<LocalBoxFuture<'a, (TopicName, Bookmark, Outcome)>>,
+    stop_events: StopEvents,
+    readers: FuturesUnordered<LocalBoxFuture<'a, (TopicName, Bookmark, Outcome)>>,
     followed: BTreeSet<TopicName>,
     denied: DeniedTopics,
-    /// The first that a reading has ended with.
+    /// The first error of any reader.
     failure: Option<Failure>,
 }
 
-/// Follows them until the end that was asked for.
-pub(super) async fn run(following: &Following) -> Outcome {
+pub(super) async fn run(subscription: &Subscription) -> Outcome {
     node::open_files::raise_limit();
-    let args = &following.args;
+    let args = &subscription.args;
     let mut topics: BTreeSet<_> = args
         .topics
         .iter()
@@ -58,7 +58,7 @@ pub(super) async fn run(following: &Following) -> Outcome {
         .cloned()
         .collect();
     if args.has_patterns() {
-        topics.extend(matching(following, first_patience(args.retry_for)).await?);
+        topics.extend(matching(subscription, initial_backoff(args.retry_for)).await?);
     }
     check_count(topics.len())?;
     if topics.is_empty() {
@@ -67,15 +67,15 @@ pub(super) async fn run(following: &Following) -> Outcome {
             None => "hark: no topic matches yet; waiting for one",
         });
     }
-    let ends = stream::iter(&topics).map(|topic| following.ends(topic));
-    let ends: Vec<Option<Ends>> = ends.buffered(ASKED_AT_ONCE).try_collect().await?;
-    let young = young_topics(following, &topics).await;
+    let ends = stream::iter(&topics).map(|topic| subscription.ends(topic));
+    let ends: Vec<Option<Ends>> = ends.buffered(CONCURRENT_DESCRIBES).try_collect().await?;
+    let young = young_topics(subscription, &topics).await;
     let member = args.group.as_deref().map(|it| args.membership(it));
-    let mut several = Several {
-        following,
+    let mut several = MultiTopicReader {
+        subscription,
         member: member.as_ref(),
-        ending: following.ending()?,
-        readings: FuturesUnordered::new(),
+        stop_events: subscription.stop_events()?,
+        readers: FuturesUnordered::new(),
         followed: BTreeSet::new(),
         denied: DeniedTopics::default(),
         failure: None,
@@ -84,43 +84,46 @@ pub(super) async fn run(following: &Following) -> Outcome {
     several.finish(end).await
 }
 
-impl<'a> Several<'a> {
+impl<'a> MultiTopicReader<'a> {
     async fn follow(
         &mut self,
         topics: BTreeSet<TopicName>,
         ends: Vec<Option<Ends>>,
         young: &BTreeSet<TopicName>,
-    ) -> Outcome<End> {
-        let following = self.following;
+    ) -> Outcome<StopReason> {
+        let subscription = self.subscription;
         if let Err(end) = self
-            .while_reading(join(following, self.member, topics.clone()))
+            .while_reading(join(subscription, self.member, topics.clone()))
             .await
         {
             return Ok(end);
         }
         for (topic, until) in topics.into_iter().zip(ends) {
-            let origin = match following.args.names(&topic) {
-                true => Origin::Named,
-                false if young.contains(&topic) => Origin::New,
-                false => Origin::Matched,
+            let origin = match subscription.args.names(&topic) {
+                true => TopicSource::Named,
+                false if young.contains(&topic) => TopicSource::New,
+                false => TopicSource::Matched,
             };
             self.begin(topic, origin, until)?;
         }
-        let mut pause = LOOK_INTERVAL;
-        while following.args.has_patterns() && following.args.until.is_none() {
-            let listed = match self.while_reading(look_again(following, &mut pause)).await {
+        let mut pause = LIST_INTERVAL;
+        while subscription.args.has_patterns() && subscription.args.until.is_none() {
+            let listed = match self
+                .while_reading(list_again(subscription, &mut pause))
+                .await
+            {
                 Ok(listed) => listed?,
                 Err(end) => return Ok(end),
             };
             let mut new = &listed - &self.followed;
             new.retain(|topic| !self.denied.contains(topic));
-            let probes = readable(&following.client, self.denied.due(&listed));
+            let probes = readable(&subscription.client, self.denied.due(&listed));
             match self.while_reading(probes).await {
                 Ok(granted) => new.extend(granted),
                 Err(end) => return Ok(end),
             }
             if new.is_empty() && self.followed.is_empty() && !self.denied.is_empty() {
-                // Nothing may be read, perhaps for lack of a right on the group.
+                // No topic is readable, perhaps because the user lacks permission for the group.
                 break;
             }
             if new.is_empty() {
@@ -128,41 +131,53 @@ impl<'a> Several<'a> {
             }
             check_count(self.followed.len() + new.len())?;
             let all = self.followed.union(&new).cloned().collect();
-            if let Err(end) = self.while_reading(join(following, self.member, all)).await {
+            if let Err(end) = self
+                .while_reading(join(subscription, self.member, all))
+                .await
+            {
                 return Ok(end);
             }
             for topic in new {
-                self.begin(topic, Origin::New, None)?;
+                self.begin(topic, TopicSource::New, None)?;
             }
         }
-        Ok(End::Complete)
+        Ok(StopReason::Complete)
     }
 
-    fn begin(&mut self, topic: TopicName, origin: Origin, until: Option<Ends>) -> Outcome {
-        let following = self.following;
-        let mut reading = following.reading(&topic, origin, until)?;
+    fn begin(&mut self, topic: TopicName, origin: TopicSource, until: Option<Ends>) -> Outcome {
+        let subscription = self.subscription;
+        let mut reader = subscription.reader(&topic, origin, until)?;
         if let Some(bookmark) = self.denied.remove(&topic) {
             note(&format!("hark: '{topic}' may be read now"));
-            reading.bookmark = bookmark;
+            reader.bookmark = bookmark;
         }
-        let bookmark = reading.bookmark.clone();
-        let ending = self.ending.another()?;
+        let bookmark = reader.bookmark.clone();
+        let stop_events = self.stop_events.another()?;
         self.followed.insert(topic.clone());
-        let read = async move { (topic, bookmark, following.read(reading, ending).await) };
-        self.readings.push(Box::pin(read));
+        let read = async move {
+            (
+                topic,
+                bookmark,
+                subscription.read(reader, stop_events).await,
+            )
+        };
+        self.readers.push(Box::pin(read));
         Ok(())
     }
 
-    /// Lets the readings go on while it waits for something, unless the command ends first.
-    async fn while_reading<T>(&mut self, waiting: impl Future<Output = T>) -> Result<T, End> {
-        let quota = &self.following.output.quota;
+    /// Awaits a future while driving the readers. Fails with the reason if the command stops first.
+    async fn while_reading<T>(
+        &mut self,
+        waiting: impl Future<Output = T>,
+    ) -> Result<T, StopReason> {
+        let quota = &self.subscription.output.quota;
         let mut waiting = std::pin::pin!(quota.unless_used_up(waiting));
         loop {
             tokio::select! {
                 biased;
-                end = self.ending.reached() => return Err(end),
-                came = &mut waiting => return came.ok_or(End::Complete),
-                Some(ended) = self.readings.next() => self.on_ended(ended),
+                end = self.stop_events.reached() => return Err(end),
+                came = &mut waiting => return came.ok_or(StopReason::Complete),
+                Some(ended) = self.readers.next() => self.on_ended(ended),
             }
         }
     }
@@ -170,10 +185,10 @@ impl<'a> Several<'a> {
     fn on_ended(&mut self, (topic, bookmark, outcome): (TopicName, Bookmark, Outcome)) {
         self.followed.remove(&topic);
         let is_optional =
-            !self.following.args.names(&topic) && !self.following.output.quota.is_given_up();
+            !self.subscription.args.names(&topic) && !self.subscription.output.quota.is_given_up();
         match outcome {
             Ok(()) => {}
-            // It was deleted.
+            // The topic was deleted.
             Err(failure) if is_optional && failure.exit == Exit::NotFound => {}
             Err(failure) if is_optional && failure.exit == Exit::Denied => {
                 note(&format!("hark: '{topic}' is left out: {failure}"));
@@ -187,36 +202,36 @@ impl<'a> Several<'a> {
                 {
                     failure.message = format!("topic '{topic}': {failure}");
                 }
-                self.following.output.quota.give_up();
+                self.subscription.output.quota.give_up();
                 self.failure.get_or_insert(failure);
             }
         }
     }
 
-    /// Waits for the end of each reading, which hears signals and timers itself, and leaves the group.
-    async fn finish(mut self, end: Outcome<End>) -> Outcome {
-        let following = self.following;
+    /// Waits for all readers, which handle signals and timeouts themselves, and leaves the group.
+    async fn finish(mut self, end: Outcome<StopReason>) -> Outcome {
+        let subscription = self.subscription;
         if end.is_err() {
-            following.output.quota.give_up();
+            subscription.output.quota.give_up();
         }
-        while let Some(ended) = self.readings.next().await {
+        while let Some(ended) = self.readers.next().await {
             self.on_ended(ended);
         }
         if let Some(member) = self.member {
-            // Otherwise the others wait for the end of the session.
-            let _ = timeout(HURRY * 4, member.leave(&following.client)).await;
+            // Otherwise the other members would wait for the session timeout.
+            let _ = timeout(HURRY * 4, member.leave(&subscription.client)).await;
         }
         let end = end?;
         self.failure.map_or(Ok(()), Err)?;
-        match (end, following.output.quota.left()) {
-            _ if self.ending.is_interrupt(end) => Err(Failure::new(Exit::Interrupted, "")),
-            (End::Timeout, Some(left)) => Err(Failure::new(
+        match (end, subscription.output.quota.left()) {
+            _ if self.stop_events.is_interrupt(end) => Err(Failure::new(Exit::Interrupted, "")),
+            (StopReason::Timeout, Some(left)) => Err(Failure::new(
                 Exit::Timeout,
                 format!("{left} messages did not come in time"),
             )),
             _ if !self.denied.is_empty() => Err(Failure::new(
                 Exit::Denied,
-                "topics that match were left out for lack of a right",
+                "topics that match were left out for lack of permission",
             )),
             _ => Ok(()),
         }
@@ -233,10 +248,13 @@ fn check_count(topics: usize) -> Outcome {
     Err(Failure::new(Exit::Refused, why))
 }
 
-/// Topics that other members of the group may not have found yet. The group must not begin behind their first messages
-/// because this member happens to see them first.
-async fn young_topics(following: &Following, topics: &BTreeSet<TopicName>) -> BTreeSet<TopicName> {
-    let (args, client) = (&following.args, &following.client);
+/// Returns the topics that other members may not have discovered yet. They are read from the beginning, so that this
+/// member's `--from` does not make the group skip their first messages.
+async fn young_topics(
+    subscription: &Subscription,
+    topics: &BTreeSet<TopicName>,
+) -> BTreeSet<TopicName> {
+    let (args, client) = (&subscription.args, &subscription.client);
     let group = args
         .group
         .as_deref()
@@ -254,32 +272,41 @@ async fn young_topics(following: &Following, topics: &BTreeSet<TopicName>) -> BT
         let described: TopicAnswer = client.ask(&request).await.ok()?;
         (described.created >= since).then(|| topic.clone())
     };
-    let young = stream::iter(topics).map(if_young).buffered(ASKED_AT_ONCE);
+    let young = stream::iter(topics)
+        .map(if_young)
+        .buffered(CONCURRENT_DESCRIBES);
     young.filter_map(std::future::ready).collect().await
 }
 
-/// Joins for all topics with one rebalance. Without it each first poll would cause one, and tells what is wrong.
-async fn join(following: &Following, member: Option<&Membership>, topics: BTreeSet<TopicName>) {
+/// Subscribes to all topics with one rebalance, instead of one per topic. Errors are left to the first polls to report.
+async fn join(
+    subscription: &Subscription,
+    member: Option<&Membership>,
+    topics: BTreeSet<TopicName>,
+) {
     if let Some(member) = member.filter(|_| !topics.is_empty()) {
-        let _ = member.join(&following.client, &topics).await;
+        let _ = member.join(&subscription.client, &topics).await;
     }
 }
 
-/// The topics that match after a pause, which it adapts to how long the list has taken.
-async fn look_again(following: &Following, pause: &mut Duration) -> Outcome<BTreeSet<TopicName>> {
+/// Sleeps for `pause`, lists the matching topics, and adapts `pause` to the duration of that request.
+async fn list_again(
+    subscription: &Subscription,
+    pause: &mut Duration,
+) -> Outcome<BTreeSet<TopicName>> {
     sleep(*pause).await;
-    let lasting = following.args.retry_for.map_or(Duration::MAX, |it| it.0);
+    let lasting = subscription.args.retry_for.map_or(Duration::MAX, |it| it.0);
     let asked = Instant::now();
-    let listed = matching(following, Backoff::lasting(lasting)).await;
-    *pause = (asked.elapsed() * LOOK_TIMES).clamp(LOOK_INTERVAL, LOOK_INTERVAL * 5);
+    let listed = matching(subscription, Backoff::lasting(lasting)).await;
+    *pause = (asked.elapsed() * LIST_INTERVAL_FACTOR).clamp(LIST_INTERVAL, LIST_INTERVAL * 5);
     listed
 }
 
-/// The topics that match a pattern now. Messages whose command has failed are not read again.
-async fn matching(following: &Following, backoff: Backoff) -> Outcome<BTreeSet<TopicName>> {
-    let names = names(&following.client, backoff).await?;
-    following.client.discover_servers().await;
-    let args = &following.args;
+/// Lists the topics that match the arguments, except the failed topic.
+async fn matching(subscription: &Subscription, backoff: Backoff) -> Outcome<BTreeSet<TopicName>> {
+    let names = names(&subscription.client, backoff).await?;
+    subscription.client.discover_servers().await;
+    let args = &subscription.args;
     let names = names
         .iter()
         .filter(|name| args.topics.iter().any(|it| it.matches(name)));
@@ -294,7 +321,7 @@ pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<
     loop {
         match names_once(client).await {
             Ok(names) => return Ok(names),
-            Err(error) if error.is_passing() && backoff.pause(&error).await => {}
+            Err(error) if error.is_transient() && backoff.pause(&error).await => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -303,7 +330,7 @@ pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<
 async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
     match client.ask(&Request::get(&["topic-names"])).await {
         Ok(TopicNamesAnswer { topics }) => Ok(topics),
-        // Earlier releases have only the full list.
+        // Earlier releases have only the endpoint with full descriptions.
         Err(error) if error.code() == Some(ErrorCode::NotFound) => {
             let answer: TopicsAnswer = client.ask(&Request::get(&["admin", "topics"])).await?;
             Ok(answer.topics.into_iter().map(|it| it.name).collect())

@@ -1,4 +1,4 @@
-//! `--until end`: where the topic ended when the command began.
+//! `--until end`: the end offsets of a topic at the start of the command.
 
 use std::collections::BTreeMap;
 
@@ -8,37 +8,36 @@ use model::{PartitionIndex, TopicId, TopicName};
 use terminal::exit::{Exit, Failure, Outcome};
 use wire::cursor::Cursor;
 
-/// The ends of the partitions that are to be read.
+/// The end offsets of the partitions to read.
 #[derive(Debug)]
 pub(crate) struct Ends {
-    /// One past the last message, where there are any.
+    /// The offset after the last message of each non-empty partition.
     ends: BTreeMap<u32, u64>,
-    /// The topic that they belong to. With another mode or number of partitions a topic has another identity.
+    /// The topic id that the offsets belong to. A change of mode or partition count gives a topic a new id.
     topic: Option<TopicId>,
     phase: Phase,
 }
 
-/// Where a reader is.
+/// The reader's position relative to that topic id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// In what the topic was before.
+    /// In a predecessor, which is read completely.
     Before,
-    /// In the topic whose ends are known.
     Within,
-    /// In what it has become since.
+    /// In a successor, which is not read.
     After,
 }
 
 impl Ends {
-    /// Asks for the ends of these partitions, or of all.
+    /// Fetches the end offsets of these partitions, or of all if `partitions` is empty.
     pub(crate) async fn ask(
         client: &Client,
-        patience: Backoff,
+        backoff: Backoff,
         topic: &TopicName,
         partitions: &[u32],
     ) -> Outcome<Self> {
         let request = Request::get(&["admin", "topics", topic.as_str()]);
-        let described: TopicAnswer = client.call_with(&request, patience).await?;
+        let described: TopicAnswer = client.call_with(&request, backoff).await?;
         let mut ends = BTreeMap::new();
         for part in described.partitions {
             if !partitions.is_empty() && !partitions.contains(&part.partition) {
@@ -62,7 +61,7 @@ impl Ends {
         })
     }
 
-    /// The next messages are of this topic.
+    /// Records the topic id of the messages that follow.
     pub(super) fn enter(&mut self, topic: TopicId) {
         let is_it = self.topic.is_none_or(|it| it == topic);
         self.phase = match self.phase {
@@ -72,7 +71,7 @@ impl Ends {
         };
     }
 
-    /// Whether a message was published later.
+    /// Returns whether a message was published after the command started.
     pub(super) fn is_beyond(&self, partition: u32, offset: u64) -> bool {
         match self.phase {
             Phase::Before => false,
@@ -81,7 +80,7 @@ impl Ends {
         }
     }
 
-    /// Whether a reader at this cursor has read everything.
+    /// Returns whether a cursor is at or after the end in all partitions.
     pub(crate) fn is_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
         match self.phase {
@@ -91,8 +90,8 @@ impl Ends {
         }
     }
 
-    /// The same for the partitions that the cursor names: the share of one member of a group.
-    pub(super) fn is_share_reached(&mut self, at: &Cursor) -> bool {
+    /// Returns whether a cursor is at or after the end in its own partitions, which are a group member's assignment.
+    pub(super) fn is_assignment_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
         let mut share = at.positions().iter();
         match self.phase {
@@ -102,13 +101,13 @@ impl Ends {
         }
     }
 
-    /// Whether a group has finished everything.
+    /// Returns whether a group has committed up to the end in all partitions.
     pub(super) fn is_finished(&self, topic: &TopicName, group: &GroupAnswer) -> bool {
         let commits = group.commits.iter();
         let commits = commits.filter(|commit| commit.topic == topic.as_str());
         let mut committed: BTreeMap<u32, u64> = BTreeMap::new();
         for commit in commits {
-            // What a topic was before has lower offsets.
+            // A partition may also have a commit in a predecessor, whose offsets are lower.
             let furthest = committed.entry(commit.partition).or_default();
             *furthest = commit.offset.max(*furthest);
         }
@@ -150,7 +149,7 @@ mod tests {
     fn all_partitions_must_be_read_to_their_ends() {
         let mut ends = ends();
         ends.enter(topic(1));
-        // The positions; whether all is read; whether the partitions named are.
+        // Columns: the cursor, whether all partitions are at the end, whether the cursor's partitions are.
         let cases = [
             (at(1, &[]), false, true),
             (at(1, &[(0, 5)]), false, true),
@@ -159,16 +158,16 @@ mod tests {
         ];
         for (at, all, share) in cases {
             assert_eq!(ends.is_reached(&at), all, "{at:?}");
-            assert_eq!(ends.is_share_reached(&at), share, "{at:?}");
+            assert_eq!(ends.is_assignment_reached(&at), share, "{at:?}");
         }
         assert!(ends.is_beyond(0, 5) && ends.is_beyond(1, 0) && !ends.is_beyond(2, 2));
-        assert!(ends.is_share_reached(&at(2, &[])));
+        assert!(ends.is_assignment_reached(&at(2, &[])));
     }
 
     #[test]
-    fn what_a_topic_was_before_belongs_to_it_and_what_it_becomes_does_not() {
+    fn predecessors_are_read_and_successors_are_not() {
         let mut ends = ends();
-        // The topic; whether a late and an early offset are beyond the end, and whether that is reached.
+        // Columns: the topic id, whether a late and an early offset are beyond the end, whether the end is reached.
         for (number, late, early, is_reached) in [
             (0, false, false, false),
             (1, true, false, false),

@@ -1,4 +1,4 @@
-//! Shows messages as they come.
+//! Formats messages as text or JSON, and decrypts sealed ones.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -14,9 +14,9 @@ use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
 
 use super::quota::Quota;
-use crate::sealing::{Opened, Opening};
+use crate::sealing::{OpenResult, OpeningKeys};
 
-/// What is shown of each message.
+/// The output format.
 #[derive(Debug, Default)]
 pub(crate) struct Style {
     pub json: bool,
@@ -26,38 +26,38 @@ pub(crate) struct Style {
     pub key_separator: Option<String>,
 }
 
-/// What the printers of all topics share.
+/// The state shared by the printers of all topics.
 #[derive(Debug)]
 pub(crate) struct Output {
     style: Style,
-    opening: Option<RefCell<Opening>>,
-    /// Whether the person knows that messages are sealed.
-    is_told_of_seals: Cell<bool>,
+    opening: Option<RefCell<OpeningKeys>>,
+    /// Whether the hint about `--open` was printed.
+    has_hinted_at_open: Cell<bool>,
     pub(super) quota: Quota,
 }
 
-/// Shows the messages of one topic.
+/// The formatter for one topic.
 #[derive(Debug)]
 pub(crate) struct Printer {
     topic: TopicName,
     pub(super) output: Rc<Output>,
-    /// Why a message could not be opened. Nothing is shown after it.
+    /// The decryption error that stopped the output.
     refusal: Option<Failure>,
 }
 
 #[derive(Serialize)]
-struct OfTopic<'a> {
+struct RecordWithTopic<'a> {
     topic: &'a str,
     #[serde(flatten)]
     record: &'a RecordAnswer<'a>,
 }
 
 impl Output {
-    pub(crate) fn new(style: Style, opening: Option<Opening>, count: Option<u64>) -> Self {
+    pub(crate) fn new(style: Style, opening: Option<OpeningKeys>, count: Option<u64>) -> Self {
         Self {
             style,
             opening: opening.map(RefCell::new),
-            is_told_of_seals: Cell::new(false),
+            has_hinted_at_open: Cell::new(false),
             quota: Quota::new(count),
         }
     }
@@ -76,34 +76,34 @@ impl Printer {
         &self.output.quota
     }
 
-    /// Whether nothing more is shown.
+    /// Returns whether `--count` is reached or the command has aborted.
     pub(super) fn is_done(&self) -> bool {
         self.quota().is_used_up()
     }
 
-    /// Fails if a message that was wanted could not be opened.
+    /// Fails if a message within `--count` could not be decrypted.
     pub(crate) fn refusal(&self) -> Outcome {
         let refusal = self.refusal.as_ref().filter(|_| !self.quota().is_reached());
         refusal.cloned().map_or(Ok(()), Err)
     }
 
-    /// Shows one message.
+    /// Prints a record from a JSON response.
     pub(crate) fn record(&mut self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
         match self.open(record)? {
-            Some(Opened::AsItIs) => self.write(out, record),
-            Some(Opened::Message(message)) => self.write(out, &with_message(record, message)),
-            Some(Opened::Nothing | Opened::Unopenable(_)) | None => Ok(()),
+            Some(OpenResult::Unchanged) => self.write(out, record),
+            Some(OpenResult::Message(message)) => self.write(out, &with_message(record, message)),
+            Some(OpenResult::Skipped | OpenResult::Unopenable(_)) | None => Ok(()),
         }
     }
 
-    /// Shows one message as it was stored.
+    /// Prints a record from a stored batch.
     pub(super) fn delivered(&mut self, out: &mut Out, mut delivered: Delivered) -> Outcome {
         let place = (delivered.partition.0, delivered.offset.get());
         let record = &mut delivered.record;
         match self.open_bytes(record.key.as_deref(), record.value.as_deref(), place) {
-            Some(Opened::AsItIs) => {}
-            Some(Opened::Message(message)) => record.value = Some(message.into()),
-            Some(Opened::Nothing | Opened::Unopenable(_)) | None => return Ok(()),
+            Some(OpenResult::Unchanged) => {}
+            Some(OpenResult::Message(message)) => record.value = Some(message.into()),
+            Some(OpenResult::Skipped | OpenResult::Unopenable(_)) | None => return Ok(()),
         }
         match self.output.style.json {
             true => self.write(out, &record_answer(&delivered)),
@@ -111,17 +111,17 @@ impl Printer {
         }
     }
 
-    /// What the reader is given of a message; `None` if the reading ends before it.
-    pub(super) fn open(&mut self, record: &RecordAnswer<'_>) -> Outcome<Option<Opened>> {
+    /// Decrypts a record if `--open` is given. Returns `None` if the command must stop before this record.
+    pub(super) fn open(&mut self, record: &RecordAnswer<'_>) -> Outcome<Option<OpenResult>> {
         if self.output.opening.is_none() && record.message_encoding == Encoding::Utf8 {
-            return Ok(Some(Opened::AsItIs));
+            return Ok(Some(OpenResult::Unchanged));
         }
         let (key, message) = contents(record)?;
         let place = (record.partition, record.offset);
         Ok(self.open_bytes(key.as_deref(), message.as_deref(), place))
     }
 
-    /// Tells the person what will never come.
+    /// Warns about offsets that cannot be read.
     pub(super) fn gap(&self, gap: &GapAnswer) {
         note(&format!(
             "hark: {}: offsets {} to {} cannot be read: {}",
@@ -132,7 +132,7 @@ impl Printer {
         ));
     }
 
-    /// A partition, for a person.
+    /// Describes a partition for a warning.
     pub(super) fn partition(&self, index: u32) -> String {
         match self.output.style.names_topic {
             true => format!("partition {index} of '{}'", self.topic),
@@ -145,17 +145,17 @@ impl Printer {
         key: Option<&[u8]>,
         message: Option<&[u8]>,
         (partition, offset): (u32, u64),
-    ) -> Option<Opened> {
+    ) -> Option<OpenResult> {
         let (Some(opening), Some(message)) = (&self.output.opening, message) else {
             if message.is_some_and(envelope::is_sealed)
-                && !self.output.is_told_of_seals.replace(true)
+                && !self.output.has_hinted_at_open.replace(true)
             {
                 note(&format!(
                     "hark: '{}' has sealed messages; --open KEY opens them",
                     self.topic
                 ));
             }
-            return Some(Opened::AsItIs);
+            return Some(OpenResult::Unchanged);
         };
         let place = || format!("offset {offset} of {}", self.partition(partition));
         let opened = opening.borrow_mut().open(key, message, place);
@@ -170,7 +170,7 @@ impl Printer {
     fn write(&self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
         let (style, topic) = (&self.output.style, self.topic.as_str());
         match (style.json, style.names_topic) {
-            (true, true) => out.json(&OfTopic { topic, record })?,
+            (true, true) => out.json(&RecordWithTopic { topic, record })?,
             (true, false) => out.json(record)?,
             (false, _) => {
                 let (key, message) = contents(record)?;
@@ -181,7 +181,7 @@ impl Printer {
         Ok(())
     }
 
-    /// A deleted key's message is nothing.
+    /// Prints a message as text. A tombstone has an empty payload.
     fn text(&self, out: &mut Out, key: Option<&[u8]>, message: Option<&[u8]>) -> Outcome {
         let style = &self.output.style;
         if let Some(separator) = &style.topic_separator {
@@ -198,10 +198,10 @@ impl Printer {
     }
 }
 
-/// Bytes that may be missing.
+/// An optional key or payload.
 type Content<'a> = Option<Cow<'a, [u8]>>;
 
-/// The bytes of its key and of its message.
+/// Decodes a record's key and payload.
 pub(super) fn contents<'a>(record: &'a RecordAnswer<'_>) -> Outcome<(Content<'a>, Content<'a>)> {
     Ok((
         decode_field(record.key.as_deref(), record.key_encoding)?,
