@@ -103,7 +103,7 @@ impl Run {
     async fn begin(args: LoadArgs, log: Log, client: &Client) -> Outcome<Self> {
         let retry = Retry {
             time: START_PATIENCE,
-            is_asked_for: false,
+            is_explicit: false,
         };
         let partitions = match args.senders {
             0 => 1,

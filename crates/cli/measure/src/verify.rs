@@ -68,7 +68,7 @@ pub(crate) fn any_seed() -> u64 {
 async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> Outcome {
     let nodes = nodes::find(&context.client).await?;
     let log = Log::create(args.log.as_deref())?;
-    context.client.keep_learning();
+    context.client.keep_refreshing_servers();
     let topic = topic::make(&args, &nodes, &context).await?;
     let name = topic.name.clone();
     let mut stop = StopSignal::new()?;

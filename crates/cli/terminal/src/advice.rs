@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use hark_client::batcher::Unfit;
+use hark_client::batcher::RecordError;
 use hark_client::url::UrlText;
 use model::limits::BATCH_BYTES_MAX;
 
@@ -93,9 +93,9 @@ pub fn adapt(text: &str, program: &str) -> String {
 }
 
 /// Describes why a record does not fit a topic, with the command that raises the topic's limit if that helps.
-pub fn unfit(topic: &str, error: &Unfit) -> String {
+pub fn unfit(topic: &str, error: &RecordError) -> String {
     match error {
-        Unfit::TooLarge { bytes, .. } if *bytes <= BATCH_BYTES_MAX => {
+        RecordError::TooLarge { bytes, .. } if *bytes <= BATCH_BYTES_MAX => {
             let size = format!("--max-message-bytes {}MiB", bytes.div_ceil(MIB));
             let arguments = arguments(&[topic], &size);
             format!("{error}\nTo accept it, run `hark topic config {arguments}`")

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::{fmt, io};
 
-use hark_client::producer::Undelivered;
+use hark_client::producer::DeliveryError;
 use hark_client::{CallError, InvalidServer, ProxyError, ProxyErrorKind};
 
 /// Exit codes. They never change their meaning; `hark --help` and the README list them.
@@ -133,7 +133,7 @@ impl From<CallError> for Failure {
                 Exit::Denied
             }
             CallError::Refused { status, .. } if *status == 404 => Exit::NotFound,
-            CallError::Refused { .. } if error.is_passing() => Exit::Busy,
+            CallError::Refused { .. } if error.is_transient() => Exit::Busy,
             CallError::Refused { status, .. } if status.is_client_error() => Exit::Refused,
             _ => Exit::Failed,
         };
@@ -158,10 +158,10 @@ const fn exit_of_proxy(error: &ProxyError) -> Exit {
     }
 }
 
-impl From<Undelivered> for Failure {
-    fn from(undelivered: Undelivered) -> Self {
+impl From<DeliveryError> for Failure {
+    fn from(undelivered: DeliveryError) -> Self {
         let mut failure = Self::from(undelivered.error);
-        if undelivered.perhaps_there {
+        if undelivered.is_outcome_unknown {
             failure.message += "\nThe message may have been published nevertheless.";
         }
         failure
@@ -201,7 +201,7 @@ mod tests {
             ("damaged", false, Exit::Failed),
         ];
         for (code, passes, exit) in cases {
-            assert_eq!(ended(code).is_passing(), passes, "{code}");
+            assert_eq!(ended(code).is_transient(), passes, "{code}");
             assert_eq!(Failure::from(ended(code)).exit, exit, "{code}");
         }
     }

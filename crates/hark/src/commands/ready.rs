@@ -93,8 +93,8 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
             Err(error) => error,
         };
         match args.timeout {
-            Some(most) if error.may_pass() && begun.elapsed() < most.0 => sleep(PAUSE).await,
-            Some(most) if error.may_pass() => {
+            Some(most) if error.is_retryable() && begun.elapsed() < most.0 => sleep(PAUSE).await,
+            Some(most) if error.is_retryable() => {
                 let why = format!("not ready after {most}: {error}");
                 return Err(Failure::new(Exit::Timeout, why));
             }
@@ -142,7 +142,7 @@ async fn ask_own(
 }
 
 async fn ask(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {
-    let request = || Request::get(&["readyz"]).answers_within(ANSWER_MAX);
+    let request = || Request::get(&["readyz"]).with_timeout(ANSWER_MAX);
     let asked = request().query_opt("in_sync", in_sync.then_some(true));
     match client.ask(&asked).await {
         // An earlier release can only say that it is ready.

@@ -43,7 +43,7 @@ impl<'a> Receiver<'a> {
         };
         let request = receive::poll(&run.traffic.topic, Duration::ZERO).query("from", from);
         let first = client.call(&request).await?;
-        client.keep_learning();
+        client.keep_refreshing_servers();
         run.tell(&Event::Receiver(event::Receiver {
             at: run.traffic.now(),
             receiver: id,
@@ -78,7 +78,7 @@ impl<'a> Receiver<'a> {
             let is_silent = self.moved.elapsed() >= SILENCE_MAX;
             match self.client.ask(&request).await {
                 Ok(answer) => self.take(answer),
-                Err(error) if error.may_pass() && !is_silent => {
+                Err(error) if error.is_retryable() && !is_silent => {
                     self.has_caught_up = false;
                     sleep(PAUSE).await;
                 }

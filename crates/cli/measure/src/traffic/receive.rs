@@ -30,7 +30,7 @@ pub(crate) fn poll(topic: &TopicName, wait: Duration) -> Request {
         .query("topic", topic)
         .query("max", RECORDS_PER_POLL)
         .query("timeout_ms", wait.as_millis())
-        .answers_within(ANSWER_MAX)
+        .with_timeout(ANSWER_MAX)
 }
 
 /// The events of records that came at this time. Those of one series keep their order.

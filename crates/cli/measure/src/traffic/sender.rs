@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hark_client::Client;
 use hark_client::batcher::{Batcher, ClosedBatch};
-use hark_client::producer::{BatchSender, Retry, Undelivered};
+use hark_client::producer::{BatchSender, DeliveryError, Retry};
 use http_api::BatchReceipt;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note_producer;
@@ -63,7 +63,7 @@ struct Delivery {
     load: ClosedBatch,
     /// When it was first sent.
     since: u64,
-    outcome: Result<BatchReceipt, Undelivered>,
+    outcome: Result<BatchReceipt, DeliveryError>,
 }
 
 /// Sends its share of messages, or until the run ends, and waits until everything is answered for.
@@ -76,7 +76,7 @@ pub(crate) async fn send(
 ) -> Outcome {
     let retry = Retry {
         time: DRAIN,
-        is_asked_for: false,
+        is_explicit: false,
     };
     let producer = BatchSender::new(client, &run.topic, run.acks.clone(), retry, note_producer)
         .await?

@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
         if has_moved && self.cursor.take().is_some() {
             return Ok(());
         }
-        if !error.may_pass() || self.is_silent() {
+        if !error.is_retryable() || self.is_silent() {
             return Err(error.into());
         }
         self.turn_to((self.current + 1) % self.nodes.len().max(1));
