@@ -42,7 +42,7 @@ pub enum KeyError {
     Empty,
     /// The line with this number (from 1) has neither key prefix.
     #[error(
-        "line {0} is not a key for sealed messages; keys begin with hark-public- or hark-secret-"
+        "line {0} is no key for sealed messages, which begin with hark-public- or hark-secret-"
     )]
     Foreign(usize),
     #[error("the key in line {0} is incomplete or mistyped")]
