@@ -40,7 +40,7 @@ pub struct DiscoveryArgs {
         default_value = "127.0.0.1:7900"
     )]
     listen: ListenAddress,
-    /// Host name by which nodes call the service, if it has a dot and is not an IP address; can be repeated.
+    /// Host name that nodes use to reach the service; needed if it has a dot and is not an IP address. Can be repeated.
     #[arg(
         long,
         env = "HARK_DISCOVERY_ALLOW_HOST",
@@ -48,7 +48,7 @@ pub struct DiscoveryArgs {
         value_delimiter = ','
     )]
     allow_host: Vec<HostName>,
-    /// File for the map of nodes.
+    /// File that stores the list of nodes.
     #[arg(
         long,
         env = "HARK_DISCOVERY_FILE",

@@ -93,10 +93,10 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
             Err(error) => error,
         };
         match args.timeout {
-            Some(most) if error.may_pass() && begun.elapsed() < most.0 => {
+            Some(most) if error.is_retryable() && begun.elapsed() < most.0 => {
                 sleep(RETRY_INTERVAL).await;
             }
-            Some(most) if error.may_pass() => {
+            Some(most) if error.is_retryable() => {
                 let why = format!("not ready after {most}: {error}");
                 return Err(Failure::new(Exit::Timeout, why));
             }
@@ -113,7 +113,7 @@ async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, 
     })?;
     let Some(&address) = ports.clients.first() else {
         let why = format!("process {pid} does not listen for clients yet");
-        return Ok(Err(CallError::Unreachable(why)));
+        return Ok(Err(CallError::Unreachable(why.into())));
     };
     probe_local(
         &[false, true].map(|it| node::local_url(address, it)),
@@ -136,7 +136,7 @@ async fn probe_local(
         Client::with_access(&url.into(), access)
     };
     Ok(match probe(&client(plain)?, in_sync).await {
-        Err(error) if error.code() == Some("tls_required") => {
+        Err(error) if error.code() == Some(model::ErrorCode::TlsRequired) => {
             probe(&client(secure)?, in_sync).await
         }
         answer => answer,
@@ -144,11 +144,13 @@ async fn probe_local(
 }
 
 async fn probe(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {
-    let request = || Request::get(&["readyz"]).answers_within(REQUEST_TIMEOUT);
+    let request = || Request::get(&["readyz"]).with_timeout(REQUEST_TIMEOUT);
     let asked = request().query_opt("in_sync", in_sync.then_some(true));
     match client.ask(&asked).await {
         // Earlier releases do not support `in_sync`.
-        Err(error) if error.code() == Some("invalid_query") => client.ask(&request()).await,
+        Err(error) if error.code() == Some(model::ErrorCode::InvalidQuery) => {
+            client.ask(&request()).await
+        }
         answer => answer,
     }
 }

@@ -21,7 +21,9 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
     let status: StatusAnswer = match context.client.ask(&request).await {
         Ok(status) => status,
         // Do not retry: the user may be investigating why this node does not start.
-        Err(error) if error.code() == Some("not_registered") => return Err(error.into()),
+        Err(error) if error.code() == Some(model::ErrorCode::NotRegistered) => {
+            return Err(error.into());
+        }
         Err(_) => context.client.call(&request).await?,
     };
     if context.out.format == Format::Json {

@@ -252,7 +252,7 @@ pub(super) async fn call<T: DeserializeOwned>(context: &Context, request: &Reque
 /// Turns `not_found` from a release without the user routes into a request to upgrade.
 pub(super) fn with_users<T>(answer: Result<T, CallError>) -> Outcome<T> {
     match answer {
-        Err(error) if error.code() == Some("not_found") => Err(Failure::failed(
+        Err(error) if error.code() == Some(model::ErrorCode::NotFound) => Err(Failure::failed(
             "the node runs a release without users; upgrade all nodes first",
         )),
         answer => Ok(answer?),

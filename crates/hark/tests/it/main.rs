@@ -19,6 +19,7 @@ mod exec;
 mod failed_topic;
 mod forming;
 mod guards;
+mod library;
 mod load;
 mod local;
 mod lossy;

@@ -29,7 +29,7 @@ pub(crate) fn poll(topic: &TopicName, wait: Duration) -> Request {
         .query("topic", topic)
         .query("max", RECORDS_PER_POLL)
         .query("timeout_ms", wait.as_millis())
-        .answers_within(ANSWER_MAX)
+        .with_timeout(ANSWER_MAX)
 }
 
 /// Converts records received at time `at` to events, merging consecutive messages. Order is kept within each series.

@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hark_client::Client;
 use hark_client::batcher::{Batcher, ClosedBatch};
-use hark_client::producer::{Producer, Retry, Undelivered};
+use hark_client::producer::{BatchSender, DeliveryError, Retry};
 use http_api::BatchReceipt;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note_producer;
@@ -38,7 +38,7 @@ struct Sender<'a> {
     /// Maximum number of messages to send.
     share: u64,
     emit: &'a dyn Fn(&Event),
-    producer: &'a Producer<'a>,
+    producer: &'a BatchSender,
     lanes: Batcher,
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     /// Messages generated so far, across partitions.
@@ -62,7 +62,7 @@ struct Delivery {
     load: ClosedBatch,
     /// The time of the first attempt.
     since: u64,
-    outcome: Result<BatchReceipt, Undelivered>,
+    outcome: Result<BatchReceipt, DeliveryError>,
 }
 
 /// Sends up to `share` messages or until the run ends, then waits for outstanding acknowledgements.
@@ -75,9 +75,9 @@ pub(crate) async fn send(
 ) -> Outcome {
     let retry = Retry {
         time: DRAIN,
-        is_asked_for: false,
+        is_explicit: false,
     };
-    let producer = Producer::new(client, &run.topic, run.acks.clone(), retry, note_producer)
+    let producer = BatchSender::new(client, &run.topic, run.acks.clone(), retry, note_producer)
         .await?
         .quietly();
     let mut sender = Sender {

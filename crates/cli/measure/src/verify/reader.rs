@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
         };
         match self.nodes.get(self.current) {
             Some(node) => node.client.ask(&request).await,
-            None => Err(CallError::Unreachable("no node is known".to_owned())),
+            None => Err(CallError::Unreachable("no node is known".to_owned().into())),
         }
     }
 
@@ -166,11 +166,11 @@ impl<'a> Reader<'a> {
 
     /// Rejoins after a rebalance or fails over to the next node. Fails on a permanent error or after `SILENCE_MAX`.
     async fn recover(&mut self, error: CallError) -> Outcome {
-        let has_moved = matches!(error.code(), Some("rebalanced" | "not_a_member"));
+        let has_moved = error.is_membership_lost();
         if has_moved && self.cursor.take().is_some() {
             return Ok(());
         }
-        if !error.may_pass() || self.is_silent() {
+        if !error.is_retryable() || self.is_silent() {
             return Err(error.into());
         }
         self.turn_to((self.current + 1) % self.nodes.len().max(1));

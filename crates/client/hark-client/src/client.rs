@@ -1,0 +1,397 @@
+//! The connection to a cluster: the server list, failover and retries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::future::{BoxFuture, join_all};
+use http_api::WARNING_HEADER;
+use parking_lot::Mutex;
+use reqwest::{Response, Url};
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use crate::credentials::Credentials;
+use crate::hedge::Hedging;
+use crate::servers::{Server, Servers};
+use crate::url::{ServerUrl, UrlText};
+use crate::wait_limit::WaitLimit;
+use crate::{Access, Backoff, CallError, ConnectError, InvalidServer, Overview, Request};
+
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for the response headers of a stream.
+pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_secs(15);
+/// The timeout for fetching the server list.
+pub(crate) const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The refresh interval of the server list while no request fails.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval at which the client checks whether its server list is stale.
+const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The largest response body that is read into memory.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// The maximum number of configured servers.
+const SERVERS_MAX: usize = 64;
+/// The HTTP port of a server address that has neither scheme nor port.
+const PORT_DEFAULT: u16 = 7070;
+
+/// A request in flight. Boxed, so that its code is compiled once and not in every calling crate.
+type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
+
+/// A connection to a cluster. Clones are cheap and share the connection pool.
+///
+/// Applications use [`producer`](Self::producer), [`consumer`](Self::consumer) and the topic methods.
+/// [`call`](Self::call) reaches the rest of the HTTP API.
+#[derive(Debug, Clone)]
+pub struct Client {
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) servers: Arc<Mutex<Servers>>,
+    pub(crate) hedging: Arc<Hedging>,
+    pub(crate) wait_limit: Arc<Mutex<Option<WaitLimit>>>,
+}
+
+impl Client {
+    /// Creates a client without a login from comma-separated addresses. Does not connect yet.
+    pub fn new(servers: &UrlText) -> Result<Self, InvalidServer> {
+        Self::with_access(servers, Access::default())
+    }
+
+    /// Creates a client with a login and TLS settings. Does not connect yet.
+    pub fn with_access(servers: &UrlText, access: Access) -> Result<Self, InvalidServer> {
+        let mut servers = parse_servers(servers, access.default_scheme())?;
+        if access.overrides_url_login {
+            servers = servers.iter().map(ServerUrl::without_login).collect();
+        }
+        let uses_tls = servers.iter().any(|it| it.exposed().scheme() == "https");
+        Ok(Self {
+            credentials: Arc::new(Credentials::new(access, uses_tls)?),
+            servers: Arc::new(Mutex::new(Servers::new(servers))),
+            hedging: Arc::default(),
+            wait_limit: Arc::default(),
+        })
+    }
+
+    /// Returns the configured servers, without the discovered ones.
+    pub fn named(&self) -> Vec<ServerUrl> {
+        self.servers.lock().named()
+    }
+
+    /// Builds the URL of the node at `host:port`, with the scheme of the first configured server.
+    pub fn url_of(&self, node: &str) -> Result<ServerUrl, InvalidServer> {
+        let first = self.named().into_iter().next();
+        let scheme = first.as_ref().map_or("http", |it| it.exposed().scheme());
+        parse_server(&format!("{scheme}://{node}"), node, scheme)
+    }
+
+    /// Creates a client for other servers of the same cluster, with the same credentials.
+    pub fn of_servers(&self, servers: Vec<ServerUrl>) -> Self {
+        Self {
+            servers: Arc::new(Mutex::new(Servers::new(servers))),
+            hedging: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Sends a request with [brief](Backoff::brief) retries, and decodes the JSON response.
+    pub async fn call<T: DeserializeOwned>(&self, request: &Request) -> Result<T, CallError> {
+        self.call_with(request, Backoff::brief()).await
+    }
+
+    /// Sends a request, retrying with `backoff`, and decodes the JSON response.
+    pub async fn call_with<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        backoff: Backoff,
+    ) -> Result<T, CallError> {
+        Self::retry(request, backoff, || self.ask(request)).await
+    }
+
+    /// Sends a request like [`call`](Self::call), and also returns the warnings in the response headers.
+    pub async fn call_with_warnings<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+    ) -> Result<(T, Vec<String>), CallError> {
+        let response = Self::retry(request, Backoff::brief(), || self.open(request)).await?;
+        let values = response.headers().get_all(WARNING_HEADER).iter();
+        let warnings = values.filter_map(|value| Some(value.to_str().ok()?.to_owned()));
+        let warnings = warnings.collect();
+        Ok((decode(&read_body(response).await?)?, warnings))
+    }
+
+    /// Calls `attempt`, which sends `request`, until it succeeds, a retry is unsafe, or the backoff expires.
+    pub(crate) async fn retry<T, F: Future<Output = Result<T, CallError>>>(
+        request: &Request,
+        mut backoff: Backoff,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, CallError> {
+        let mut is_outcome_unknown = false;
+        loop {
+            let mut error = match attempt().await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            is_outcome_unknown |= request.is_change() && error.may_have_executed();
+            if !(error.may_retry(request) && backoff.pause(&error).await) {
+                if let CallError::Proxy(error) = &mut error {
+                    error.is_outcome_unknown = is_outcome_unknown;
+                }
+                return Err(error);
+            }
+        }
+    }
+
+    /// Sends a request without retries, and decodes the JSON response.
+    pub async fn ask<T: DeserializeOwned>(&self, request: &Request) -> Result<T, CallError> {
+        decode(&self.call_bytes(request).await?)
+    }
+
+    /// Sends a request without retries, and returns the response body.
+    pub fn call_bytes<'a>(&'a self, request: &'a Request) -> Call<'a, Bytes> {
+        let servers = self.servers.lock().in_order();
+        self.call_in_order(request, servers)
+    }
+
+    /// Sends a request to the first of `servers` that accepts a connection.
+    pub(crate) fn call_in_order<'a>(
+        &'a self,
+        request: &'a Request,
+        servers: Vec<Server>,
+    ) -> Call<'a, Bytes> {
+        Box::pin(async {
+            let response = self.open_at(request, servers).await?;
+            let url = ServerUrl::from(response.url().clone());
+            let body = self.while_alive(&url, read_body(response)).await;
+            body.and_then(|body| body)
+                .inspect_err(|_| self.servers.lock().failed(&url))
+        })
+    }
+
+    /// Sends a request without retries, and returns the successful response with its body unread. Skips unreachable
+    /// servers.
+    pub fn open<'a>(&'a self, request: &'a Request) -> Call<'a, Response> {
+        let servers = self.servers.lock().in_order();
+        Box::pin(self.open_at(request, servers))
+    }
+
+    async fn open_at(
+        &self,
+        request: &Request,
+        servers: Vec<Server>,
+    ) -> Result<Response, CallError> {
+        let (mut unreachable, mut insecure) = (Vec::new(), Vec::new());
+        for server in servers {
+            let outcome = match self.verify(&server).await {
+                Ok(()) => self.send(&server.url, request).await,
+                Err(error) => Err(error),
+            };
+            self.record_outcome(&server.url, outcome.as_ref().err());
+            match outcome {
+                Err(CallError::Unreachable(why)) => unreachable.push(why),
+                Err(CallError::Insecure(why)) => insecure.push(why),
+                outcome => return outcome,
+            }
+        }
+        Err(match unreachable.is_empty() {
+            true => CallError::Insecure(ConnectError::join(&insecure)),
+            false => CallError::Unreachable(ConnectError::join(&[unreachable, insecure].concat())),
+        })
+    }
+
+    /// Reports that a response broke off, so that the next request goes to another server.
+    pub fn give_up(&self, response: &Response) {
+        let url = ServerUrl::from(response.url().clone());
+        self.servers.lock().failed(&url);
+    }
+
+    /// Fetches the cluster's server list for failover. A failure is ignored: the configured servers remain.
+    pub fn learn(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.refresh_servers())
+    }
+
+    async fn refresh_servers(&self) {
+        let Some(server) = self.servers.lock().in_order().into_iter().next() else {
+            return;
+        };
+        if self.verify(&server).await.is_err() {
+            return self.servers.lock().failed(&server.url);
+        }
+        match self.overview_at(&server.url).await {
+            Ok(Overview {
+                cluster, servers, ..
+            }) => {
+                let (scheme, others) = (server.url.exposed().scheme(), servers.iter());
+                let others = others.map(|node| format!("{scheme}://{node}"));
+                self.servers.lock().learn(cluster.as_deref(), others);
+            }
+            Err(_) => {
+                self.servers.lock().failed(&server.url);
+                if server.is_proxy {
+                    self.probe_learned().await;
+                }
+            }
+        }
+    }
+
+    /// Probes which discovered nodes are reachable without the proxy, so that requests can fail over to them.
+    async fn probe_learned(&self) {
+        let servers = self.servers.lock().in_order();
+        let probes = servers.iter().take(SERVERS_MAX).map(|it| self.verify(it));
+        join_all(probes).await;
+    }
+
+    /// Fetches the server list and starts to refresh it in the background. Later calls return at once.
+    pub async fn discover_servers(&self) {
+        if self.servers.lock().start_refreshing() {
+            self.learn().await;
+            self.keep_refreshing_servers();
+        }
+    }
+
+    /// Refreshes the server list in a task that ends when all other clones of this client are dropped.
+    pub fn keep_refreshing_servers(&self) {
+        let client = self.clone();
+        tokio::spawn(async move {
+            let mut refreshed = Instant::now();
+            while Arc::strong_count(&client.servers) > 1 {
+                let is_stale = client.servers.lock().is_stale();
+                if is_stale || refreshed.elapsed() >= REFRESH_INTERVAL {
+                    client.learn().await;
+                    refreshed = Instant::now();
+                }
+                tokio::time::sleep(STALE_CHECK_INTERVAL).await;
+            }
+        });
+    }
+
+    /// Verifies that a discovered server belongs to the same cluster.
+    async fn verify(&self, server: &Server) -> Result<(), CallError> {
+        if !server.is_unverified {
+            return Ok(());
+        }
+        let cluster = self.overview_at(&server.url).await?.cluster;
+        if self
+            .servers
+            .lock()
+            .verify_cluster(&server.url, cluster.as_deref())
+        {
+            return Ok(());
+        }
+        let why = format!("{}: it belongs to another cluster", server.url);
+        Err(CallError::Unreachable(why.into()))
+    }
+
+    /// Records the outcome of a request. After a temporary failure, the next request goes to another server.
+    fn record_outcome(&self, server: &ServerUrl, error: Option<&CallError>) {
+        let mut servers = self.servers.lock();
+        match error {
+            Some(error) if error.is_retryable() || matches!(error, CallError::Insecure(_)) => {
+                servers.failed(server);
+            }
+            _ => servers.answered(server),
+        }
+    }
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
+    serde_json::from_slice(body).map_err(|error| match body.trim_ascii_start() {
+        [b'<', ..] => CallError::InvalidResponse("it is a web page, perhaps a proxy's".to_owned()),
+        _ => CallError::InvalidResponse(error.to_string()),
+    })
+}
+
+/// Reads a response body of at most [`RESPONSE_BYTES_MAX`].
+pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError> {
+    let announced = response.content_length().unwrap_or(0);
+    let announced = usize::try_from(announced).unwrap_or(RESPONSE_BYTES_MAX);
+    let mut body = BytesMut::with_capacity(announced.min(RESPONSE_BYTES_MAX));
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(|error| CallError::lost(&error))?
+    {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+            return Err(CallError::InvalidResponse(format!(
+                "more than {RESPONSE_BYTES_MAX} bytes"
+            )));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body.freeze())
+}
+
+fn parse_servers(text: &UrlText, scheme: &str) -> Result<Vec<ServerUrl>, InvalidServer> {
+    // Masking the passwords preserves the commas, so both lists have the same entries.
+    let shown = text.to_string();
+    let names = text.exposed().split(',').zip(shown.split(','));
+    let names = names.map(|(name, shown)| (name.trim(), shown.trim()));
+    let servers: Vec<ServerUrl> = names
+        .filter(|(name, _)| !name.is_empty())
+        .take(SERVERS_MAX)
+        .map(|(name, shown)| parse_server(name, shown, scheme))
+        .collect::<Result<_, _>>()?;
+    if servers.is_empty() {
+        return Err(InvalidServer(
+            "server: name at least one, as in http://127.0.0.1:7070".to_owned(),
+        ));
+    }
+    Ok(servers)
+}
+
+fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, InvalidServer> {
+    let wrong = |why: &str| InvalidServer(format!("server '{shown}': {why}"));
+    let text = if name.contains("://") {
+        name.to_owned()
+    } else {
+        format!("{scheme}://{name}")
+    };
+    if !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit()) {
+        // The URL parser would read a bare port number as an IPv4 address.
+        return Err(wrong("write HOST:PORT, as in 127.0.0.1:7070"));
+    }
+    let mut url = Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
+    let implied = match url.scheme() {
+        "http" => ":80",
+        "https" => ":443",
+        _ => return Err(wrong("write http://HOST:PORT or https://HOST:PORT")),
+    };
+    if !name.contains("://")
+        && !name.trim_end_matches('/').ends_with(implied)
+        && url.port().is_none()
+    {
+        url.set_port(Some(PORT_DEFAULT))
+            .map_err(|()| wrong("it has no host"))?;
+    }
+    Ok(url.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_addresses_get_a_default_scheme_and_port() {
+        let cases = [
+            ("http://a:1", Ok("http://a:1/")),
+            ("a", Ok("http://a:7070/")),
+            ("a:80", Ok("http://a/")),
+            ("127.0.0.1:9", Ok("http://127.0.0.1:9/")),
+            ("[::1]:9", Ok("http://[::1]:9/")),
+            ("http://a/base", Ok("http://a/base")),
+            ("https://a", Ok("https://a/")),
+            ("ftp://a", Err(())),
+            ("http://", Err(())),
+            ("a b", Err(())),
+            ("7070", Err(())),
+        ];
+        for (text, expected) in cases {
+            let parsed = parse_servers(&text.into(), "http")
+                .map(|urls| urls[0].to_string())
+                .map_err(|_| ());
+            assert_eq!(parsed, expected.map(str::to_owned), "{text:?}");
+        }
+        assert_eq!(parse_servers(&"a, b ,,c".into(), "http").unwrap().len(), 3);
+        let secure = parse_servers(&"a,b:443,c:80".into(), "https").unwrap();
+        let secure = Vec::from_iter(secure.iter().map(ToString::to_string));
+        assert_eq!(secure, ["https://a:7070/", "https://b/", "https://c:80/"]);
+        assert!(parse_servers(&" , ".into(), "http").is_err());
+    }
+}

@@ -1,0 +1,289 @@
+//! Sends the batches of one producer id, and retries them until they are acknowledged. The server deduplicates retries.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
+use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::batcher::{BatchSettings, ClosedBatch};
+use crate::{Backoff, CallError, Client, ErrorCode, Request};
+
+/// The timeout of one attempt to publish a batch.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The minimum timeout for obtaining a producer id and creating the topic. A busy server would always miss a shorter
+/// one.
+const REGISTER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
+/// The retry delay for a batch that overtook its predecessor.
+const OUT_OF_ORDER_DELAY: Duration = Duration::from_millis(50);
+
+/// The retry policy of a producer.
+#[derive(Debug, Clone, Copy)]
+pub struct Retry {
+    /// The retry period, counted from the start of the first failed attempt.
+    pub time: Duration,
+    /// Whether the user has set `time`. If not, connecting fails fast when no server is reachable.
+    pub is_explicit: bool,
+}
+
+/// The replicas that must store a message before it is acknowledged, as the value of the `acks` parameter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acks(pub String);
+
+impl Acks {
+    /// Waits for all in-sync replicas. This is the default, except for gossip topics.
+    pub fn all() -> Self {
+        Self("all".to_owned())
+    }
+
+    /// Waits only for the node that accepts the message.
+    pub fn local() -> Self {
+        Self("local".to_owned())
+    }
+
+    /// Waits for this many nodes. Only for gossip topics.
+    pub fn copies(count: u16) -> Self {
+        Self(format!("copies={count}"))
+    }
+}
+
+impl FromStr for Acks {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let count = text.strip_prefix("copies=");
+        let is_count = count.is_some_and(|count| count.parse::<u16>().is_ok_and(|it| it > 0));
+        let is_known = is_count || ["all", "1", "local"].contains(&text);
+        is_known
+            .then(|| Self(text.to_owned()))
+            .ok_or("write all, 1, local or copies=N")
+    }
+}
+
+/// An event that the application may want to log.
+#[derive(Debug)]
+pub enum Notice<'a> {
+    /// The producer has created the topic, which may indicate a mistyped name.
+    Created(&'a ProducerTopic),
+    /// A request failed and is being retried. Reported once per outage.
+    Retrying(&'a CallError),
+}
+
+/// The network half of a producer: it owns a producer id and delivers batches.
+#[derive(Debug)]
+pub struct BatchSender {
+    client: Client,
+    topic: ProducerTopic,
+    terms: BatchSettings,
+    acks: Option<Acks>,
+    retry: Retry,
+    /// Whether the current outage was reported.
+    warned: AtomicBool,
+    warned_of_certificate: AtomicBool,
+    notify: fn(Notice<'_>),
+    /// Disables further retries.
+    stopped: AtomicBool,
+    /// The batches in flight, by partition and first record number.
+    in_flight: Mutex<BTreeSet<(PartitionIndex, u64)>>,
+}
+
+/// A guard that registers a batch as in flight.
+struct InFlightGuard<'a> {
+    producer: &'a BatchSender,
+    batch: (PartitionIndex, u64),
+}
+
+/// The failure of a batch after all retries.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{error}")]
+pub struct DeliveryError {
+    /// The error of the last attempt.
+    pub error: CallError,
+    /// Whether the batch may have been stored anyway.
+    pub is_outcome_unknown: bool,
+}
+
+impl BatchSender {
+    /// Obtains a producer id and the topic's limits. The server creates a missing topic.
+    pub async fn new(
+        client: &Client,
+        topic: &TopicName,
+        acks: Option<Acks>,
+        retry: Retry,
+        notify: fn(Notice<'_>),
+    ) -> Result<Self, CallError> {
+        let request = Request::post(&["producers"])
+            .query("topic", topic)
+            .with_timeout(retry.time.clamp(REGISTER_TIMEOUT_MIN, RESPONSE_TIMEOUT));
+        let answer = register(client, &request, retry, notify).await?;
+        client.discover_servers().await;
+        let strange = || CallError::InvalidResponse("it does not describe the topic".to_owned());
+        let topic = answer.topic.ok_or_else(strange)?;
+        if topic.is_new {
+            notify(Notice::Created(&topic));
+        }
+        let terms = BatchSettings {
+            producer: ProducerId(answer.producer_id),
+            epoch: ProducerEpoch(answer.epoch),
+            partitions: topic.partitions,
+            max_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX),
+        };
+        Ok(Self {
+            client: client.clone(),
+            topic,
+            terms,
+            acks,
+            retry,
+            warned: AtomicBool::new(false),
+            warned_of_certificate: AtomicBool::new(false),
+            notify,
+            stopped: AtomicBool::new(false),
+            in_flight: Mutex::default(),
+        })
+    }
+
+    /// Disables notices.
+    pub const fn quietly(mut self) -> Self {
+        self.notify = |_| {};
+        self
+    }
+
+    /// Returns the settings that batches must be built with.
+    pub const fn terms(&self) -> BatchSettings {
+        self.terms
+    }
+
+    /// Sends a batch until it is acknowledged or rejected, or the retry period ends.
+    pub async fn deliver(&self, batch: &ClosedBatch) -> Result<BatchReceipt, DeliveryError> {
+        let request = self.request(batch);
+        let mut backoff = None;
+        let mut is_outcome_unknown = false;
+        let in_flight = InFlightGuard::new(self, batch);
+        loop {
+            let tried = Instant::now();
+            let answer: Result<BatchReceipt, CallError> = match self.topic.mode {
+                // The partition leader deduplicates, so hedging is safe.
+                Some(ModeName::Leader) => self.client.call_hedged(&request).await,
+                // In a gossip topic, two nodes would each store a hedged batch.
+                _ => self.client.ask(&request).await,
+            };
+            let error = match answer {
+                Ok(receipt) => {
+                    self.warned.store(false, Relaxed);
+                    self.warned_of_certificate.store(false, Relaxed);
+                    return Ok(receipt);
+                }
+                Err(error) => error,
+            };
+            if in_flight.is_early(&error) && !self.stopped.load(Relaxed) {
+                tokio::time::sleep(OUT_OF_ORDER_DELAY).await;
+                continue;
+            }
+            is_outcome_unknown |= error.may_have_executed();
+            // The duration of the first failed attempt counts towards the retry period.
+            let backoff =
+                backoff.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
+            if !self.try_again(&error, backoff).await {
+                return Err(DeliveryError {
+                    error,
+                    is_outcome_unknown,
+                });
+            }
+        }
+    }
+
+    /// Stops retrying. Each delivery ends with the result of its current attempt.
+    pub fn stop(&self) {
+        self.stopped.store(true, Relaxed);
+    }
+
+    fn request(&self, batch: &ClosedBatch) -> Request {
+        let body: Bytes = batch.bytes.clone();
+        let request = Request::post(&["topics", &self.topic.name, "batches"]);
+        let request = match &self.acks {
+            Some(Acks(acks)) => request.query("acks", acks),
+            None => request,
+        };
+        request
+            .query("partition", batch.partition)
+            .query("topic_id", &self.topic.id)
+            .body("application/octet-stream", body)
+            .with_timeout(RESPONSE_TIMEOUT)
+    }
+
+    async fn try_again(&self, error: &CallError, backoff: &mut Backoff) -> bool {
+        if self.stopped.load(Relaxed) || !error.is_retryable() || !backoff.has_time_after(error) {
+            return false;
+        }
+        let is_new_cause =
+            error.has_certificate_error() && !self.warned_of_certificate.swap(true, Relaxed);
+        if !self.warned.swap(true, Relaxed) || is_new_cause {
+            (self.notify)(Notice::Retrying(error));
+        }
+        backoff.pause(error).await && !self.stopped.load(Relaxed)
+    }
+}
+
+impl<'a> InFlightGuard<'a> {
+    fn new(producer: &'a BatchSender, batch: &ClosedBatch) -> Self {
+        let batch = (batch.partition, batch.lines.first());
+        producer.in_flight.lock().insert(batch);
+        Self { producer, batch }
+    }
+
+    /// Returns whether the batch was rejected only because an earlier batch is still in flight.
+    fn is_early(&self, error: &CallError) -> bool {
+        let (partition, _) = self.batch;
+        let in_flight = self.producer.in_flight.lock();
+        let before = in_flight.range((partition, 0)..self.batch).next();
+        error.code() == Some(ErrorCode::OutOfOrderSequence) && before.is_some()
+    }
+}
+
+impl Drop for InFlightGuard<'_> {
+    fn drop(&mut self) {
+        self.producer.in_flight.lock().remove(&self.batch);
+    }
+}
+
+/// Requests a producer id, with retries. If no server was ever reachable and the user set no retry period, it fails
+/// fast, because the address is probably wrong.
+async fn register(
+    client: &Client,
+    request: &Request,
+    retry: Retry,
+    notify: fn(Notice<'_>),
+) -> Result<ProducerAnswer, CallError> {
+    let begun = Instant::now();
+    let lasting = || Backoff::lasting(retry.time).since(begun);
+    let mut has_reached = retry.is_explicit;
+    let mut backoff = if has_reached {
+        lasting()
+    } else {
+        Backoff::brief()
+    };
+    let mut is_reported = false;
+    loop {
+        let error = match client.call_hedged(request).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        if !has_reached && !matches!(error, CallError::Unreachable(_)) {
+            has_reached = true;
+            backoff = lasting();
+        }
+        let is_worth_a_notice = retry.is_explicit || matches!(error, CallError::Proxy(_));
+        if is_worth_a_notice && error.is_retryable() && !std::mem::replace(&mut is_reported, true) {
+            notify(Notice::Retrying(&error));
+        }
+        if !(error.is_retryable() && backoff.pause(&error).await) {
+            return Err(error);
+        }
+    }
+}
