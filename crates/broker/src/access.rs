@@ -117,7 +117,7 @@ impl Access {
     pub(crate) fn mode(&self, options: &LoginOptions, catalog: &Arc<Catalog>) -> LoginMode {
         if options.is_required {
             LoginMode::Required
-        } else if catalog.users().next().is_none() && !options.awaits_first_user {
+        } else if !catalog.has_users() && !options.awaits_first_user {
             LoginMode::Off
         } else if self.rules(catalog).admit_anonymous() {
             LoginMode::Optional

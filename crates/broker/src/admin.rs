@@ -10,7 +10,9 @@ use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use seglog::StoreError;
 use tokio::time::{Instant, sleep};
 
-use crate::api::{Extent, NodeStatus, PartitionCounts, PartitionDescription, StoreStatus};
+use crate::api::{
+    Extent, NodeStatus, PartitionCounts, PartitionDescription, ReadMode, StoreStatus,
+};
 use crate::directory::Directory;
 use crate::error::{FetchError, Outage, StoreFailure, TopicRef};
 use crate::gossip::Gossip;
@@ -84,7 +86,7 @@ impl Admin {
         index: PartitionIndex,
         before: Offset,
     ) -> Result<PartitionDescription, FetchError> {
-        let topic = self.read.topic_to_read(name).await?;
+        let topic = self.read.topic_to_read(name, ReadMode::Subscribing).await?;
         for predecessor in self.topics.predecessors_of(&topic).into_iter().rev() {
             let end = self
                 .topics

@@ -16,7 +16,7 @@ use model::{
     Record, Timestamp, TopicId, TopicName,
 };
 
-pub use catalog::{CopyChanges, CopySettings, TopicChanges, TopicSettings};
+pub use catalog::{ReplicationChanges, ReplicationSettings, TopicChanges, TopicSettings};
 pub use model::Delivered;
 pub use replica::Lag;
 
@@ -85,7 +85,7 @@ pub struct NewTopic {
 #[derive(Debug, Clone, Default)]
 pub struct Reconfiguration {
     pub partitions: Option<u32>,
-    pub copies: CopyChanges,
+    pub copies: ReplicationChanges,
     pub is_compacted: Option<bool>,
     pub settings: TopicChanges,
 }
@@ -139,7 +139,7 @@ pub struct TopicDescription {
     /// The settings with defaults applied.
     pub effective: EffectiveSettings,
     /// The explicitly configured replication settings.
-    pub copies: CopySettings,
+    pub copies: ReplicationSettings,
     pub is_compacted: bool,
     /// Applies only while the topic is in gossip mode.
     pub is_signed: bool,

@@ -23,6 +23,7 @@ pub use self::cluster::Monitor;
 pub use self::gate::{Client, Obstacle, Readiness};
 pub use self::publish::TopicProducer;
 use crate::access::Principal;
+use crate::api::{ReadMode, ReadRequest};
 use crate::error::Denied;
 
 /// The identity, origin and deadline of a request.
@@ -35,12 +36,22 @@ pub struct Caller {
     pub agent: Option<Arc<str>>,
     /// The time at which reads stop waiting and return the records found so far.
     pub deadline: Option<Instant>,
+    /// [`ReadMode::Passive`] makes all reads of this request passive.
+    pub read_mode: ReadMode,
 }
 
 /// A running operation. Boxed, so that the broker's futures are compiled once here and not in each door.
 pub type Call<'a, T, E> = BoxFuture<'a, Result<T, E>>;
 
 impl Caller {
+    /// Applies the deadline and the read mode to a read.
+    fn restrict(&self, request: &mut ReadRequest) {
+        request.wait = self.limit(request.wait);
+        if self.read_mode == ReadMode::Passive {
+            request.mode = ReadMode::Passive;
+        }
+    }
+
     /// Shortens a wait so that it ends by the deadline.
     fn limit(&self, wait: Duration) -> Duration {
         let left = |deadline: Instant| deadline.saturating_duration_since(Instant::now());

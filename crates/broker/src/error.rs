@@ -6,16 +6,11 @@ use seglog::StoreError;
 use thiserror::Error;
 
 macro_rules! codes {
-    ($name:ident $(, $inner:pat => $by:ident)? { $($variant:pat => $code:ident, $fault:ident;)* }) => {
+    ($name:ident $(, $inner:pat => $by:ident)? { $($variant:pat => $code:ident;)* }) => {
         impl $name {
             #[must_use]
             pub const fn code(&self) -> model::ErrorCode {
                 match self { $($inner => $by.code(),)? $($variant => model::ErrorCode::$code,)* }
-            }
-            /// Returns the class of the error, which decides whether to retry.
-            #[must_use]
-            pub const fn fault(&self) -> Fault {
-                match self { $($inner => $by.fault(),)? $($variant => Fault::$fault,)* }
             }
         }
     };
@@ -34,29 +29,6 @@ pub use self::denied::{
 };
 pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
 pub use self::outage::Outage;
-
-/// Whose fault an error is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
-    /// The request can never succeed as it is.
-    Caller,
-    /// The caller has to log in.
-    Login,
-    /// The caller lacks the right.
-    Denied,
-    /// The caller has to wait.
-    TooOften,
-    /// The thing named does not exist.
-    Missing,
-    /// It clashes with what is there.
-    Conflict,
-    /// Too large.
-    TooLarge,
-    /// The node cannot now; the same request may succeed later.
-    Busy,
-    /// The node cannot until somebody repairs it.
-    Node,
-}
 
 macro_rules! from_shared_causes {
     ($($name:ident as $base:ident),*) => {$(
@@ -125,23 +97,23 @@ pub enum TopicError {
     Denied(PermissionError),
 }
 codes!(TopicError {
-    Self::NoLogin(_) => NotAuthenticated, Login;
-    Self::Denied(_) => NotAuthorized, Denied;
-    Self::Unknown(_) => UnknownTopic, Missing;
-    Self::Exists(_) => TopicExists, Conflict;
-    Self::Replaced(_) => TopicReplaced, Conflict;
-    Self::Reserved => ReservedName, Caller;
-    Self::Partitions(_) => InvalidPartitions, Caller;
-    Self::Replication(_) => InvalidReplicationFactor, Caller;
-    Self::Mode => ModeNotAvailable, Caller;
-    Self::Setting(_) => InvalidSetting, Caller;
-    Self::TooMany(_) => TooManyPartitions, Busy;
-    Self::TooManyTopics(_) => TooManyTopics, Busy;
-    Self::NoPlace => NoPlace, Busy;
-    Self::Unavailable(_) => ClusterUnavailable, Busy;
-    Self::NotRegistered(_) => NotRegistered, Busy;
-    Self::Full => DiskFull, Busy;
-    Self::Stopped(_) => StoreStopped, Node;
+    Self::NoLogin(_) => NotAuthenticated;
+    Self::Denied(_) => NotAuthorized;
+    Self::Unknown(_) => UnknownTopic;
+    Self::Exists(_) => TopicExists;
+    Self::Replaced(_) => TopicReplaced;
+    Self::Reserved => ReservedName;
+    Self::Partitions(_) => InvalidPartitions;
+    Self::Replication(_) => InvalidReplicationFactor;
+    Self::Mode => ModeNotAvailable;
+    Self::Setting(_) => InvalidSetting;
+    Self::TooMany(_) => TooManyPartitions;
+    Self::TooManyTopics(_) => TooManyTopics;
+    Self::NoPlace => NoPlace;
+    Self::Unavailable(_) => ClusterUnavailable;
+    Self::NotRegistered(_) => NotRegistered;
+    Self::Full => DiskFull;
+    Self::Stopped(_) => StoreStopped;
 });
 
 /// A failed publish. No record of the request was acknowledged, except with [`Partial`](Self::Partial).
@@ -190,18 +162,18 @@ pub enum PublishError {
     Stopped(StoreFailure),
 }
 codes!(PublishError, Self::Topic(inner) => inner {
-    Self::Partition { .. } => UnknownPartition, Missing;
-    Self::Empty => EmptyPublish, Caller;
-    Self::TooLarge { .. } => MessageTooLarge, TooLarge;
-    Self::Invalid(_) => InvalidBatch, Caller;
-    Self::Undecodable { .. } => Undecodable, Caller;
-    Self::Fenced => ProducerFenced, Conflict;
-    Self::OutOfOrder { .. } => OutOfOrderSequence, Conflict;
-    Self::Partial { .. } => PartlyPublished, Busy;
-    Self::LeaderUnavailable(_) | Self::Superseded => LeaderUnavailable, Busy;
-    Self::OutcomeUnknown(_) => OutcomeUnknown, Busy;
-    Self::Full => DiskFull, Busy;
-    Self::Stopped(_) => StoreStopped, Node;
+    Self::Partition { .. } => UnknownPartition;
+    Self::Empty => EmptyPublish;
+    Self::TooLarge { .. } => MessageTooLarge;
+    Self::Invalid(_) => InvalidBatch;
+    Self::Undecodable { .. } => Undecodable;
+    Self::Fenced => ProducerFenced;
+    Self::OutOfOrder { .. } => OutOfOrderSequence;
+    Self::Partial { .. } => PartlyPublished;
+    Self::LeaderUnavailable(_) | Self::Superseded => LeaderUnavailable;
+    Self::OutcomeUnknown(_) => OutcomeUnknown;
+    Self::Full => DiskFull;
+    Self::Stopped(_) => StoreStopped;
 });
 
 impl PublishError {
@@ -260,18 +232,18 @@ pub enum FetchError {
     Denied(PermissionError),
 }
 codes!(FetchError {
-    Self::NoLogin(_) => NotAuthenticated, Login;
-    Self::Denied(_) => NotAuthorized, Denied;
-    Self::UnknownTopic(_) => UnknownTopic, Missing;
-    Self::Partition { .. } => UnknownPartition, Missing;
-    Self::OutOfRange { .. } => OffsetOutOfRange, Conflict;
-    Self::ForeignCursor => ForeignCursor, Caller;
-    Self::Damaged { .. } => Damaged, Node;
-    Self::Undecodable { .. } => Undecodable, Caller;
-    Self::LeaderUnavailable(_) => LeaderUnavailable, Busy;
-    Self::Unavailable(_) => ClusterUnavailable, Busy;
-    Self::NotRegistered(_) => NotRegistered, Busy;
-    Self::Io(_) => ReadFailed, Node;
+    Self::NoLogin(_) => NotAuthenticated;
+    Self::Denied(_) => NotAuthorized;
+    Self::UnknownTopic(_) => UnknownTopic;
+    Self::Partition { .. } => UnknownPartition;
+    Self::OutOfRange { .. } => OffsetOutOfRange;
+    Self::ForeignCursor => ForeignCursor;
+    Self::Damaged { .. } => Damaged;
+    Self::Undecodable { .. } => Undecodable;
+    Self::LeaderUnavailable(_) => LeaderUnavailable;
+    Self::Unavailable(_) => ClusterUnavailable;
+    Self::NotRegistered(_) => NotRegistered;
+    Self::Io(_) => ReadFailed;
 });
 
 /// A failed request of a consumer group.
@@ -301,15 +273,15 @@ pub enum GroupError {
     Fetch(#[from] FetchError),
 }
 codes!(GroupError, Self::Fetch(inner) => inner {
-    Self::InvalidName => InvalidGroupName, Caller;
-    Self::Unknown { .. } => UnknownGroup, Missing;
-    Self::NotMember { .. } => NotAMember, Conflict;
-    Self::Rebalanced => Rebalanced, Conflict;
-    Self::NotEmpty => GroupNotEmpty, Conflict;
-    Self::SessionTimeout => InvalidSessionTimeout, Caller;
-    Self::Limit(_) => LimitReached, Busy;
-    Self::CoordinatorUnavailable(_) => CoordinatorUnavailable, Busy;
-    Self::NotDurable(_) => CommitFailed, Busy;
+    Self::InvalidName => InvalidGroupName;
+    Self::Unknown { .. } => UnknownGroup;
+    Self::NotMember { .. } => NotAMember;
+    Self::Rebalanced => Rebalanced;
+    Self::NotEmpty => GroupNotEmpty;
+    Self::SessionTimeout => InvalidSessionTimeout;
+    Self::Limit(_) => LimitReached;
+    Self::CoordinatorUnavailable(_) => CoordinatorUnavailable;
+    Self::NotDurable(_) => CommitFailed;
 });
 
 impl From<StoreError> for TopicError {

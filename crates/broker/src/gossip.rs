@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::{Instant, NodeId, Offset, PartitionIndex};
-use overlay::spread::{Came, Heads, Input, Output, Spread, Timings};
+use overlay::spread::{Arrival, Heads, Input, Output, Spread, Timings};
 use overlay::{Members, Peer};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -50,10 +50,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A broken connection reveals a failed node at once. These timeouts cover hung nodes and slow disks.
 const TIMINGS: Timings = Timings {
-    patience: Duration::from_secs(2),
+    ack_timeout: Duration::from_secs(2),
     suspicion: Duration::from_secs(1),
-    tell_interval: Duration::from_millis(100),
-    tell_interval_max: Duration::from_secs(10),
+    announce_interval: Duration::from_millis(100),
+    announce_interval_max: Duration::from_secs(10),
     pull_after: Duration::from_millis(100),
 };
 
@@ -163,7 +163,7 @@ impl Gossip {
     ) -> Heads {
         let now = self.node.now();
         let mut machine = self.machine.lock();
-        let ahead = machine.hear(now, from, topic.id, heads, is_all);
+        let ahead = machine.handle_announcement(now, from, topic.id, heads, is_all);
         drop(machine);
         self.grown.changed.notify_one();
         ahead
@@ -230,7 +230,7 @@ impl Gossip {
                 let found = Input::Stored {
                     log: log.id,
                     end: log.synced_end(),
-                    came: Came::Found,
+                    arrival: Arrival::Found,
                 };
                 machine.handle(now, found);
             }
@@ -246,7 +246,7 @@ impl Gossip {
                 self.feed_machine(Input::Stored {
                     log: id,
                     end: log.synced_end(),
-                    came: Came::Written,
+                    arrival: Arrival::Written,
                 });
             }
         }

@@ -61,7 +61,6 @@ pub use standalone::StandaloneCluster;
 pub use storage_identity::bind;
 
 pub use admin::nodes::NodeChange;
-pub use gossip::interest::quietly;
 pub use login::{Operation, Resource};
 pub use publish::check::check_records;
 #[doc(hidden)]

@@ -40,10 +40,9 @@ use self::scan::ScanOutcome;
 pub(crate) use self::scan::{Purpose, Scan};
 pub(crate) use self::start::check_cursor;
 use self::stored::BatchCollector;
-use crate::api::{Batches, Polled, Positions, ReadRequest, deadline};
+use crate::api::{Batches, Polled, Positions, ReadMode, ReadRequest, deadline};
 use crate::error::{FetchError, TopicRef};
 use crate::gossip::Gossip;
-use crate::gossip::interest::is_quiet;
 use crate::node::Node;
 use crate::node::budget::ResponseMemory;
 use crate::remote::Remote;
@@ -110,10 +109,10 @@ impl ReadService {
     /// Reads one topic and decodes its batches.
     pub(crate) async fn poll(&self, mut request: ReadRequest) -> Result<Polled, FetchError> {
         let until = deadline(request.wait);
-        // A quiet read stays on this node, because the other one would subscribe to the topic.
+        // A passive read stays on this node, because the other one would subscribe to the topic.
         if let Some(node) = request
             .copy
-            .filter(|node| *node != self.node.id() && !is_quiet())
+            .filter(|node| *node != self.node.id() && request.mode == ReadMode::Subscribing)
             && let Some(polled) = Box::pin(self.forward(node, &mut request, until)).await?
         {
             return Ok(polled);

@@ -265,12 +265,12 @@ impl Reconciler {
         let topic = known
             .clone()
             .unwrap_or_else(|| self.new_topic(agreed, inventory));
-        if agreed.name.is_former() && !topic.is_former() {
+        if agreed.name.is_predecessor() && !topic.is_former() {
             topic.state.superseded.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
         // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
-        let copies = self.node.catalog().copies_of(agreed.id);
+        let copies = self.node.catalog().replication_of(agreed.id);
         let (me, now) = (self.node.id(), self.node.now());
         topic.agree(Arc::clone(agreed), copies, me, now);
         if known.is_some() {
@@ -306,7 +306,7 @@ impl Reconciler {
         } else {
             // Waiting readers may now find a local replica.
             topic.waiters.notify_all();
-            if agreed.name.is_former() {
+            if agreed.name.is_predecessor() {
                 // Groups that are still reading the predecessor need its new internal name.
                 let partitions = self.topics.partitions_of(agreed);
                 self.groups

@@ -158,7 +158,7 @@ impl Replica {
     ) -> Self {
         let mut replica = replica::Replica::new(context.me, held.bounds.end);
         // Only committed records are ever deleted.
-        replica.heard_committed(held.bounds.start);
+        replica.advance_committed(held.bounds.start);
         Self {
             id,
             snapshot: Snapshot {
@@ -271,7 +271,7 @@ impl Replica {
             .is_replicated
             .store(agreed.replicas.len() > 1, Ordering::Relaxed);
         let mut outcomes = self.outcomes.lock();
-        outcomes.replica.agree(agreed, log.next, now);
+        outcomes.replica.apply_state(agreed, log.next, now);
         let due = self.commit(&mut outcomes);
         let given_up = (!log.leads).then(|| Self::give_up(&mut outcomes, outcome::MOVED));
         drop(outcomes);

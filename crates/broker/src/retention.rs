@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Instant, NodeId, Offset, PartitionId};
-use seglog::Aged;
+use seglog::RetentionCutoff;
 
 use crate::ages::Moment;
 use crate::ages::lifetime::ClockReading;
@@ -40,7 +40,7 @@ pub(crate) struct Retention {
 /// The result of sampling the ages of all logs.
 #[derive(Debug, Default)]
 struct AgeScan {
-    ages: BTreeMap<PartitionId, Aged>,
+    ages: BTreeMap<PartitionId, RetentionCutoff>,
     unsaved: Vec<(PartitionId, Vec<u8>)>,
     /// Logs whose age marks must be fetched, by the node from which they were replicated.
     sources: BTreeMap<NodeId, Vec<Arc<Replica>>>,
@@ -135,7 +135,8 @@ impl Retention {
                         false => log.start(),
                     };
                     let ending = marks.before(ending);
-                    scan.ages.insert(log.id, Aged { too_old, ending });
+                    scan.ages
+                        .insert(log.id, RetentionCutoff { too_old, ending });
                 }
             }
         }

@@ -290,12 +290,16 @@ impl Services {
             RequestKind::Health(health) => {
                 Response::Health(self.watchdog.on_health(from, health)).into()
             }
-            RequestKind::Visits { group } => Response::Visits(self.groups.activity_of(&group)).into(),
+            RequestKind::Visits { group } => {
+                Response::Visits(self.groups.activity_of(&group)).into()
+            }
             RequestKind::Publishers { topic } => {
                 Response::Publishers(self.publish.local_publishers(topic)).into()
             }
             RequestKind::Time => Response::Time(self.node.clock.wall()).into(),
-            RequestKind::Ages { logs } => Response::Ages(self.retention.ages_for_peer(&logs)).into(),
+            RequestKind::Ages { logs } => {
+                Response::Ages(self.retention.ages_for_peer(&logs)).into()
+            }
             RequestKind::Groups { after } => {
                 let listed = self.groups.local_groups(after.as_deref(), FETCH_BYTES_MAX);
                 let (mut groups, more) = Box::pin(listed).await;

@@ -10,7 +10,7 @@ use catalog::Claim;
 use model::ClusterId;
 
 use crate::error::{ForeignData, OpenError};
-use crate::metadata::{Metadata, Owner};
+use crate::metadata::{DatabaseOwner, Metadata};
 
 /// The cluster id of a node that has joined none.
 pub(crate) const STANDALONE_CLUSTER: ClusterId = ClusterId::from_bytes([0; 16]);
@@ -31,11 +31,11 @@ pub fn bind(data: &Path, start: &Claim) -> Result<(), OpenError> {
     if was_registered || !was_standalone(owner.cluster) {
         check(&owner, start)?;
     }
-    let noted = metadata.set_start(start.storage, start.boot);
+    let noted = metadata.set_boot(start.storage, start.boot);
     noted.map_err(read("noting the start"))
 }
 
-fn check(owner: &Owner, start: &Claim) -> Result<(), OpenError> {
+fn check(owner: &DatabaseOwner, start: &Claim) -> Result<(), OpenError> {
     let knows = |boot| boot == start.boot || start.known_boots.contains(&boot);
     let is_known = owner.boot.is_some_and(knows);
     if owner.storage == start.storage && is_known {

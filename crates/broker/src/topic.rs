@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use catalog::CopySettings;
+use catalog::ReplicationSettings;
 use model::{Instant, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
 use wire::Spread;
@@ -56,7 +56,7 @@ pub(crate) struct State {
 #[derive(Debug)]
 struct Config {
     agreed: RwLock<Arc<catalog::Topic>>,
-    copies: RwLock<CopySettings>,
+    copies: RwLock<ReplicationSettings>,
     /// The node's defaults for unset settings.
     defaults: TopicSettings,
 }
@@ -71,7 +71,7 @@ impl Topic {
         defaults: TopicSettings,
         waiters: Arc<Waiters>,
     ) -> Self {
-        let superseded = Arc::new(AtomicBool::new(agreed.name.is_former()));
+        let superseded = Arc::new(AtomicBool::new(agreed.name.is_predecessor()));
         let states = (0..).map(PartitionIndex).zip(&agreed.partitions);
         let partitions = states.map(|(index, state)| {
             let partition = Partition::new(index, state);
@@ -147,7 +147,7 @@ impl Topic {
     pub(crate) fn agree(
         &self,
         agreed: Arc<catalog::Topic>,
-        copies: CopySettings,
+        copies: ReplicationSettings,
         me: NodeId,
         now: Instant,
     ) {
@@ -163,7 +163,7 @@ impl Topic {
         self.waiters.notify_all();
     }
 
-    pub(crate) fn copies(&self) -> CopySettings {
+    pub(crate) fn copies(&self) -> ReplicationSettings {
         *self.config.copies.read()
     }
 

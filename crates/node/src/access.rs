@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use broker::{Client, Fault, LoginOptions, UserChanges};
+use broker::{Client, LoginOptions, UserChanges};
 use files::data_directory::ADMIN_TOKEN;
 use login::{Secret, Token};
 use model::Clock as _;
@@ -91,7 +91,7 @@ async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
         };
         match owner.add_user(&name, settings).await {
             Ok(_) => return,
-            Err(error) if error.fault() != Fault::Busy => break,
+            Err(error) if !error.code().is_transient() => break,
             Err(_) if has_warned => {}
             Err(error) => {
                 tracing::warn!(%error, "the first user is not added yet");

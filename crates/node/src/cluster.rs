@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::{
+use broker::environment::{
     self, CallError, Cluster, ClusterError, ClusterOverview, NodeOverview, ProposeError, Role,
 };
 use bytes::Bytes;
@@ -262,14 +262,14 @@ fn call_error(error: &peer::CallError) -> CallError {
     }
 }
 
-fn liveness(me: NodeId, id: NodeId, view: &MemberView) -> seams::Liveness {
+fn liveness(me: NodeId, id: NodeId, view: &MemberView) -> environment::Liveness {
     if id == me {
-        return seams::Liveness::Alive;
+        return environment::Liveness::Alive;
     }
     match view.liveness(id) {
-        Liveness::Alive => seams::Liveness::Alive,
-        Liveness::Suspected => seams::Liveness::Suspect,
-        Liveness::Down | Liveness::NeverSeen => seams::Liveness::Down,
+        Liveness::Alive => environment::Liveness::Alive,
+        Liveness::Suspected => environment::Liveness::Suspect,
+        Liveness::Down | Liveness::NeverSeen => environment::Liveness::Down,
     }
 }
 

@@ -298,7 +298,7 @@ impl Join {
         }
         let voters = self.control.status().voters;
         let me = self.control.identity().node();
-        if self.control.view().users().next().is_some()
+        if self.control.view().has_users()
             && me.is_some_and(|me| self.progress.has_majority(me, &voters))
         {
             if self.majority_since.get_or_init(Instant::now).elapsed() < CATCH_UP_TIMEOUT {

@@ -103,7 +103,7 @@ fn update_member_list(catalog: &Catalog, links: &Links) {
             process: (node.incarnation, node.boot),
         })
     };
-    gossip.set_roster(catalog.nodes().filter_map(listed).collect());
+    gossip.set_member_list(catalog.nodes().filter_map(listed).collect());
 }
 
 /// Returns this node's UDP address. It is part of the node's gossip identity, and earlier releases send datagrams to

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use control::{Control, Loaded, Member, Seams};
+use control::{Control, ControlDeps, Loaded, Member};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -229,7 +229,7 @@ async fn serve_clients(
 }
 
 async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Result<Control> {
-    let seams = Seams {
+    let seams = ControlDeps {
         network: Arc::new(links.clone()),
         liveness: Arc::new(links.clone()),
         clock: Arc::new(clock),
@@ -408,7 +408,7 @@ mod tests {
                 default_partitions: 1,
                 default_copies: 1,
                 default_mode: model::Mode::Leader,
-                home_patience: deadline,
+                preferred_leader_delay: deadline,
                 commit_retention: deadline,
                 retention_interval: deadline,
                 initial_rebalance_delay: deadline,

@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker::seams::Cluster;
-use broker::{Alone, Broker};
+use broker::environment::Cluster;
+use broker::{Broker, StandaloneCluster};
 use control::{Control, ControlOptions, Loaded, Timings};
 use files::data_directory::{ENGINE_MARKER, NODE_LOCK};
 use futures_util::future::BoxFuture;
@@ -114,7 +114,7 @@ pub fn standalone_broker(plan: &NodePlan) -> BoxFuture<'_, Result<Broker>> {
         let store = recover(plan, disk)
             .await
             .map_err(StartError::during("open the store"))??;
-        let alone = Alone::open(&plan.data, Arc::new(clock), Arc::new(OsEntropy)).await;
+        let alone = StandaloneCluster::open(&plan.data, Arc::new(clock), Arc::new(OsEntropy)).await;
         open_broker(plan, store, alone.map_err(StartError::Broker)?, clock).await
     })
 }

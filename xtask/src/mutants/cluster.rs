@@ -8,7 +8,7 @@ const TOPICS: &str = "machines/catalog/src/apply/topics.rs";
 const LOG: &str = "cluster/control/src/log.rs";
 const PROPOSE: &str = "cluster/control/src/propose.rs";
 const CONTROLLER: &str = "cluster/control/src/controller.rs";
-const LOOK: &str = "cluster/control/src/decide/look.rs";
+const EVALUATE: &str = "cluster/control/src/decide/evaluate.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -30,7 +30,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "start-not-written-down-before-it-registers",
-        file: "cluster/control/src/life.rs",
+        file: "cluster/control/src/registration.rs",
         find: "self.save(identity.clone()).await?;",
         replace: "",
         caught_by: &["M5"],
@@ -47,19 +47,19 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "read-index-without-a-quorum",
-        file: "cluster/control/src/handle.rs",
+        file: "cluster/control/src/rpc_server.rs",
         find: "let read = running.raft.get_read_linearizer(ReadPolicy::ReadIndex);",
         replace: "let here = *self.views.applied.borrow(); \
-                  if let Some(applied) = here { return Response::ReadFrom(applied); } \
+                  if let Some(applied) = here { return Response::ReadIndex(applied); } \
                   let read = running.raft.get_read_linearizer(ReadPolicy::ReadIndex);",
         caught_by: &["M4"],
         why: "a partitioned leader serves reads after the cluster has elected another one",
     },
     Mutant {
         name: "proposal-takes-effect-twice",
-        file: "cluster/control/src/machine.rs",
-        find: "if let Some(answer) = self.recent.answer(&proposal.id, &self.catalog) {",
-        replace: "if let Some(answer) = self.recent.answer(&proposal.id, &self.catalog)\
+        file: "cluster/control/src/state_machine.rs",
+        find: "if let Some(answer) = self.dedup.answer(&proposal.id, &self.catalog) {",
+        replace: "if let Some(answer) = self.dedup.answer(&proposal.id, &self.catalog)\
                   .filter(|_| false) {",
         caught_by: &["M1"],
         why: "a request is retried after its response was lost",
@@ -82,24 +82,24 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "handed-over-to-the-highest-id",
-        file: LOOK,
-        find: "let is_preferred = heir.node() > me.node() && self.is_steady(heir);",
-        replace: "let is_preferred = heir.node() > me.node();",
+        file: EVALUATE,
+        find: "let is_preferred = target.node() > me.node() && self.is_steady(target);",
+        replace: "let is_preferred = target.node() > me.node();",
         caught_by: &["B1"],
         why: "a flapping node takes the leadership each time it returns",
     },
     Mutant {
         name: "deaf-leader-keeps-talking",
-        file: LOOK,
-        find: "let deaf = unheard.checked_sub(self.timings.deaf);",
-        replace: "let deaf = unheard.checked_sub(Duration::MAX);",
+        file: EVALUATE,
+        find: "let quorum_overdue = unheard.checked_sub(self.timings.quorum_timeout);",
+        replace: "let quorum_overdue = unheard.checked_sub(Duration::MAX);",
         caught_by: &["B2", "V1"],
         why: "heartbeats of a leader that cannot commit prevent an election: Cloudflare, 2020",
     },
     Mutant {
         name: "old-copy-let-in",
         file: REGISTER,
-        find: "if !start.known_boots.contains(&node.boot) {",
+        find: "if !registration.known_boots.contains(&node.boot) {",
         replace: "if false {",
         caught_by: &["M3"],
         why: "a data directory restored from a backup votes again with a stale log",
@@ -154,7 +154,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "last-start-is-not-heard",
-        file: "cluster/peer/src/membership/swim/rivals.rs",
+        file: "cluster/peer/src/membership/swim/superseded.rs",
         find: "id.process() <= known.process",
         replace: "id.process() < known.process",
         caught_by: &["G1"],

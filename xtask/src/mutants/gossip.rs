@@ -48,7 +48,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "what-the-tree-missed-is-not-asked-for",
-        file: "machines/overlay/src/spread/telling.rs",
+        file: "machines/overlay/src/spread/announce.rs",
         find: "if *end <= log.end {",
         replace: "if *end <= log.end || true {",
         caught_by: &["G6"],
@@ -73,7 +73,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "cut-off-start-takes-nothing",
         file: "broker/src/publish.rs",
-        find: "true => self.node.registration.check_alone()?,",
+        find: "true => self.node.registration.check_not_replaced()?,",
         replace: "true => self.node.registration.check()?,",
         caught_by: &["G5"],
         why: "a quorum is required where none is needed",

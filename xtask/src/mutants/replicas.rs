@@ -4,18 +4,18 @@ use super::Mutant;
 
 const REPLICA: &str = "machines/replica/src/lib.rs";
 const HISTORY: &str = "machines/replica/src/history.rs";
-const COPIES: &str = "machines/catalog/src/apply/copies.rs";
+const COPIES: &str = "machines/catalog/src/apply/replicas.rs";
 const CONFIRM: &str = "broker/src/read/confirm.rs";
 const PARTITION: &str = "broker/src/replica.rs";
-const COPY: &str = "broker/src/replica/copying.rs";
+const REPLICATION: &str = "broker/src/replica/replication.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "follower-cuts-at-its-committed-end",
         file: "broker/src/replicate/follow.rs",
-        find: "self.until_written(copies).await;",
-        replace: "self.until_written(copies).await;
-        for copy in copies.iter() {
+        find: "self.until_written(replicas).await;",
+        replace: "self.until_written(replicas).await;
+        for copy in replicas.iter() {
             let partition = Arc::clone(&copy.replica);
             let any = LeaderEpoch(u32::MAX);
             self.node.try_on_disk(move |store| partition.cut(store, partition.end(), any)).await?;
@@ -50,8 +50,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "home-leads-though-out-of-sync",
         file: COPIES,
-        find: "let home = state.home().filter(|home| state.isr.contains(home));",
-        replace: "let home = state.home();",
+        find: "let preferred_leader = state.preferred_leader().filter(|preferred_leader| state.isr.contains(preferred_leader));",
+        replace: "let preferred_leader = state.preferred_leader();",
         caught_by: &["L5"],
         why: "KIP-966: an unclean election loses acknowledged records",
     },
@@ -66,7 +66,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "asked-isr-does-not-count",
         file: REPLICA,
-        find: "let counted = term.isr.iter().chain(&term.asked).chain(&term.joining);",
+        find: "let counted = term.isr.iter().chain(&term.pending_isr).chain(&term.joining);",
         replace: "let counted = term.isr.iter().chain(&term.joining);",
         caught_by: &["L1"],
         why: "the cluster agrees on the new ISR before the leader learns of it",
@@ -97,7 +97,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "producers-forgotten-at-failover",
-        file: COPY,
+        file: REPLICATION,
         find: "log.producers.record(&header, self.end());",
         replace: "",
         caught_by: &["L3"],
@@ -105,7 +105,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "producers-remembered-after-a-cut",
-        file: COPY,
+        file: REPLICATION,
         find: "log.producers.roll_back(bounds.end);",
         replace: "",
         caught_by: &["L1", "L2", "L3"],
@@ -121,7 +121,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "publisher-refused-by-a-replaced-leader",
-        file: "broker/src/publish/stuck.rs",
+        file: "broker/src/publish/commit_checks.rs",
         find: "if !is_by_content",
         replace: "if is_by_content || !is_by_content",
         caught_by: &["L3"],

@@ -95,8 +95,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "journal-recycled-too-early",
         file: COMMIT,
-        find: "journal.make_room(needed, self.covered(), to_the_end)",
-        replace: "journal.make_room(needed, self.flushing.lock().sequence + 1, to_the_end)",
+        find: "journal.make_room(needed, self.covered(), use_reserved)",
+        replace: "journal.make_room(needed, self.flushing.lock().sequence + 1, use_reserved)",
         caught_by: &["S2", "S3"],
         why: "flushed data is not synced yet, so the only durable copy is overwritten",
     },
@@ -160,7 +160,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "replay-not-saved",
         file: RECOVER,
-        find: "self.save(Save::Always);",
+        find: "self.save(CheckpointMode::Always);",
         replace: "self.covered.store(tail.next_sequence + 1, Ordering::Release);",
         caught_by: &["S2", "S3"],
         why: "recovery relies on data that it only read, and the journal is then overwritten",
@@ -168,10 +168,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "served-from-the-page-cache",
         file: RECOVER,
-        find: "match tail.write_last_again(&*self.disk) { \
-               Err(StoreError::Full) => { self.give_up_reserve()",
+        find: "match tail.rewrite_last_group(&*self.disk) { \
+               Err(StoreError::Full) => { self.release_reserve()",
         replace: "match Ok::<(), StoreError>(()) { \
-                  Err(StoreError::Full) => { self.give_up_reserve()",
+                  Err(StoreError::Full) => { self.release_reserve()",
         caught_by: &["S2", "S3"],
         why: "after a failed sync, reads return data that the disk does not hold",
     },

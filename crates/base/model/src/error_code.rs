@@ -111,6 +111,31 @@ error_codes! {
     WebsocketRequired = "websocket_required",
 }
 
+impl ErrorCode {
+    /// Returns true if the node cannot serve the request now, but may later. Over HTTP these codes have the status 503.
+    #[must_use]
+    pub const fn is_transient(self) -> bool {
+        use ErrorCode::*;
+        matches!(
+            self,
+            Busy | ClusterUnavailable
+                | CommitFailed
+                | CoordinatorUnavailable
+                | DiskFull
+                | LeaderUnavailable
+                | LimitReached
+                | NoPlace
+                | NotRegistered
+                | OutcomeUnknown
+                | PartlyPublished
+                | ShuttingDown
+                | TooManyConnections
+                | TooManyPartitions
+                | TooManyTopics
+        )
+    }
+}
+
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())

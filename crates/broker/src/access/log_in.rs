@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::Catalog;
-use login::{Attempt, PasswordKeys, Proof, Rejected, Rejection, Secret, Throttle, Verified};
+use login::{
+    Attempt, PasswordKeys, Proof, RejectedLogins, Rejection, Secret, Throttle, VerifiedLogins,
+};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,8 +26,8 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Caches and throttles for recent logins. The caches are created on first use.
 #[derive(Debug, Default)]
 pub(super) struct Logins {
-    verified: RwLock<Option<Verified>>,
-    rejected: Mutex<Option<Rejected>>,
+    verified: RwLock<Option<VerifiedLogins>>,
+    rejected: Mutex<Option<RejectedLogins>>,
     password_throttle: Mutex<Throttle>,
     /// Separate, so that revoked tokens and unknown certificates do not hold up passwords.
     other_throttle: Mutex<Throttle>,
@@ -229,7 +231,7 @@ impl Access {
         let (now, name) = (self.node.now(), proof.user().unwrap_or_default());
         self.node.counts.logins_failed.add(1);
         let rejection = (self.logins.rejected.lock())
-            .get_or_insert_with(|| Rejected::new(&*self.node.entropy))
+            .get_or_insert_with(|| RejectedLogins::new(&*self.node.entropy))
             .record(now, attempt);
         if rejection == Rejection::First {
             self.logins.throttle(proof).lock().failed(now, client, name);
@@ -246,7 +248,7 @@ impl Access {
             && let Some(keys) = keys
         {
             let mut verified = self.logins.verified.write();
-            let verified = verified.get_or_insert_with(|| Verified::new(&*self.node.entropy));
+            let verified = verified.get_or_insert_with(|| VerifiedLogins::new(&*self.node.entropy));
             verified.insert(client, keys, password.exposed());
         }
     }

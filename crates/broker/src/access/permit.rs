@@ -72,7 +72,7 @@ impl Permit<'_> {
         let refreshed = node.cluster.fresh().await;
         let catalog = node.catalog();
         claim.check(&catalog)?;
-        Ok(match has_users(&catalog) {
+        Ok(match catalog.has_users() {
             true => refreshed.map(drop),
             false => Ok(()),
         })
@@ -115,7 +115,7 @@ impl Claim<'_> {
     /// older releases, so a cluster without logins leaves them off.
     async fn enable_guards(self, catalog: &Catalog, command: &Command) -> bool {
         let uses_logins =
-            has_users(catalog) || matches!(command, Command::SwapUser { .. } | Command::PutAcl(_));
+            catalog.has_users() || matches!(command, Command::SwapUser { .. } | Command::PutAcl(_));
         let remote = &self.access.remote;
         catalog.version() >= VERSION_OF_GUARDS
             || uses_logins
@@ -135,8 +135,4 @@ impl Claim<'_> {
             (Some(user), false) => Basis::AccountAndRules(user.to_owned()),
         })
     }
-}
-
-fn has_users(catalog: &Catalog) -> bool {
-    catalog.users().next().is_some()
 }

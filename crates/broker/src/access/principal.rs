@@ -104,10 +104,14 @@ impl Session {
         }
         let account = account_of(user);
         match self.method {
-            LoginMethod::Password(salt) if account.password.as_ref().map(|it| it.salt) != Some(salt) => {
+            LoginMethod::Password(salt)
+                if account.password.as_ref().map(|it| it.salt) != Some(salt) =>
+            {
                 Err(LoginError::PasswordChanged)
             }
-            LoginMethod::Token(hash) if account.token(&hash).is_none() => Err(LoginError::TokenRevoked),
+            LoginMethod::Token(hash) if account.token(&hash).is_none() => {
+                Err(LoginError::TokenRevoked)
+            }
             _ => Ok(account.is_admin),
         }
     }

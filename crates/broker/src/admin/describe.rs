@@ -167,7 +167,9 @@ impl Admin {
         let up: BTreeSet<NodeId> = nodes.filter(is_up).collect();
         let is_unavailable =
             |state: &&Arc<PartitionState>| state.leader.is_none_or(|id| !up.contains(&id));
-        let of_users = catalog.topics().filter(|topic| topic.name.is_of_users());
+        let of_users = catalog
+            .topics()
+            .filter(|topic| topic.name.holds_user_records());
         let partitions = of_users.flat_map(|topic| &topic.partitions);
         partitions.filter(is_unavailable).count()
     }
@@ -195,7 +197,9 @@ impl Admin {
             let states = topic.partitions.iter();
             states.filter(|state| state.isr.len() < wanted).count()
         };
-        let of_users = catalog.topics().filter(|topic| topic.name.is_of_users());
+        let of_users = catalog
+            .topics()
+            .filter(|topic| topic.name.holds_user_records());
         of_users.map(lacks).sum()
     }
 }

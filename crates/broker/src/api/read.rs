@@ -31,6 +31,17 @@ pub struct ReadRequest {
     pub copy: Option<NodeId>,
     /// True if the reader has already received these records, so that they are not counted as delivered again.
     pub is_repeated: bool,
+    pub mode: ReadMode,
+}
+
+/// The effect of a read on the node's subscriptions to gossip topics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ReadMode {
+    /// The node subscribes to the topic, and fetches the records that it lacks.
+    #[default]
+    Subscribing,
+    /// The read returns only the records that the node has. For requests that any web page can trigger with a link.
+    Passive,
 }
 
 /// The partitions to read, and the start position in each.
@@ -176,6 +187,7 @@ impl ReadRequest {
             order: Order::Partition,
             copy: None,
             is_repeated: false,
+            mode: ReadMode::default(),
         }
     }
 }

@@ -7,7 +7,7 @@ use model::limits::{
 };
 use seglog::PartitionSettings;
 
-use super::{CopySettings, EffectiveSettings, NewTopic, TopicChanges, TopicSettings};
+use super::{EffectiveSettings, NewTopic, ReplicationSettings, TopicChanges, TopicSettings};
 use crate::error::{InvalidSetting, TopicError};
 
 /// Validates a new topic, except that its name is free. Returns its partition count.
@@ -28,7 +28,7 @@ pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32
     {
         return Err(TopicError::Replication(copies));
     }
-    let copies = CopySettings {
+    let copies = ReplicationSettings {
         copies: topic.replication_factor,
         in_sync_min: topic.in_sync_min,
     };

@@ -91,7 +91,9 @@ impl<'a> PartitionChanges<'a> {
             (None, Some(to)) => Change::Elected { to },
             (Some(from), Some(to)) if from == to => return None,
             (Some(from), Some(to)) if is_gone(from) => Change::Failover { from, to },
-            (Some(from), Some(to)) if old.home() == Some(to) => Change::Reclaimed { from, to },
+            (Some(from), Some(to)) if old.preferred_leader() == Some(to) => {
+                Change::Reclaimed { from, to }
+            }
             (Some(from), Some(to)) => Change::HandedOver { from, to },
             (None, None) => return None,
         })

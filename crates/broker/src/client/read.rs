@@ -23,7 +23,7 @@ impl<'a> Client {
     ) -> BoxFuture<'a, Vec<Result<Batches, FetchError>>> {
         let shared = SharedResponse::default();
         let reads = requests.into_iter().map(|mut request| {
-            request.wait = self.caller().limit(request.wait);
+            self.caller().restrict(&mut request);
             let topic = request.topic.clone();
             let read = call(self.authorize(Read, Topic(&topic)), |services| {
                 services.read.read(request, shared.clone())
@@ -39,7 +39,7 @@ impl<'a> Client {
     pub fn poll(&'a self, request: impl Into<ReadRequest>) -> ReadCall<'a, Polled> {
         // Not generic, so that the future is compiled in this crate.
         fn poll(client: &Client, mut request: ReadRequest) -> ReadCall<'_, Polled> {
-            request.wait = client.caller().limit(request.wait);
+            client.caller().restrict(&mut request);
             let topic = request.topic.clone();
             let granted = client.authorize(Read, Topic(&topic));
             let read = call(granted, |services| services.read.poll(request));
@@ -51,7 +51,9 @@ impl<'a> Client {
     /// Returns the newest of the partitions' last records, by timestamp and then by offset.
     pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |services| services.read.last(topic, None))
+        call(granted, |services| {
+            services.read.last(topic, None, self.caller().read_mode)
+        })
     }
 
     /// Returns the newest record with this key. A null value is a tombstone.
@@ -61,15 +63,19 @@ impl<'a> Client {
         key: &'a Bytes,
     ) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |services| services.read.last(topic, Some(key)))
+        call(granted, |services| {
+            services
+                .read
+                .last(topic, Some(key), self.caller().read_mode)
+        })
     }
 
-    /// Whether a read that must [leave no trace](crate::quietly) finds the topic on this node.
-    pub fn can_read_quietly(&self, topic: &TopicName) -> Result<bool, FetchError> {
+    /// Returns true if a [passive](crate::ReadMode::Passive) read finds the topic's records on this node.
+    pub fn can_read_passively(&self, topic: &TopicName) -> Result<bool, FetchError> {
         Ok(self
             .authorize(Read, Topic(topic))?
             .gossip
-            .can_read_quietly(topic))
+            .can_read_passively(topic))
     }
 
     /// Fails if the topic does not exist and a publish would not create it.
@@ -84,7 +90,9 @@ impl<'a> Client {
     pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> ReadCall<'a, Cursor> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| {
-            services.read.resolve(topic, start.clone())
+            services
+                .read
+                .resolve(topic, start.clone(), self.caller().read_mode)
         })
     }
 }

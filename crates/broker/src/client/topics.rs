@@ -7,7 +7,7 @@ use super::Resource::Topic;
 use super::{Call, Client, call};
 use crate::access::Right;
 use crate::api::{
-    CopyChanges, LoginMode, NewTopic, PartitionDescription, Reconfiguration, TopicChanges,
+    LoginMode, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
     TopicDescription, TopicKind, TopicSettings, check_settings,
 };
 use crate::error::{FetchError, TopicError};
@@ -42,7 +42,8 @@ impl<'a> Client {
 
     /// Applies several changes in sequence, not atomically.
     pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> TopicCall<'a> {
-        let alters = changes.partitions.is_some() || changes.copies != CopyChanges::default();
+        let alters =
+            changes.partitions.is_some() || changes.copies != ReplicationChanges::default();
         let configures = !alters
             || changes.is_compacted.is_some()
             || changes.settings != TopicChanges::default();
@@ -57,7 +58,7 @@ impl<'a> Client {
             if let Some(partitions) = changes.partitions {
                 topic = Some(self.repartition(name, partitions).await?);
             }
-            if changes.copies != CopyChanges::default() {
+            if changes.copies != ReplicationChanges::default() {
                 topic = Some(self.configure_copies(name, changes.copies).await?);
             }
             if let Some(is_on) = changes.is_compacted {
@@ -79,7 +80,11 @@ impl<'a> Client {
     }
 
     /// Changes a topic's replication factor and its minimum number of in-sync replicas.
-    pub fn configure_copies(&'a self, name: &'a TopicName, changes: CopyChanges) -> TopicCall<'a> {
+    pub fn configure_copies(
+        &'a self,
+        name: &'a TopicName,
+        changes: ReplicationChanges,
+    ) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.configure_copies(name, changes, permit)

@@ -3,7 +3,7 @@
 use catalog::Refusal;
 use thiserror::Error;
 
-use super::{Fault, Limit, LoginError, NotRegistered, Outage, PermissionError};
+use super::{Limit, LoginError, NotRegistered, Outage, PermissionError};
 use crate::environment::ProposeError;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -39,26 +39,28 @@ pub enum AccessError {
     NotRegistered(NotRegistered),
 }
 codes!(AccessError {
-    Self::NoLogin(_) => NotAuthenticated, Login;
-    Self::Denied(_) => NotAuthorized, Denied;
-    Self::TooManyLogins => TooManyLogins, TooOften;
-    Self::Invalid(_) => InvalidRequest, Caller;
-    Self::UnknownUser { .. } => UnknownUser, Missing;
-    Self::UserExists { .. } => UserExists, Conflict;
-    Self::LastUser => LastUser, Conflict;
-    Self::UnknownToken { .. } => UnknownToken, Missing;
-    Self::TokenExists { .. } => TokenExists, Conflict;
-    Self::UnknownRule => UnknownRule, Missing;
-    Self::Limit(_) => LimitReached, Busy;
-    Self::Unavailable(_) => ClusterUnavailable, Busy;
-    Self::NotRegistered(_) => NotRegistered, Busy;
+    Self::NoLogin(_) => NotAuthenticated;
+    Self::Denied(_) => NotAuthorized;
+    Self::TooManyLogins => TooManyLogins;
+    Self::Invalid(_) => InvalidRequest;
+    Self::UnknownUser { .. } => UnknownUser;
+    Self::UserExists { .. } => UserExists;
+    Self::LastUser => LastUser;
+    Self::UnknownToken { .. } => UnknownToken;
+    Self::TokenExists { .. } => TokenExists;
+    Self::UnknownRule => UnknownRule;
+    Self::Limit(_) => LimitReached;
+    Self::Unavailable(_) => ClusterUnavailable;
+    Self::NotRegistered(_) => NotRegistered;
 });
 
 impl From<ProposeError> for AccessError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::Refused(Refusal::LastUser) => Self::LastUser,
-            ProposeError::Refused(Refusal::Limit(why)) => Self::Limit(Limit::Reported(why.into())),
+            ProposeError::Refused(Refusal::Limit(why)) => {
+                Self::Limit(Limit::Reported(why.to_string().into()))
+            }
             ProposeError::Refused(Refusal::Invalid(why)) => login::Invalid(why).into(),
             error => Self::Unavailable(error.into()),
         }

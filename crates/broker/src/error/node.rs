@@ -4,7 +4,7 @@ use catalog::Refusal;
 use model::{NodeId, PartitionIndex, TopicName};
 use thiserror::Error;
 
-use super::{Fault, LoginError, NotRegistered, Outage, PermissionError, TopicError};
+use super::{LoginError, NotRegistered, Outage, PermissionError, TopicError};
 use crate::environment::ProposeError;
 
 /// A failure to drain, replace or remove a node.
@@ -44,14 +44,14 @@ pub enum NodeError {
     Denied(PermissionError),
 }
 codes!(NodeError {
-    Self::NoLogin(_) => NotAuthenticated, Login;
-    Self::Denied(_) => NotAuthorized, Denied;
-    Self::Unknown(_) => UnknownNode, Missing;
-    Self::Name(_) => InvalidNodeId, Caller;
-    Self::Running(_) => NodeInUse, Conflict;
-    Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse, Conflict;
-    Self::Unavailable(_) => ClusterUnavailable, Busy;
-    Self::NotRegistered(_) => NotRegistered, Busy;
+    Self::NoLogin(_) => NotAuthenticated;
+    Self::Denied(_) => NotAuthorized;
+    Self::Unknown(_) => UnknownNode;
+    Self::Name(_) => InvalidNodeId;
+    Self::Running(_) => NodeInUse;
+    Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse;
+    Self::Unavailable(_) => ClusterUnavailable;
+    Self::NotRegistered(_) => NotRegistered;
 });
 
 /// A name or id that does not identify exactly one node.

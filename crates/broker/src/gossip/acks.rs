@@ -124,7 +124,7 @@ impl Gossip {
     pub(crate) fn others_nearest_first(&self, topic: &GossipedTopic) -> VecDeque<NodeId> {
         let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
-        let children = levels.filter_map(|level| members.across(me, level).next());
+        let children = levels.filter_map(|level| members.subcube(me, level).next());
         let mut others: Vec<Peer> = children.collect();
         let rest: Vec<Peer> = members.iter().filter(|it| !others.contains(it)).collect();
         others.extend(rest.into_iter().filter(|peer| *peer != me));

@@ -8,7 +8,6 @@
 
 mod listing;
 mod on_demand;
-mod quiet;
 mod record;
 mod releasing;
 mod subscribing;
@@ -23,8 +22,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-pub(crate) use self::quiet::is_quiet;
-pub use self::quiet::quietly;
 #[cfg(feature = "testing")]
 pub(crate) use self::record::reread;
 use self::record::{Reason, Subscriptions};
@@ -276,7 +273,7 @@ impl Gossip {
     fn subscribed(&self) -> impl Iterator<Item = (GossipedTopic, Reason)> {
         let (topics, now) = (self.topics.gossiped().into_iter(), self.node.now());
         topics
-            .filter(|topic| topic.name.is_of_users())
+            .filter(|topic| topic.name.holds_user_records())
             .filter_map(move |topic| {
                 let is_read = topic.gossip.demand.is_recent(now).then_some(Reason::Read);
                 let is_explicit = self.has_subscription(&topic.name);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
-use overlay::spread::{Answer, Came, Heads, Input, Output, Part};
+use overlay::spread::{Answer, Arrival, Heads, Input, Output, Part};
 use seglog::Store;
 use wire::Batch;
 
@@ -33,14 +33,14 @@ enum PushPart {
 impl Gossip {
     pub(super) async fn execute(&self, output: Output) {
         let (Output::Push { to: peer, .. }
-        | Output::Tell { to: peer, .. }
+        | Output::Announce { to: peer, .. }
         | Output::Pull { from: peer, .. }
         | Output::Probe(peer)) = &output;
         let peer = *peer;
         let Some(node) = peer.node() else { return };
         let inputs = match output {
             Output::Push { parts, .. } => self.push(node, peer, parts).await,
-            Output::Tell {
+            Output::Announce {
                 topic,
                 heads,
                 is_all,
@@ -133,7 +133,7 @@ impl Gossip {
             .exchange_heads(node, topic, revision, heads, is_all)
             .await
         {
-            Ok(heads) => vec![Input::Told {
+            Ok(heads) => vec![Input::AnnounceResponse {
                 by: peer,
                 topic,
                 heads,
@@ -152,8 +152,15 @@ impl Gossip {
         };
         match pulled {
             Ok(end) => {
-                let came = Came::Pulled;
-                vec![Input::Stored { log: id, end, came }, Input::Pulled(id)]
+                let came = Arrival::Pulled;
+                vec![
+                    Input::Stored {
+                        log: id,
+                        end,
+                        arrival: came,
+                    },
+                    Input::Pulled(id),
+                ]
             }
             Err(why) => {
                 tracing::debug!(%node, log = %id, why, "could not pull records");
@@ -196,7 +203,7 @@ impl Gossip {
             self.feed_machine(Input::Stored {
                 log: log.id,
                 end: log.synced_end(),
-                came: Came::Found,
+                arrival: Arrival::Found,
             });
         }
         true

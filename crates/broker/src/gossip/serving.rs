@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
-use overlay::spread::{Came, Input};
+use overlay::spread::{Arrival, Input};
 use wire::{Batch, BatchHeader};
 
 use super::Gossip;
@@ -23,8 +23,12 @@ impl Gossip {
             let (id, scope) = (part.log, part.scope);
             let end = match self.store_pushed_part(part).await {
                 Ok(end) => {
-                    let came = Came::Pushed(scope.into());
-                    self.feed_machine(Input::Stored { log: id, end, came });
+                    let came = Arrival::Pushed(scope.into());
+                    self.feed_machine(Input::Stored {
+                        log: id,
+                        end,
+                        arrival: came,
+                    });
                     Some(end)
                 }
                 Err(why) => {

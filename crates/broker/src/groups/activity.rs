@@ -149,7 +149,9 @@ impl Groups {
             return Ok(());
         }
         let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
-        self.call_group(GroupRequest::Commit(commit)).await?.done()?;
+        self.call_group(GroupRequest::Commit(commit))
+            .await?
+            .done()?;
         let now = self.node.time();
         let consumer = consumer.unwrap_or_default();
         self.visits.update(&group, &consumer, true, |known| {

@@ -11,7 +11,7 @@ use super::coordinator::Coordinator;
 use super::error::{refused, stopping};
 use super::initial_offsets::with_empty_logs;
 use super::member::{name, new_name};
-use crate::api::{GroupCommit, GroupDescription, GroupMember, Start};
+use crate::api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start};
 use crate::error::GroupError;
 
 impl Coordinator {
@@ -134,8 +134,14 @@ impl Groups {
     ) -> Result<GroupDescription, GroupError> {
         let group = new_name::<GroupName>(group)?;
         self.group(coordinator, group.as_str())?;
-        let first = self.read.topic_to_read_from(topic, start).await?;
-        let current = self.read.topic_to_read(topic).await?;
+        let first = self
+            .read
+            .topic_to_read_from(topic, start, ReadMode::Subscribing)
+            .await?;
+        let current = self
+            .read
+            .topic_to_read(topic, ReadMode::Subscribing)
+            .await?;
         // Topics before the one that contains `start` count as fully read, and later ones as unread.
         let mut start_in_next = &Start::Latest;
         let mut positions = Vec::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::groups::{Options, Restoring};
+use ::groups::{CoordinatorLoader, Options};
 use futures_util::future::join_all;
 use model::{LeaderEpoch, PartitionId, PartitionIndex, TopicId, TopicName};
 use parking_lot::RwLock;
@@ -241,7 +241,7 @@ impl Groups {
     /// Creates a coordinator from replayed state records.
     pub(super) fn restored(
         &self,
-        records: Restoring,
+        records: CoordinatorLoader,
         inventory: &Inventory,
         epoch: LeaderEpoch,
         log: Log,
@@ -271,10 +271,10 @@ impl Groups {
         ))
     }
 
-    async fn replay_groups(&self, id: PartitionId) -> Result<(Restoring, u64), String> {
+    async fn replay_groups(&self, id: PartitionId) -> Result<(CoordinatorLoader, u64), String> {
         loop {
             let read = self.node.on_disk(move |store| {
-                let mut records = Restoring::new();
+                let mut records = CoordinatorLoader::new();
                 let read = replay_log(store, id, |record| records.apply(record))?;
                 Ok::<_, String>((records, read))
             });
@@ -292,7 +292,9 @@ impl Groups {
     /// Returns the topics that groups may read: those in the catalog, and stored ones that it does not list yet.
     fn known_topics(&self, inventory: &Inventory) -> Vec<(TopicId, TopicName, u32)> {
         let catalog = self.node.catalog();
-        let agreed = catalog.topics().filter(|topic| topic.name.is_of_users());
+        let agreed = catalog
+            .topics()
+            .filter(|topic| topic.name.holds_user_records());
         let agreed = agreed.map(|topic| {
             (
                 topic.id,

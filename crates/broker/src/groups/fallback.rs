@@ -8,7 +8,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::groups::Restoring;
+use ::groups::CoordinatorLoader;
 use catalog::PartitionState;
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
@@ -93,7 +93,12 @@ impl Groups {
             return Ok(known);
         }
         let epoch = LeaderEpoch(0);
-        let groups = self.restored(Restoring::new(), &inventory, epoch, Log::discarding());
+        let groups = self.restored(
+            CoordinatorLoader::new(),
+            &inventory,
+            epoch,
+            Log::discarding(),
+        );
         self.coordinators.begin(FALLBACK_PARTITION, &groups);
         tracing::info!(
             "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"

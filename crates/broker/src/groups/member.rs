@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::groups::{
-    Alive, Answer, Assigns, Departure, Error, GroupName, InstanceId, Join, Leave, Request,
+    Alive, Answer, Departure, Error, GroupName, InstanceId, Join, Leave, MemberSubscription,
+    Request,
 };
 use model::limits::{SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 use model::{PartitionId, TopicName};
@@ -109,7 +110,7 @@ impl Coordinator {
             host: Arc::from(""),
             session_timeout,
             rebalance_timeout: session_timeout,
-            assigns: Assigns::ByServer {
+            subscription: MemberSubscription::ByServer {
                 topics: topics.clone(),
             },
             member_id_required: false,

@@ -24,7 +24,8 @@ use super::coordinator::Coordinator;
 use super::member::check_session_timeout;
 use super::slot::{ConsumerSlot, Membership};
 use crate::api::{
-    Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, Share, Start, deadline,
+    Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, ReadMode, Share, Start,
+    deadline,
 };
 use crate::error::{FetchError, GroupError};
 use crate::node::budget::ResponseMemory;
@@ -198,7 +199,7 @@ impl Groups {
             return Ok(Some(nothing));
         }
         self.read
-            .topic_to_read_from(&poll.topic, &poll.start)
+            .topic_to_read_from(&poll.topic, &poll.start, ReadMode::Subscribing)
             .await?;
         if let Some(done) = &poll.done {
             self.commit_done(coordinator, &slot, done).await?;

@@ -9,7 +9,7 @@ use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use super::Groups;
 use super::coordinator::Coordinator;
-use crate::api::{GroupPoll, MemberOptions, Polled, Start};
+use crate::api::{GroupPoll, MemberOptions, Polled, ReadMode, Start};
 use crate::error::FetchError;
 use crate::topic::Topic;
 
@@ -66,7 +66,10 @@ impl Groups {
         group: &GroupName,
         poll: &GroupPoll,
     ) -> Result<(Arc<Topic>, Start), FetchError> {
-        let current = self.read.topic_to_read(&poll.topic).await?;
+        let current = self
+            .read
+            .topic_to_read(&poll.topic, ReadMode::Subscribing)
+            .await?;
         let mut all = self.topics.predecessors_of(&current);
         if all.is_empty() {
             return Ok((current, poll.start.clone()));

@@ -49,7 +49,6 @@ impl Groups {
     pub(crate) async fn call_group(
         &self,
         mut request: GroupRequest,
-    ,
     ) -> Result<GroupResponse, GroupError> {
         self.check_not_blocked(&request)?;
         // Set at the first failure, which may come late in a long poll.
@@ -354,9 +353,9 @@ impl Remote {
         let older_request = match &request {
             GroupRequest::PollAfter(poll, _) => Some(GroupRequest::Poll(poll.clone())),
             // A plain poll would commit initial offsets, so a member that never commits must not send one.
-            GroupRequest::PollWith(poll, options) if !options.never_commits => {
-                Some(GroupRequest::poll(poll.clone(), options.after.clone().into()))
-            }
+            GroupRequest::PollWith(poll, options) if !options.never_commits => Some(
+                GroupRequest::poll(poll.clone(), options.after.clone().into()),
+            ),
             _ => None,
         };
         let message = RequestKind::Group {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use ::groups::{Assigns, Join, Request};
+use ::groups::{Join, MemberSubscription, Request};
 use model::limits::GROUPS_PARTITIONS;
 use model::{Mode, PartitionIndex, TopicId, TopicName};
 use seglog::{LogOptions, LogStore, RealDisk};
@@ -219,7 +219,7 @@ fn join(group: &str, consumer: &str) -> Request {
         host: "".into(),
         session_timeout,
         rebalance_timeout: session_timeout,
-        assigns: Assigns::ByServer {
+        subscription: MemberSubscription::ByServer {
             topics: BTreeSet::from([topic("t")]),
         },
         member_id_required: false,

@@ -10,7 +10,7 @@ use wire::{Batch, BatchHeader};
 use super::PublishService;
 use super::check::{CheckedPublish, Route};
 use crate::api::{Acks, Receipt};
-use crate::error::{Fault, Outage, PublishError, TopicRef};
+use crate::error::{Outage, PublishError, TopicRef};
 use crate::remote::replication::CALL_TIMEOUT;
 use crate::remote::version::VERSION_OF_DRAINING;
 use crate::replica::{AppendOutcome, Replica};
@@ -150,7 +150,10 @@ impl PublishService {
                 Err(error @ (PublishError::Superseded | PublishError::Partial { .. })) => {
                     return Err(error);
                 }
-                Err(error) if matches!(error.fault(), Fault::Busy | Fault::Node) => {
+                Err(error)
+                    if error.code().is_transient()
+                        || error.code() == model::ErrorCode::StoreStopped =>
+                {
                     is_older.push(self.remote.is_older(node, VERSION_OF_DRAINING).await);
                     why = match error {
                         PublishError::LeaderUnavailable(why) => why,

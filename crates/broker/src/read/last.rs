@@ -9,7 +9,7 @@ use model::{Offset, PartitionIndex, TopicName};
 use wire::partition_for_key;
 
 use super::ReadService;
-use crate::api::Delivered;
+use crate::api::{Delivered, ReadMode};
 use crate::error::FetchError;
 use crate::topic::Topic;
 use crate::topic::lookup::{SearchResult, last_of, look_back};
@@ -24,8 +24,9 @@ impl ReadService {
         &self,
         name: &TopicName,
         key: Option<&Bytes>,
+        mode: ReadMode,
     ) -> Result<Option<Delivered>, FetchError> {
-        let current = self.topic_to_read(name).await?;
+        let current = self.topic_to_read(name, mode).await?;
         // The record may predate a change of mode.
         let predecessors = self.topics.predecessors_of(&current);
         for topic in [current].into_iter().chain(predecessors) {

@@ -27,7 +27,7 @@ impl ReadService {
             // Partition numbers do not carry over to or from a gossip topic.
             false => request.positions = Start::Earliest.into(),
         }
-        Ok(self.with_subscription(next).await)
+        Ok(self.with_subscription(next, request.mode).await)
     }
 
     /// Returns true if a read failed because its topic was deleted, and a publish would recreate it.

@@ -11,7 +11,9 @@ use wire::cursor::Cursor;
 
 use super::scan::resolved;
 use super::{Output, Purpose, Read, ReadService, Scan};
-use crate::api::{Positions, ReadRequest, Start, UNRESOLVED_END, UNRESOLVED_START, is_unresolved};
+use crate::api::{
+    Positions, ReadMode, ReadRequest, Start, UNRESOLVED_END, UNRESOLVED_START, is_unresolved,
+};
 use crate::error::FetchError;
 use crate::replica::Replica;
 use crate::topic::lookup::find_time;
@@ -32,7 +34,10 @@ impl ReadService {
             Positions::Start { start, partitions } => {
                 let topic = match topic {
                     Some(topic) => topic,
-                    None => self.topic_to_read_from(&request.topic, start).await?,
+                    None => {
+                        self.topic_to_read_from(&request.topic, start, request.mode)
+                            .await?
+                    }
                 };
                 let partitions = partitions_asked(&topic, partitions.as_deref())?;
                 let mut positions = match O::DECODES {
@@ -46,7 +51,7 @@ impl ReadService {
                 (topic, positions, Purpose::Cursor)
             }
             Positions::Exact(positions) => {
-                let topic = self.topic_to_read(&request.topic).await?;
+                let topic = self.topic_to_read(&request.topic, request.mode).await?;
                 for (slot, (index, _)) in positions.iter().enumerate() {
                     if let Err(error) = partition_in(&topic, *index) {
                         output.fail(slot, error)?;
@@ -68,6 +73,7 @@ impl ReadService {
         &self,
         name: &TopicName,
         mut start: Start,
+        mode: ReadMode,
     ) -> Result<Cursor, FetchError> {
         let now = Instant::now();
         if self
@@ -77,7 +83,7 @@ impl ReadService {
         {
             return Ok(Cursor::awaiting());
         }
-        let topic = self.topic_to_read_from(name, &start).await?;
+        let topic = self.topic_to_read_from(name, &start, mode).await?;
         let partitions: Vec<_> = topic.indexes().collect();
         let positions = self.located(&topic, &partitions, &start).await?;
         Ok(Cursor::new(topic.id, positions))
@@ -119,12 +125,16 @@ impl ReadService {
     }
 
     /// Returns a user topic for reading.
-    pub(crate) async fn topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
+    pub(crate) async fn topic_to_read(
+        &self,
+        name: &TopicName,
+        mode: ReadMode,
+    ) -> Result<Arc<Topic>, FetchError> {
         let topic = match self.topics.by_name(name) {
             Some(topic) => topic,
             None => Box::pin(self.topics.find_topic(name)).await?,
         };
-        Ok(self.with_subscription(topic).await)
+        Ok(self.with_subscription(topic, mode).await)
     }
 
     /// Returns the topic in which `start` lies, which may be a predecessor. A cursor may belong to a just recreated
@@ -133,20 +143,23 @@ impl ReadService {
         &self,
         name: &TopicName,
         start: &Start,
+        mode: ReadMode,
     ) -> Result<Arc<Topic>, FetchError> {
         if let Start::Cursor(cursor) = start {
             self.topics.refresh_if_unknown(cursor.topic()).await?;
         }
-        let topic = self.topic_to_read(name).await?;
+        let topic = self.topic_to_read(name, mode).await?;
         Ok(match self.topics.predecessor_at(&topic, start) {
-            Some(before) => self.with_subscription(before).await,
+            Some(before) => self.with_subscription(before, mode).await,
             None => topic,
         })
     }
 
-    /// Subscribes this node to a gossip topic that is about to be read.
-    pub(super) async fn with_subscription(&self, topic: Arc<Topic>) -> Arc<Topic> {
-        if let Some(topic) = topic.gossiped() {
+    /// Subscribes this node to a gossip topic that is about to be read, unless the read is passive.
+    pub(super) async fn with_subscription(&self, topic: Arc<Topic>, mode: ReadMode) -> Arc<Topic> {
+        if mode == ReadMode::Subscribing
+            && let Some(topic) = topic.gossiped()
+        {
             self.gossip.prepare_read(&topic).await;
         }
         topic

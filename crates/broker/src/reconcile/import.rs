@@ -77,7 +77,7 @@ impl Reconciler {
             mode: Mode::Leader,
             settings: row.settings.clone(),
             created: row.created,
-            home: Some(self.node.id()),
+            preferred_leader: Some(self.node.id()),
         };
         match self.propose(command).await {
             Ok(_) => {

@@ -224,7 +224,7 @@ impl Replica {
     pub(crate) fn follower_synced(&self, node: NodeId, start: Offset, end: Offset, now: Instant) {
         self.update(|machine| {
             machine.follower_synced(node, end, now);
-            machine.follower_begins(node, start);
+            machine.set_follower_start(node, start);
         });
     }
 

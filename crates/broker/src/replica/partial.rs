@@ -2,14 +2,14 @@
 //!
 //! Without it, a reader that takes ten records at a time from a batch of thousands would read, verify and decompress
 //! the whole batch on every poll. The node caches the remainders of recently read batches, up to
-//! [`UNFINISHED_BYTES_MAX`].
+//! [`PARTIAL_BATCH_CACHE_BYTES_MAX`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use memory::expanded;
-use model::limits::UNFINISHED_BYTES_MAX;
+use model::limits::PARTIAL_BATCH_CACHE_BYTES_MAX;
 use model::{Offset, PartitionId};
 use parking_lot::Mutex;
 use wire::batch::Records;
@@ -122,7 +122,7 @@ impl NodeBatchCache {
     fn keep(&mut self, partition: PartitionId, rest: CacheEntry) {
         let (from, bytes) = (rest.batch.from, rest.bytes());
         // Leave most of the decompression memory to reads in progress.
-        let max = UNFINISHED_BYTES_MAX.min(expanded().bytes_max() / 8);
+        let max = PARTIAL_BATCH_CACHE_BYTES_MAX.min(expanded().bytes_max() / 8);
         if bytes > max {
             return;
         }
@@ -250,7 +250,7 @@ mod tests {
         assert_eq!(kept.bytes, bytes);
         assert_eq!(kept.ages.len(), kept.rests.len());
         assert!(
-            (UNFINISHED_BYTES_MAX / 2..=UNFINISHED_BYTES_MAX).contains(&bytes),
+            (PARTIAL_BATCH_CACHE_BYTES_MAX / 2..=PARTIAL_BATCH_CACHE_BYTES_MAX).contains(&bytes),
             "{bytes}"
         );
         drop(kept);

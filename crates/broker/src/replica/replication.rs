@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::{Instant, LeaderEpoch, NodeId, Offset};
-use replica::{History, Joint, Lag, Tip, compare, cut_at};
+use replica::{History, Lag, LogMatch, Tip, compare, truncation_offset};
 use seglog::{ReadError, Store, StoreError};
 use tokio::sync::oneshot;
 use wire::Batch;
@@ -84,7 +84,7 @@ impl Replica {
             return;
         }
         let before = self.end();
-        outcomes.replica.heard_committed(committed);
+        outcomes.replica.advance_committed(committed);
         let due = self.commit(&mut outcomes);
         drop(outcomes);
         due.send();
@@ -140,7 +140,7 @@ impl Replica {
     ) -> Result<(), StoreError> {
         let unreadable = |error: ReadError| StoreError::Damaged(error.to_string());
         let history = StoredHistory::of(self, store).map_err(unreadable)?;
-        let end = cut_at(&history, end, epoch).map_err(unreadable)?;
+        let end = truncation_offset(&history, end, epoch).map_err(unreadable)?;
         self.truncate_before(store, end)
     }
 
@@ -194,7 +194,7 @@ impl Replica {
         self.cache.tail.clear();
         self.marks.lock().cut(bounds.end);
         let mut outcomes = self.outcomes.lock();
-        outcomes.replica.cut(bounds.end);
+        outcomes.replica.truncate(bounds.end);
         self.extent
             .start
             .store(bounds.start.get(), Ordering::SeqCst);
@@ -235,9 +235,9 @@ impl Replica {
         store: &dyn Store,
         follower: NodeId,
         tip: Tip,
-    ) -> Result<Joint, ReadError> {
+    ) -> Result<LogMatch, ReadError> {
         if self.knows(follower, tip) {
-            return Ok(Joint::Fits);
+            return Ok(LogMatch::Matches);
         }
         compare(&StoredHistory::of(self, store)?, tip)
     }
@@ -245,7 +245,10 @@ impl Replica {
     /// Returns true if a follower's log is known to match this one, without reading the disk.
     pub(crate) fn knows(&self, follower: NodeId, tip: Tip) -> bool {
         let start = self.start();
-        self.outcomes.lock().replica.knows(follower, tip, start)
+        self.outcomes
+            .lock()
+            .replica
+            .can_skip_compare(follower, tip, start)
     }
 
     /// Returns true if no in-sync replica retains records before `start`.
@@ -294,7 +297,7 @@ impl Replica {
     /// Returns the actual and the required ISR size, if the ISR is too small to commit.
     pub(crate) fn lacks_copies(&self) -> Option<(usize, usize)> {
         if self.is_replicated() {
-            self.outcomes.lock().replica.lacks_copies()
+            self.outcomes.lock().replica.isr_shortfall()
         } else {
             None
         }

@@ -2,7 +2,7 @@
 //!
 //! When thousands of readers wait for the same record, the first one decodes it and the rest share the result. Nothing
 //! is cached for an unreplicated partition without waiting readers. All partitions together hold at most
-//! [`FRESH_BYTES_MAX`].
+//! [`TAIL_CACHE_BYTES_MAX`].
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use memory::expanded;
 use model::Offset;
-use model::limits::{FRESH_BYTES_MAX, FRESH_BYTES_PER_PARTITION_MAX};
+use model::limits::{TAIL_CACHE_BYTES_MAX, TAIL_CACHE_BYTES_PER_PARTITION_MAX};
 use parking_lot::Mutex;
 use wire::batch::Records;
 use wire::{Batch, Compression};
@@ -62,7 +62,7 @@ impl DecodedBatch {
         if self.records.get().is_some() || self.batch.header().compression == Compression::None {
             return true;
         }
-        let records = compress::records_soon(&self.batch);
+        let records = compress::records_nonblocking(&self.batch);
         if let Some(Ok(records)) = &records {
             self.keep(records);
         }
@@ -109,7 +109,7 @@ impl Charge {
     /// Adds bytes. Returns false if they would exceed the node's limit.
     fn add(&self, bytes: usize) -> bool {
         let before = self.node_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes > FRESH_BYTES_MAX.min(expanded().bytes_max() / 16) {
+        if before + bytes > TAIL_CACHE_BYTES_MAX.min(expanded().bytes_max() / 16) {
             self.node_bytes.fetch_sub(bytes, Ordering::Relaxed);
             return false;
         }
@@ -161,7 +161,7 @@ impl TailCache {
             // Another node led in between, and its batches were not cached.
             *run = Run::default();
         }
-        while run.bytes + size > FRESH_BYTES_PER_PARTITION_MAX && run.drop_first() {}
+        while run.bytes + size > TAIL_CACHE_BYTES_PER_PARTITION_MAX && run.drop_first() {}
         match DecodedBatch::shared(batch, &self.node_bytes) {
             Some(decoded) => {
                 run.bytes += size;
@@ -279,11 +279,11 @@ mod tests {
         let node = Arc::new(AtomicUsize::new(0));
         let tail = TailCache::new(Arc::clone(&node));
         for base in 0..5 {
-            tail.push(batch(base, 1, FRESH_BYTES_PER_PARTITION_MAX / 2 - 100));
+            tail.push(batch(base, 1, TAIL_CACHE_BYTES_PER_PARTITION_MAX / 2 - 100));
         }
         assert_eq!(bases(&tail, 3), [3, 4]);
         assert_eq!(bases(&tail, 2), [] as [u64; 0]);
-        assert!(node.load(Ordering::Relaxed) <= FRESH_BYTES_PER_PARTITION_MAX);
+        assert!(node.load(Ordering::Relaxed) <= TAIL_CACHE_BYTES_PER_PARTITION_MAX);
         drop(tail);
         assert_eq!(node.load(Ordering::Relaxed), 0);
     }
@@ -320,10 +320,10 @@ mod tests {
 
     #[test]
     fn a_full_node_keeps_nothing_more() {
-        let node = Arc::new(AtomicUsize::new(FRESH_BYTES_MAX));
+        let node = Arc::new(AtomicUsize::new(TAIL_CACHE_BYTES_MAX));
         let tail = TailCache::new(Arc::clone(&node));
         tail.push(batch(0, 1, 1));
         assert_eq!(bases(&tail, 0), [] as [u64; 0]);
-        assert_eq!(node.load(Ordering::Relaxed), FRESH_BYTES_MAX);
+        assert_eq!(node.load(Ordering::Relaxed), TAIL_CACHE_BYTES_MAX);
     }
 }

@@ -134,7 +134,7 @@ impl Replication {
         agreed: &PartitionState,
     ) -> Option<NodeId> {
         let me = self.node.id();
-        if agreed.home() == Some(me) || !replica.serves() {
+        if agreed.preferred_leader() == Some(me) || !replica.serves() {
             return None;
         }
         let next = interim_leaders.leader(catalog, replica.id, agreed, None);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Offset, PartitionId};
-use seglog::{Health, Part, Store, StoreError};
+use seglog::{FinishedPart, Health, Store, StoreError};
 
 use self::offset_map::OffsetMap;
 use self::survivors::{ExpiryOffsets, Survivors};
@@ -73,7 +73,7 @@ impl Retention {
         let parts = self.finished_parts(log, Offset::MAX).await?;
         let finished = parts.last().map_or(Offset::ZERO, |part| part.offsets.end);
         let finished = std::mem::replace(&mut state.finished, finished);
-        let bytes = |is_wanted: &dyn Fn(&Part) -> bool| -> u64 {
+        let bytes = |is_wanted: &dyn Fn(&FinishedPart) -> bool| -> u64 {
             let wanted = parts.iter().filter(|part| is_wanted(part));
             wanted.map(|part| part.bytes).sum()
         };
@@ -119,7 +119,11 @@ impl Retention {
     }
 
     /// Returns the finished parts that are fully committed and end at or before `end`.
-    async fn finished_parts(&self, log: &Replica, end: Offset) -> Result<Vec<Part>, String> {
+    async fn finished_parts(
+        &self,
+        log: &Replica,
+        end: Offset,
+    ) -> Result<Vec<FinishedPart>, String> {
         let (id, end) = (log.id, end.min(log.end()));
         let mut parts = self
             .node

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Command, CopyChanges, Outcome, Refusal};
+use catalog::{Command, Outcome, Refusal, ReplicationChanges};
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 
@@ -101,11 +101,11 @@ impl Topics {
         self.agree(&name, command, permit).await?;
         let mut failure = None;
         if in_sync_min.is_some() {
-            let changes = CopyChanges {
+            let changes = ReplicationChanges {
                 copies: None,
                 in_sync_min: Some(in_sync_min),
             };
-            let command = Command::ConfigureCopies { id, changes };
+            let command = Command::ConfigureReplication { id, changes };
             failure = self.agree(&name, command, permit).await.err();
         }
         if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
@@ -151,7 +151,7 @@ impl Topics {
     pub(crate) async fn configure_copies(
         &self,
         name: &TopicName,
-        changes: CopyChanges,
+        changes: ReplicationChanges,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
@@ -169,7 +169,7 @@ impl Topics {
             .require_version(VERSION_OF_REPLICA_SETTINGS)
             .await?;
         let id = topic.id;
-        self.agree(name, Command::ConfigureCopies { id, changes }, permit)
+        self.agree(name, Command::ConfigureReplication { id, changes }, permit)
             .await?;
         Ok(self.described(&topic))
     }
@@ -263,7 +263,7 @@ impl Topics {
 /// Converts a failed proposal for the topic `name` into a topic error.
 fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
-        ProposeError::Refused(refusal) if refusal.is_of_too_many_topics() => {
+        ProposeError::Refused(refusal) if refusal.is_topic_limit() => {
             return TopicError::TooManyTopics(Limit::Reported(refusal.to_string().into()));
         }
         ProposeError::Refused(refusal) => refusal,
@@ -276,7 +276,7 @@ fn refused(error: ProposeError, name: &TopicName) -> TopicError {
         Refusal::Replication(factor) => TopicError::Replication(factor),
         Refusal::Mode => TopicError::Mode,
         Refusal::NoPlace => TopicError::NoPlace,
-        Refusal::Limit(why) => TopicError::TooMany(Limit::Reported(why.into())),
+        Refusal::Limit(why) => TopicError::TooMany(Limit::Reported(why.to_string().into())),
         Refusal::Invalid(why) => TopicError::Setting(InvalidSetting::Reported(why.into())),
         other => TopicError::Unavailable(Outage::Refused(Box::new(other))),
     }
@@ -309,7 +309,7 @@ pub(crate) fn creation(
             mode: new.mode,
             settings: new.settings,
             created,
-            home,
+            preferred_leader: home,
         },
     }
 }
@@ -320,17 +320,23 @@ mod tests {
 
     #[test]
     fn each_limit_has_its_own_code() {
-        let refused_with = |why: &str| {
+        let refused_with = |limit| {
             let name = "t".parse::<TopicName>().unwrap();
-            let refusal = Refusal::Limit(why.to_owned());
+            let refusal = Refusal::Limit(limit);
             refused(ProposeError::Refused(refusal), &name)
                 .code()
                 .as_str()
         };
         let topics = "a cluster has at most 100000 topics; delete some that are no longer needed";
-        assert_eq!(refused_with(topics), "too_many_topics");
+        assert_eq!(
+            refused_with(catalog::Limit::Topics(topics.into())),
+            "too_many_topics"
+        );
         let partitions = "each holds at most 200000; add a node, or delete topics";
-        assert_eq!(refused_with(partitions), "too_many_partitions");
+        assert_eq!(
+            refused_with(catalog::Limit::Other(partitions.into())),
+            "too_many_partitions"
+        );
         let store = seglog::StoreError::TooMany("a node stores at most 9 partitions".to_owned());
         assert_eq!(
             TopicError::from(store).code().as_str(),

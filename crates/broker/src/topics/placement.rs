@@ -159,7 +159,7 @@ impl Topics {
             nodes.partition(|node| node.state == NodeState::Active);
         let nodes = if active.is_empty() { others } else { active };
         let nodes = nodes.into_iter().map(|node| node.id);
-        overlay::homes(topic.id, nodes, self.target_replicas(topic.id))
+        overlay::assigned_replicas(topic.id, nodes, self.target_replicas(topic.id))
     }
 }
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Caller, Client, Commit, CopyChanges, Fault, GroupPoll, GroupSubscribe,
-    LoginOptions, NewTopic, NodeChange, NodeState, Publish, Start, TopicChanges, UserChanges,
+    Acks, Broker, Caller, Client, Commit, GroupPoll, GroupSubscribe, LoginOptions, NewTopic,
+    NodeChange, NodeState, Publish, ReplicationChanges, Start, TopicChanges, UserChanges,
 };
 use login::{AclEntry, Effect, Proof, Token, parse_operation, parse_pattern};
-use model::{Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
+use model::{ErrorCode, Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::node::options;
@@ -64,10 +64,10 @@ async fn ann(owner: &Broker, node: &Broker, rules: &[&str]) -> Client {
 }
 
 /// Requests change `number` of the [`CHANGES`] that clients can make. Returns the fault if it fails.
-async fn change(client: &Client, number: usize) -> Option<Fault> {
+async fn change(client: &Client, number: usize) -> Option<ErrorCode> {
     macro_rules! fault {
         ($call:expr) => {
-            $call.await.err().map(|error| error.fault())
+            $call.await.err().map(|error| error.code())
         };
     }
     let (topic, any_rule) = (&name("t"), &rule("allow eve all cluster"));
@@ -75,7 +75,7 @@ async fn change(client: &Client, number: usize) -> Option<Fault> {
         retention: Some(Some(Duration::from_secs(1))),
         ..TopicChanges::default()
     };
-    let copies = CopyChanges {
+    let copies = ReplicationChanges {
         copies: Some(Some(1)),
         in_sync_min: None,
     };
@@ -145,7 +145,7 @@ async fn a_stale_node_rejects_every_change_after_a_right_is_revoked() {
             let before = (owner.topic_names(), owner.users(), owner.rules());
             assert_eq!(
                 change(&client, number).await,
-                Some(Fault::Denied),
+                Some(ErrorCode::NotAuthorized),
                 "{number}"
             );
             assert_eq!((owner.topic_names(), owner.users(), owner.rules()), before);
@@ -176,9 +176,9 @@ async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
         }
         .unwrap();
         let expected = if ending == "demoted" {
-            Fault::Denied
+            ErrorCode::NotAuthorized
         } else {
-            Fault::Login
+            ErrorCode::NotAuthenticated
         };
         assert_eq!(change(&client, 0).await, Some(expected), "{ending}");
         assert_eq!(owner.topic_names(), [name("t")]);
@@ -241,7 +241,7 @@ async fn a_denial_of_create_stops_publishes_from_creating_topics() {
             for number in [2, 3] {
                 assert_eq!(
                     change(&client, number).await,
-                    Some(Fault::Denied),
+                    Some(ErrorCode::NotAuthorized),
                     "{denial}"
                 );
             }
@@ -297,5 +297,5 @@ async fn a_shared_consumer_name_and_a_foreign_cursor_reveal_no_hidden_topic() {
         cursor,
     };
     let refusal = client.commit(commit).await.unwrap_err();
-    assert!(refusal.fault() == Fault::Denied && !refusal.to_string().contains("hidden"));
+    assert!(refusal.code() == ErrorCode::NotAuthorized && !refusal.to_string().contains("hidden"));
 }

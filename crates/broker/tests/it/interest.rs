@@ -3,7 +3,7 @@
 use std::slice::from_ref;
 use std::time::{Duration, Instant};
 
-use broker::{Acks, Broker, Publish, Start, TopicSubscribers, quietly};
+use broker::{Acks, Broker, Publish, ReadMode, ReadRequest, Start, TopicSubscribers};
 use model::{NodeId, TopicName};
 
 use crate::fetch::from_copy;
@@ -50,12 +50,15 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     // The node is neither an assigned replica nor subscribed.
     assert_eq!(logs(local, &name), 0);
     // A quiet read does not subscribe a node, whether it is served locally or remotely.
-    assert!(!local.can_read_quietly(&name).unwrap() && there.can_read_quietly(&name).unwrap());
+    assert!(!local.can_read_passively(&name).unwrap() && there.can_read_passively(&name).unwrap());
     for node in [NodeId(other), homes[0]] {
         let mut peek = poll(&name, Start::Earliest);
         peek.wait = Duration::ZERO;
-        let read = local.poll(from_copy(node, peek));
-        assert!(quietly(read).await.is_ok());
+        let read = local.poll(ReadRequest {
+            mode: ReadMode::Passive,
+            ..from_copy(node, peek)
+        });
+        assert!(read.await.is_ok());
     }
     for broker in [local, there] {
         assert_eq!(broker.monitor().status().subscriptions, []);

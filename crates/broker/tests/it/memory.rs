@@ -7,8 +7,8 @@ use std::sync::Arc;
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::{Condvar, Mutex};
 use seglog::{
-    Aged, AppendError, Appender, Bounds, DiskSpace, Done, Health, PartitionSettings, ReadError,
-    Reader, Store, StoreError,
+    AppendError, Appender, Bounds, DiskSpace, Done, Health, PartitionSettings, ReadError, Reader,
+    RetentionCutoff, Store, StoreError,
 };
 use wire::Batch;
 
@@ -369,7 +369,7 @@ impl Store for MemoryStore {
         Ok(partition.bounds())
     }
 
-    fn retain(&self, _: &BTreeMap<PartitionId, Aged>) -> Result<(), StoreError> {
+    fn retain(&self, _: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         self.shared.state.lock().retained += 1;
         Ok(())
     }

@@ -347,7 +347,7 @@ async fn a_small_response_does_not_pin_a_large_batch() {
             .append_acked(&name, PartitionIndex(0), batch)
             .await
             .unwrap();
-        for (max_records, is_apart) in [(2, true), (100, false)] {
+        for (max_records, is_detached) in [(2, true), (100, false)] {
             let few = Poll {
                 max_records,
                 ..poll(&name, Start::Earliest)
@@ -356,7 +356,7 @@ async fn a_small_response_does_not_pin_a_large_batch() {
             assert_eq!(polled.records.len(), max_records);
             let value = polled.records[0].record.value.as_ref().unwrap();
             assert_eq!(value, large.as_bytes());
-            assert_eq!(value.is_unique(), is_apart, "{max_records} of {topic}");
+            assert_eq!(value.is_unique(), is_detached, "{max_records} of {topic}");
         }
     }
 }

@@ -133,7 +133,6 @@ async fn an_unreachable_leader_is_a_retriable_error() {
     pair.hub.cut(NodeId(1), true);
     let refused = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "leader_unavailable");
-    assert_eq!(refused.fault(), broker::Fault::Busy);
     assert_eq!(pair.local().monitor().counters().publishes_failed, 1);
     pair.hub.cut(NodeId(1), false);
     pair.send(&["b"]).await.unwrap();

@@ -68,7 +68,7 @@ async fn startup_drops_deleted_topics_and_keeps_unknown_ones() {
         mode: Mode::Leader,
         settings: TopicSettings::default(),
         created: crate::node::time(1),
-        home: None,
+        preferred_leader: None,
     };
     let delete = Command::DeleteTopic { id: deleted.topic };
     hub.forget(NodeId(0));

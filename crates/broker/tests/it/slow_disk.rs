@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Fault, Start};
+use broker::Start;
 use model::PartitionIndex;
 use model::limits::DISK_READS_MAX;
 use tokio::runtime::{Builder, Runtime};
@@ -74,6 +74,6 @@ async fn reads_fail_after_shutdown() {
     node.send(&name, &["a"]).await;
     node.broker.close().await;
     let refused = node.peek(&name, Start::Earliest).await.unwrap_err();
-    assert_eq!(refused.fault(), Fault::Node);
+    assert_eq!(refused.code(), model::ErrorCode::ReadFailed);
     assert!(refused.to_string().contains("stopping"), "{refused}");
 }

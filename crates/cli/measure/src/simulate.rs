@@ -226,10 +226,10 @@ impl SimulateArgs {
             loss: self.loss,
             latency: (self.latency.0, self.latency_max.0),
             timings: Timings {
-                patience: self.patience.0,
+                ack_timeout: self.patience.0,
                 suspicion: Duration::from_secs(5),
-                tell_interval: Duration::from_millis(100),
-                tell_interval_max: Duration::from_secs(10),
+                announce_interval: Duration::from_millis(100),
+                announce_interval_max: Duration::from_secs(10),
                 pull_after: 4 * self.patience.0,
             },
         }

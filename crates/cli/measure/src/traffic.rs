@@ -12,7 +12,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use ::broker::seams::{Entropy as _, OsEntropy};
+use ::broker::environment::{Entropy as _, OsEntropy};
 use analysis::event::{Event, FORMAT, Start};
 use hark_client::producer::Acks;
 use model::TopicName;

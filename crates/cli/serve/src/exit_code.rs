@@ -80,7 +80,7 @@ fn invites_wipe(error: &StartError) -> bool {
     use {Refusal::*, StartError::*};
     match error {
         Refused(OtherCluster { theirs, ours }) => {
-            matches!(ours.lineage(*theirs), Lineage::Same | Lineage::Stranger)
+            matches!(ours.lineage(*theirs), Lineage::Same | Lineage::Unrelated)
         }
         Refused(OldCopy(_) | AlreadyRunning(..) | Removed(_) | DiskForgotten(_))
         | Registration(ControlError::Abandoned(_))

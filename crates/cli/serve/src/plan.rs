@@ -83,7 +83,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
             default_partitions: partitions,
             default_copies: copies,
             default_mode: options.default_mode.map_or(Mode::Leader, ModeArg::mode),
-            home_patience: PREFERRED_LEADER_DELAY,
+            preferred_leader_delay: PREFERRED_LEADER_DELAY,
             commit_retention: options
                 .commit_retention
                 .map_or(COMMIT_RETENTION_DEFAULT, |s| s.0),

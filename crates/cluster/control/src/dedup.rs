@@ -152,7 +152,10 @@ mod tests {
         let mut dedup = DedupCache::default();
         let large = "x".repeat(limits::PROPOSALS_REMEMBERED_BYTES_MAX / 3);
         for n in 0..9 {
-            dedup.remember(id(n), &Err(Refusal::Limit(large.clone())));
+            dedup.remember(
+                id(n),
+                &Err(Refusal::Limit(catalog::Limit::Other(large.clone()))),
+            );
         }
         assert!(dedup.order.len() < 4 && dedup.bytes <= limits::PROPOSALS_REMEMBERED_BYTES_MAX);
     }

@@ -15,7 +15,7 @@ impl Control {
     /// majority. Ignores peers that do not answer, and releases that do not know the request.
     pub async fn has_missed_first_user(&self, peers: impl IntoIterator<Item = NodeId>) -> bool {
         let catalog = self.view();
-        if catalog.users().next().is_some() {
+        if catalog.has_users() {
             return false;
         }
         let (me, timeout) = (self.identity().node(), self.inner.timings().call);
@@ -43,7 +43,7 @@ impl Inner {
     /// Handles [`Request::Users`].
     pub(crate) fn users(&self) -> Response {
         let catalog = self.views.catalog.borrow().clone();
-        let has_users = catalog.users().next().is_some();
+        let has_users = catalog.has_users();
         Response::Users(catalog.revision(), has_users)
     }
 }

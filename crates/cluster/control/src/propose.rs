@@ -29,7 +29,9 @@ impl Control {
                 "the command has {} bytes, and at most {max} are taken",
                 encoded.len()
             );
-            return Err(ProposeError::Refused(Refusal::Limit(why)));
+            return Err(ProposeError::Refused(Refusal::Limit(
+                catalog::Limit::Other(why),
+            )));
         }
         let request = Request::Propose(Proposal {
             id: self.inner.draw(),

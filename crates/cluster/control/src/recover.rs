@@ -217,7 +217,7 @@ impl Survivor {
         match mine.lineage(wanted) {
             Lineage::Later | Lineage::Split => Ok(()),
             Lineage::Same => Err(RecoverError::Rejoined(mine)),
-            Lineage::Earlier | Lineage::Stranger => {
+            Lineage::Earlier | Lineage::Unrelated => {
                 Err(RecoverError::OtherCluster { wanted, mine })
             }
         }

@@ -24,7 +24,7 @@ use std::fmt;
 
 use chacha20poly1305::aead::AeadInPlace;
 use chacha20poly1305::{KeyInit, Tag, XChaCha20Poly1305, XNonce};
-use model::limits::{DATAGRAM_BYTES_MAX, DATAGRAM_BYTES_TAKEN};
+use model::limits::{DATAGRAM_BYTES_MAX, DATAGRAM_RECEIVED_BYTES_MAX};
 use model::{BootId, ClusterId};
 use thiserror::Error;
 
@@ -192,7 +192,7 @@ struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     fn split(datagram: &'a [u8]) -> Option<Self> {
-        if datagram.len() > DATAGRAM_BYTES_TAKEN {
+        if datagram.len() > DATAGRAM_RECEIVED_BYTES_MAX {
             return None;
         }
         let (prefix, rest) = datagram.split_at_checked(PREFIX_BYTES)?;

@@ -135,7 +135,7 @@ impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
         let code = match refusal {
             Refusal::OtherCluster { theirs, ours } => match ours.lineage(theirs) {
-                Lineage::Same | Lineage::Stranger => RejectionCode::OtherCluster,
+                Lineage::Same | Lineage::Unrelated => RejectionCode::OtherCluster,
                 Lineage::Later | Lineage::Split => RejectionCode::Recovered,
                 Lineage::Earlier => RejectionCode::NotAdmitted,
             },

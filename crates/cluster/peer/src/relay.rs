@@ -91,7 +91,7 @@ impl Default for Routes {
     fn default() -> Self {
         Self(Arc::new(Inner {
             paths: Mutex::default(),
-            relayed_calls: Semaphore::new(limits::PEER_CALLS_PASSED_ON_MAX),
+            relayed_calls: Semaphore::new(limits::PEER_RELAYED_CALLS_MAX),
         }))
     }
 }

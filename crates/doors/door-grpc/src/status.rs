@@ -1,6 +1,6 @@
 //! The `Status` method: the state of this node, and its view of the cluster.
 
-use broker::seams::NodeOverview;
+use broker::environment::NodeOverview;
 use broker::{Condition, NodeNames};
 use door::Door;
 use grpc_api::{Node, StatusRequest, StatusResponse};

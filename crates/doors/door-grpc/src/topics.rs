@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    CopyChanges, NewTopic, PartitionDescription, Reconfiguration, TopicChanges, TopicDescription,
-    TopicKind, TopicSettings,
+    NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
+    TopicDescription, TopicKind, TopicSettings,
 };
 use door::Door;
 use grpc_api::{
@@ -82,7 +82,7 @@ pub(crate) async fn configure(
     }
     let mut changes = Reconfiguration {
         partitions: request.partitions,
-        copies: CopyChanges {
+        copies: ReplicationChanges {
             copies: narrow_to_u16("replication_factor", request.replication_factor)?.map(Some),
             in_sync_min: narrow_to_u16("min_isr", config.min_isr)?.map(Some),
         },

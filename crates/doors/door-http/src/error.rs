@@ -240,6 +240,9 @@ mod tests {
             Vec::from_iter(documented),
             Vec::from_iter(ErrorCode::ALL.iter().map(row))
         );
+        for &code in ErrorCode::ALL {
+            assert_eq!(code.is_transient(), status_of(code) == 503, "{code}");
+        }
     }
 
     #[test]

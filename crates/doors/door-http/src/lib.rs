@@ -29,7 +29,6 @@ mod origin;
 mod paced;
 mod poll;
 mod publish;
-mod quiet;
 mod record_text;
 mod reply;
 mod route;

@@ -18,7 +18,7 @@ use door::{Subscription, memory_cost};
 use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
-use memory::Kept;
+use memory::Evictable;
 use model::limits::HTTP_ANSWER_SHARE_MIN;
 use model::{ErrorCode, PartitionIndex, TopicId, TopicName};
 use wire::Batch;
@@ -71,7 +71,7 @@ pub(crate) struct PacedResponse {
     taken: TextPosition,
     /// The encodings of the first item, cached across evictions.
     encodings: Option<Encodings>,
-    items: Kept<Items>,
+    items: Evictable<Items>,
     yield_budget: YieldBudget,
     /// The bytes after the last item.
     end: Vec<u8>,

@@ -24,7 +24,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::{accepts_only_events, as_retry_event};
 use crate::hosts::Hosts;
-use crate::{BrokerMapListener, HostName, Origin, log_in, quiet, route};
+use crate::{BrokerMapListener, HostName, Origin, log_in, route};
 
 /// The settings of the HTTP door. The defaults are those of a node.
 #[derive(Debug, Clone)]
@@ -117,15 +117,16 @@ impl Routes {
         body: Body,
     ) -> BoxFuture<'static, Response> {
         let accepts_only_events = accepts_only_events(&parts.headers);
-        let by_link = is_by_link(&parts.method, &parts.headers);
+        // A link or an image on any web page must not make this node subscribe to a gossip topic.
+        let door = match is_by_link(&parts.method, &parts.headers) {
+            true => door.with(door.passive()),
+            false => door,
+        };
         parts.extensions.insert(door.clone());
         let answer = self.router.call(Request::from_parts(parts, body));
         // Rare steps are boxed, because every waiting request holds this future.
         Box::pin(async move {
-            let Ok(mut response) = match by_link {
-                true => Box::pin(quiet::answer(answer)).await,
-                false => answer.await,
-            };
+            let Ok(mut response) = answer.await;
             // A response of unknown length is streamed, and accounts for its own memory.
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
                 response = Box::pin(counted(door.budget(), response)).await;

@@ -88,7 +88,9 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
     let status = door.client().readiness();
     match status.obstacle() {
         Some(Obstacle::StoreFailed(why)) => {
-            let stopped = HttpError::from(PublishError::Stopped(why.to_owned()));
+            let stopped = HttpError::from(PublishError::Stopped(broker::StoreFailure::Reported(
+                why.into(),
+            )));
             Err(stopped.with_status(StatusCode::SERVICE_UNAVAILABLE))
         }
         Some(Obstacle::NotRegistered(what)) => Err(HttpError::not_registered(what)),

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use broker::{AccessError, Caller, Client, LoginMode, Principal, Share};
+use broker::{AccessError, Caller, Client, LoginMode, Principal, ReadMode, Share};
 use futures_util::future::BoxFuture;
 use listener::{Budget, LimitError, Limits, Listener, Readers, Service, Tls};
 use model::Timestamp;
@@ -123,6 +123,15 @@ impl Door {
         Ok(self.of(visitor, principal.await?))
     }
 
+    /// Returns a door with the same rights, whose reads are [passive](ReadMode::Passive).
+    #[must_use]
+    pub fn passive(&self) -> Self {
+        self.for_caller(Caller {
+            read_mode: ReadMode::Passive,
+            ..self.client.caller().clone()
+        })
+    }
+
     /// Counts an anonymous request that was refused because its operation needs a login.
     pub fn count_missing_login(&self) {
         if self.client.caller().principal.user().is_none() {
@@ -223,15 +232,18 @@ impl Door {
     }
 
     fn of(&self, visitor: &Visitor, principal: Principal) -> Self {
-        let client = self.client.for_caller(Caller {
+        self.for_caller(Caller {
             principal,
             address: Some(visitor.address),
             agent: visitor.agent.clone(),
-            deadline: None,
-        });
+            ..Caller::default()
+        })
+    }
+
+    fn for_caller(&self, caller: Caller) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
-            client: Arc::new(client),
+            client: Arc::new(self.client.for_caller(caller)),
         }
     }
 }

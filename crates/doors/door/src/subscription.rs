@@ -9,7 +9,7 @@ use broker::{
     Start, Unavailable,
 };
 use listener::{ReaderSlot, UNCOUNTED_BYTES};
-use memory::{Hold, Kept};
+use memory::{Evictable, Hold};
 use model::limits::{BATCH_BYTES_MAX, HEARTBEAT_INTERVAL_MAX};
 use model::{PartitionIndex, TopicName};
 use tokio::time::{Instant, sleep_until};
@@ -35,7 +35,7 @@ pub struct Subscription {
     /// The position after the last item that was popped.
     cursor: Cursor,
     /// Prefetched items. If they are evicted under memory pressure, they are read again from `cursor`.
-    prefetched: Kept<VecDeque<Delivery>>,
+    prefetched: Evictable<VecDeque<Delivery>>,
     /// A change of the unavailable partitions, to be delivered before the prefetched items.
     availability_change: Option<Delivery>,
     /// The position after the last prefetched item.
@@ -129,7 +129,7 @@ impl Subscription {
             source,
             end: cursor.clone(),
             cursor,
-            prefetched: Kept::gone(),
+            prefetched: Evictable::gone(),
             availability_change: None,
             unavailable: Vec::new(),
             polled: Instant::now(),
@@ -203,7 +203,7 @@ impl Subscription {
         let (item, is_last) = self.prefetched.with(next)??;
         match &item {
             _ if is_last => {
-                self.prefetched = Kept::gone();
+                self.prefetched = Evictable::gone();
                 self.cursor.clone_from(&self.end);
             }
             Delivery::Record(record) => self
@@ -245,7 +245,7 @@ impl Subscription {
                     if response.assignment == *held || response.assignment.generation == 0 => {}
                 // The assignment has changed, so the prefetched records may now belong to another member.
                 Ok(_) => {
-                    self.prefetched = Kept::gone();
+                    self.prefetched = Evictable::gone();
                     self.end.clone_from(&self.cursor);
                 }
                 Err(error) => return error,

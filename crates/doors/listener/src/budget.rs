@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use memory::{Full, Hold, Kept, Memory, Upload};
+use memory::{Evictable, Full, Hold, Memory, Upload};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
@@ -84,17 +84,17 @@ impl Budget {
     }
 
     /// Caches response data that can be read again from the log. It is evicted when other clients need the memory.
-    pub fn keep<T: Send + 'static>(&self, value: T, bytes: usize) -> Kept<T> {
+    pub fn keep<T: Send + 'static>(&self, value: T, bytes: usize) -> Evictable<T> {
         match bytes {
-            ..=UNCOUNTED_BYTES => Kept::small(value),
+            ..=UNCOUNTED_BYTES => Evictable::small(value),
             _ => self.memory.answers.keep_now(value, bytes, EVICTION_DELAY),
         }
     }
 
     /// Works like [`Self::keep`], with memory that the caller has already reserved.
-    pub fn keep_in<T: Send + 'static>(&self, memory: Hold, value: T) -> Kept<T> {
+    pub fn keep_in<T: Send + 'static>(&self, memory: Hold, value: T) -> Evictable<T> {
         match memory.bytes() {
-            0 => Kept::small(value),
+            0 => Evictable::small(value),
             _ => self.memory.answers.keep(value, memory, EVICTION_DELAY),
         }
     }

@@ -15,6 +15,7 @@ mod examples;
 mod fixtures;
 mod full_disk;
 mod grpc;
+mod library;
 mod login;
 mod memory;
 mod proxy;

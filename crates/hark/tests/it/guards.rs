@@ -49,7 +49,7 @@ fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
         seed: 1,
     };
     let socket = tokio::net::UdpSocket::from_std(socket).unwrap();
-    let clocks = Arc::new(broker::seams::SystemClock::new());
+    let clocks = Arc::new(broker::environment::SystemClock::new());
     let gossip = Gossip::start(options, socket, clocks, Arc::new(NoCalls));
     // Register the targets as nodes 1 and 2, because a node does not gossip to its own id.
     let registered = |(id, node): (u16, &Node)| Registered {
@@ -57,7 +57,7 @@ fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
         address: node.banner["peer"].as_str().unwrap().to_owned(),
         process: (Incarnation(1), BootId::from_bytes([1; 16])),
     };
-    gossip.set_roster((1..).zip(to).map(registered).collect());
+    gossip.set_member_list((1..).zip(to).map(registered).collect());
     gossip
 }
 

@@ -64,11 +64,11 @@ impl State {
     }
 }
 
-/// Copies until either side closes or `may_pass` returns false, then shuts down both sockets.
-fn copy(mut from: &TcpStream, mut to: &TcpStream, may_pass: impl Fn() -> bool) {
+/// Copies until either side closes or `is_retryable` returns false, then shuts down both sockets.
+fn copy(mut from: &TcpStream, mut to: &TcpStream, is_retryable: impl Fn() -> bool) {
     let mut piece = vec![0; 1 << 16];
     while let Ok(length @ 1..) = from.read(&mut piece) {
-        if !may_pass() || to.write_all(&piece[..length]).is_err() {
+        if !is_retryable() || to.write_all(&piece[..length]).is_err() {
             break;
         }
     }

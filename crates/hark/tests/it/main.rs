@@ -19,7 +19,6 @@ mod exec;
 mod failed_topic;
 mod forming;
 mod guards;
-mod library;
 mod load;
 mod local;
 mod lossy;

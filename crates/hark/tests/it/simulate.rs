@@ -52,7 +52,10 @@ fn what_cannot_be_simulated_is_named() {
             ["--latency", "1s"],
             "--latency 1s is more than --latency-max 50ms",
         ),
-        (["--patience", "0s"], "--patience: must be greater than zero"),
+        (
+            ["--patience", "0s"],
+            "--patience: must be greater than zero",
+        ),
     ];
     for (option, expected) in cases {
         let answer = run(&mut hark(&[&["simulate"], &option[..]].concat())).exits(2);

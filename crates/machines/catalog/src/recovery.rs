@@ -64,7 +64,7 @@ pub(crate) fn other_cluster(theirs: ClusterId, ours: ClusterId) -> String {
                  the two, and on each node of the other run `hark node recover --rejoin` with its id"
             );
         }
-        Lineage::Same | Lineage::Stranger => {
+        Lineage::Same | Lineage::Unrelated => {
             return format!(
                 "this node belongs to cluster {theirs}, not to {ours}; start it with the peers of its own \
                  cluster, or with an empty data directory"

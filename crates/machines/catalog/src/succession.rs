@@ -83,5 +83,5 @@ impl Catalog {
 
 /// Returns the internal name that a topic gets when it is superseded.
 pub(crate) fn predecessor_name(topic: TopicId) -> Option<TopicName> {
-    format!("{}{topic}", model::FORMER_PREFIX).parse().ok()
+    format!("{}{topic}", model::PREDECESSOR_PREFIX).parse().ok()
 }

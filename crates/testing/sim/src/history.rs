@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
-use seglog::{Aged, AppendError, Bounds, PartitionSettings};
+use seglog::{AppendError, Bounds, PartitionSettings, RetentionCutoff};
 use wire::Batch;
 
 use crate::batch::BatchShape;
@@ -337,16 +337,16 @@ impl PartitionHistory {
     }
 
     /// Returns the age boundaries that the log's `retain` needs at `now`.
-    pub(crate) fn aged(&self, now: Timestamp) -> Aged {
+    pub(crate) fn aged(&self, now: Timestamp) -> RetentionCutoff {
         let Some(retention) = self.settings.retention else {
-            return Aged::default();
+            return RetentionCutoff::default();
         };
         let older_than = |time| {
             let is_old = |entry: &&Entry| entry.batch.header().max_timestamp < now.before(time);
             let old = self.entries.iter().take_while(is_old).last();
             old.map_or(Offset::ZERO, |entry| entry.end)
         };
-        Aged {
+        RetentionCutoff {
             too_old: older_than(retention),
             ending: older_than(retention / 4),
         }

@@ -1,5 +1,4 @@
-//! Keys and certificates as OpenSSL, keytool and other tools write them. Tests whose tool is missing report that they were
-//! skipped; with `HARK_TEST_ALL=1` they fail.
+//! Keys and certificates as OpenSSL, keytool and other tools write them. A test is skipped if its tool is missing.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,6 +1,6 @@
 //! A directory in which scripts create certificate files, and an in-memory handshake that tests them.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::sync::Arc;
@@ -32,10 +32,7 @@ impl Workspace {
         let it = Self(TempDir::with_prefix("it's a test").unwrap());
         let probe = format!("[[ $(openssl version) == 'OpenSSL '[3-9]* ]] && {probe}");
         if !it.succeeds(&probe) {
-            assert!(std::env::var_os("HARK_TEST_ALL").is_none(), "{tool}");
-            // Write directly, to bypass the test harness's output capture.
-            let line = format!("skipped: this test needs {tool}\n");
-            io::stderr().write_all(line.as_bytes()).unwrap();
+            test_support::skip(tool);
             return None;
         }
         it.run("authority ca $P256; cp ca.crt trusted; new_key $P256");

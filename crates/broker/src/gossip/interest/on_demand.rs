@@ -11,7 +11,6 @@ use model::{NodeId, Offset, PartitionIndex};
 use overlay::spread::Input;
 use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
-use super::is_quiet;
 use crate::gossip::Gossip;
 use crate::topic::GossipedTopic;
 
@@ -25,11 +24,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CONCURRENT_REQUESTS_MAX: usize = 4;
 
 impl Gossip {
+    /// Returns true if this node has the topic's records without subscribing to it first.
+    pub(crate) fn can_read_passively(&self, name: &model::TopicName) -> bool {
+        let topic = self.topics.gossiped_by_name(name);
+        topic.is_none_or(|it| self.keepers(&it).contains(&self.node.id()))
+    }
+
     /// Records a read of the topic on this node, and catches up first if the local logs may be incomplete.
     pub(crate) async fn prepare_read(&self, topic: &GossipedTopic) {
-        if is_quiet() {
-            return;
-        }
         let was_recent = topic.gossip.demand.is_recent(self.node.now());
         topic.gossip.demand.note(self.node.now());
         if !was_recent {
@@ -80,7 +82,7 @@ impl Gossip {
         let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
         for (node, heads) in responses.iter().filter(|_| !is_complete) {
             let (by, topic, heads) = ((*node).into(), topic.id, heads.clone());
-            self.feed_machine(Input::Told { by, topic, heads });
+            self.feed_machine(Input::AnnounceResponse { by, topic, heads });
         }
         let is_whole = is_complete && !responses.is_empty();
         topic

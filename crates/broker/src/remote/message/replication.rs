@@ -4,7 +4,7 @@
 //! only the changed ones.
 
 use model::{LeaderEpoch, Offset, PartitionId, TopicId};
-use replica::{Joint, Tip};
+use replica::{LogMatch, Tip};
 use wire::Batch;
 
 use crate::replica::bytes_of;
@@ -107,11 +107,11 @@ impl ReplicaUpdate {
 
 impl NextStep {
     /// Returns the instruction for a follower whose log does not match the leader's.
-    pub(crate) const fn of(joint: Joint) -> Option<Self> {
+    pub(crate) const fn of(joint: LogMatch) -> Option<Self> {
         match joint {
-            Joint::Fits => None,
-            Joint::Parts { end, epoch } => Some(Self::Parts { end, epoch }),
-            Joint::Begins(at) => Some(Self::Begins { at }),
+            LogMatch::Matches => None,
+            LogMatch::Diverges { end, epoch } => Some(Self::Parts { end, epoch }),
+            LogMatch::Restart(at) => Some(Self::Begins { at }),
         }
     }
 }

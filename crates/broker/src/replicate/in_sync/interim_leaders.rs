@@ -26,7 +26,10 @@ impl InterimLeaders {
         let mut in_sync: Vec<&Node> = in_sync
             .filter_map(|id| node(id).map(|node| &**node))
             .collect();
-        if let Some(home) = in_sync.iter().find(|node| Some(node.id) == agreed.home()) {
+        if let Some(home) = in_sync
+            .iter()
+            .find(|node| Some(node.id) == agreed.preferred_leader())
+        {
             return Some(home.id);
         }
         // A draining node leads only if no active node can.
@@ -45,7 +48,7 @@ impl InterimLeaders {
             let mut counts: BTreeMap<Option<NodeId>, usize> = BTreeMap::new();
             let states = topic.iter().flat_map(|topic| &topic.partitions);
             let places = states.map(|state| {
-                let count = counts.entry(state.home()).or_default();
+                let count = counts.entry(state.preferred_leader()).or_default();
                 *count += 1;
                 *count - 1
             });

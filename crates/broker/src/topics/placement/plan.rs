@@ -18,10 +18,10 @@ const INTERNAL_REPLICAS: usize = 3;
 
 /// Returns a topic's replication factor, given enough nodes.
 pub(crate) fn wanted(catalog: &Catalog, topic: &catalog::Topic, default_copies: usize) -> usize {
-    if !topic.name.is_of_users() {
+    if !topic.name.holds_user_records() {
         return INTERNAL_REPLICAS;
     }
-    let copies = catalog.copies_of(topic.id).copies;
+    let copies = catalog.replication_of(topic.id).copies;
     copies.map_or(default_copies, usize::from)
 }
 
@@ -42,7 +42,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
     for topic in catalog.topics() {
         let copies = wanted(catalog, topic, default_copies).min(members.len());
         let states = (0..).map(PartitionIndex).zip(&topic.partitions);
-        let (topic, topic_is_of_users) = (topic.id, topic.name.is_of_users());
+        let (topic, topic_is_of_users) = (topic.id, topic.name.holds_user_records());
         let states = states.map(|(index, state)| (PartitionId { topic, index }, state));
         let key = (topic_is_of_users, copies);
         by_copies.entry(key).or_default().extend(states);

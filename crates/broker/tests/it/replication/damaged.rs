@@ -1,6 +1,6 @@
 //! Repair of records that are damaged on one replica and intact on another.
 
-use model::limits::FRESH_BYTES_PER_PARTITION_MAX;
+use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 
 use super::*;
 use crate::fetch::{ReadOne as _, fetch};
@@ -20,7 +20,7 @@ async fn send_all(copies: &Replicas, through: NodeId) {
     for text in SHORT_TEXTS {
         copies.send_retrying(through, text).await;
     }
-    let long = "x".repeat(FRESH_BYTES_PER_PARTITION_MAX / 3);
+    let long = "x".repeat(TAIL_CACHE_BYTES_PER_PARTITION_MAX / 3);
     for _ in 0..4 {
         copies.send_retrying(through, &long).await;
     }

@@ -1,6 +1,6 @@
 //! Changing a live topic's replication factor and minimum in-sync replicas.
 
-use broker::CopyChanges;
+use broker::ReplicationChanges;
 use model::NodeId;
 
 use super::Replicas;
@@ -8,14 +8,14 @@ use crate::node::{eventually, options};
 
 impl Replicas {
     async fn set(&self, copies: Option<u16>, in_sync_min: Option<u16>) -> Result<(), &'static str> {
-        self.change(CopyChanges {
+        self.change(ReplicationChanges {
             copies: Some(copies),
             in_sync_min: Some(in_sync_min),
         })
         .await
     }
 
-    async fn change(&self, changes: CopyChanges) -> Result<(), &'static str> {
+    async fn change(&self, changes: ReplicationChanges) -> Result<(), &'static str> {
         let leader = &self.nodes[usize::from(self.leader().0)];
         let changed = leader.broker.configure_copies(&self.name, changes);
         changed
@@ -73,7 +73,7 @@ async fn a_publish_is_refused_below_the_in_sync_minimum() {
         refused.contains("only 2 copies are in sync, and 3 are needed"),
         "{refused}"
     );
-    let changes = CopyChanges {
+    let changes = ReplicationChanges {
         copies: None,
         in_sync_min: Some(None),
     };

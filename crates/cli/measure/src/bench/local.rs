@@ -41,5 +41,5 @@ pub(super) fn batch(records: usize) -> Outcome<Batch> {
 }
 
 fn now() -> Timestamp {
-    broker::seams::Clock::wall(&broker::seams::SystemClock::new())
+    broker::environment::Clock::wall(&broker::environment::SystemClock::new())
 }

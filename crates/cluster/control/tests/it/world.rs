@@ -319,7 +319,7 @@ pub(crate) fn topic(n: u32) -> Command {
         mode: Mode::Leader,
         settings: TopicSettings::default(),
         created: Timestamp::from_millis(1).unwrap(),
-        home: None,
+        preferred_leader: None,
     }
 }
 

@@ -90,7 +90,10 @@ fn nothing_too_long_is_sealed_or_opened() {
     assert!(ours.open(&longest).is_some());
     let refused = ours.seal([0; 24], &[0; MESSAGE_BYTES_MAX + 1]);
     assert_eq!(refused, Err(TooLong(MESSAGE_BYTES_MAX + 1)));
-    assert_eq!(ours.open(&vec![b'H'; DATAGRAM_BYTES_TAKEN + 1]), None);
+    assert_eq!(
+        ours.open(&vec![b'H'; DATAGRAM_RECEIVED_BYTES_MAX + 1]),
+        None
+    );
 }
 
 proptest! {

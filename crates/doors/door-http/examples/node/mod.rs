@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use broker::seams::{OsEntropy, SystemClock};
-use broker::{Alone, Broker, BrokerOptions, TopicSettings};
+use broker::environment::{OsEntropy, SystemClock};
+use broker::{Broker, BrokerOptions, StandaloneCluster, TopicSettings};
 use listener_http::{HttpService, Reuse};
 use model::Mode;
 use seglog::{LogOptions, LogStore, RealDisk};
@@ -22,7 +22,7 @@ pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broke
         default_partitions,
         default_copies: 1,
         default_mode: Mode::Leader,
-        home_patience: Duration::from_secs(3600),
+        preferred_leader_delay: Duration::from_secs(3600),
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
@@ -31,7 +31,7 @@ pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broke
     };
     let clock = Arc::new(SystemClock::new());
     let (store, entropy) = (Arc::new(store), Arc::new(OsEntropy));
-    let alone = Alone::open(data, clock.clone(), entropy.clone()).await?;
+    let alone = StandaloneCluster::open(data, clock.clone(), entropy.clone()).await?;
     let broker = Broker::open(data, store, alone, options, clock, entropy).await?;
     let port = TcpListener::bind("127.0.0.1:0").await?;
     let (address, client) = (port.local_addr()?, broker.client(Default::default()));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    Client, CopyChanges, Lag, NewTopic, PartitionDescription, Reconfiguration, TopicChanges,
+    Client, Lag, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
     TopicDescription, TopicKind, TopicSettings,
 };
 use http_api::{
@@ -46,7 +46,7 @@ pub(crate) fn new_topic(
 pub(crate) fn changes(request: &ConfigRequest) -> Reconfiguration {
     Reconfiguration {
         partitions: request.partitions,
-        copies: CopyChanges {
+        copies: ReplicationChanges {
             copies: request.replication_factor,
             in_sync_min: request.min_isr,
         },

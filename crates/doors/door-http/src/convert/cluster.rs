@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use broker::seams::NodeOverview;
+use broker::environment::NodeOverview;
 use broker::{Client, DiskSpace, Monitor, NodeHealth, NodeNames};
 use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer, NodeNameMap};
 

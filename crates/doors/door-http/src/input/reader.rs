@@ -42,7 +42,7 @@ impl Reader {
         door: &Door,
         topic: &TopicName,
     ) -> Result<(), HttpError> {
-        if self.link_to.is_none() || door.client().can_read_quietly(topic)? {
+        if self.link_to.is_none() || door.client().can_read_passively(topic)? {
             return Ok(());
         }
         self.refuse_link(

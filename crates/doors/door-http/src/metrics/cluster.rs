@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::seams::{ClusterOverview, Liveness};
+use broker::environment::{ClusterOverview, Liveness};
 use broker::{Condition, Monitor, NodeHealth};
 use model::NodeId;
 

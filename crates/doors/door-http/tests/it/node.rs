@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::{OsEntropy, SystemClock};
-use broker::{Alone, Broker, BrokerOptions, Counters, LoginOptions};
+use broker::environment::{OsEntropy, SystemClock};
+use broker::{Broker, BrokerOptions, Counters, LoginOptions, StandaloneCluster};
 use door_http::ServerOptions;
 use listener::{Limits, Listener};
 use listener_http::{HttpService, Reuse};
@@ -74,14 +74,14 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
         default_partitions: 1,
         default_copies: 1,
         default_mode: model::Mode::Leader,
-        home_patience: Duration::from_secs(3600),
+        preferred_leader_delay: Duration::from_secs(3600),
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
         topic_defaults: broker::TopicSettings::default(),
         memory: memory::Plan::default(),
     };
-    let alone = Alone::open(data.path(), clock.clone(), Arc::new(OsEntropy));
+    let alone = StandaloneCluster::open(data.path(), clock.clone(), Arc::new(OsEntropy));
     let opened = Broker::open(
         data.path(),
         store.clone(),

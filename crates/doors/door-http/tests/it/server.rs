@@ -264,9 +264,9 @@ async fn a_shortage_of_descriptors_is_survived() {
         .map(|_| std::net::TcpStream::connect(&address).unwrap())
         .collect();
     let started = Instant::now();
-    let mut turned_away = false;
-    while !turned_away && started.elapsed() < TIMEOUT {
-        turned_away = held.iter().any(|mut stream| {
+    let mut rejection_log = false;
+    while !rejection_log && started.elapsed() < TIMEOUT {
+        rejection_log = held.iter().any(|mut stream| {
             stream.set_nonblocking(true).unwrap();
             let mut bytes = [0; 512];
             let read = stream.read(&mut bytes).unwrap_or(0);
@@ -274,7 +274,7 @@ async fn a_shortage_of_descriptors_is_survived() {
         });
         tokio::task::yield_now().await;
     }
-    assert!(turned_away, "no client received a refusal");
+    assert!(rejection_log, "no client received a refusal");
     drop(held);
 
     let started = Instant::now();

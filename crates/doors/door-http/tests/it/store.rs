@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use model::{Offset, PartitionId, Timestamp};
 use seglog::{
-    Aged, AppendError, Appender, Bounds, DiskSpace, Done, Health, LogOptions, LogStore,
-    PartitionSettings, ReadError, Reader, RealDisk, Store, StoreError,
+    AppendError, Appender, Bounds, DiskSpace, Done, Health, LogOptions, LogStore,
+    PartitionSettings, ReadError, Reader, RealDisk, RetentionCutoff, Store, StoreError,
 };
 use wire::Batch;
 
@@ -150,7 +150,7 @@ impl Store for FaultyStore {
         Store::delete_before(&self.log, partition, before)
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, Aged>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         Store::retain(&self.log, ages)
     }
 

@@ -9,7 +9,7 @@ mod show;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::broker::seams::{Entropy as _, OsEntropy};
+use ::broker::environment::{Entropy as _, OsEntropy};
 use clap::Args;
 use control::{RecoverError, SqliteStore, Survivor};
 use model::ClusterId;

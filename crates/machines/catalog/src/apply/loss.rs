@@ -16,7 +16,7 @@ impl Catalog {
         }
         let held = self.sole_isr_topics(id);
         // The internal topic of consumer groups cannot be deleted, so it gets a different error.
-        let of_users = held.iter().filter(|topic| topic.name.is_of_users());
+        let of_users = held.iter().filter(|topic| topic.name.holds_user_records());
         match (of_users.count(), held.len()) {
             (0, 0) => Ok(()),
             (0, _) => Err(Refusal::HoldsGroups(id)),

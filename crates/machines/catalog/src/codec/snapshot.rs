@@ -170,7 +170,7 @@ impl Catalog {
     /// Returns true if a superseded topic and its successor both exist, and the end offsets are sorted by partition.
     fn is_valid_succession(&self, (id, after): (&TopicId, &Arc<Succession>)) -> bool {
         let numbers = || after.ends.iter().map(|(index, _)| index);
-        let is_former = |topic: &Arc<Topic>| topic.name.is_former();
+        let is_former = |topic: &Arc<Topic>| topic.name.is_predecessor();
         self.topic_by_id(*id).is_some_and(is_former)
             && self.topic_by_id(after.next).is_some()
             && *id != after.next

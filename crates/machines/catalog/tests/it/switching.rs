@@ -49,7 +49,7 @@ fn the_successor_takes_the_name_and_the_predecessor_remains() {
         (topic_id(2), Mode::Gossip)
     );
     let old = catalog.topic_by_id(topic_id(1)).unwrap();
-    assert!(old.name.is_former() && old.name.is_of_users());
+    assert!(old.name.is_predecessor() && old.name.holds_user_records());
     assert_eq!(catalog.public_name(old).as_str(), "t");
     assert_eq!(catalog.before(topic_id(2)), [topic_id(1)]);
 

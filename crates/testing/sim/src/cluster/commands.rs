@@ -54,7 +54,7 @@ impl CommandGenerator {
             mode: Mode::Leader,
             settings: TopicSettings::default(),
             created: Timestamp::default(),
-            home: None,
+            preferred_leader: None,
         }
     }
 
@@ -107,7 +107,9 @@ impl CommandGenerator {
             index: PartitionIndex(0),
         };
         let state = seen.partition(partition)?;
-        let leader = state.leader.map_or_else(|| state.home(), |_| None);
+        let leader = state
+            .leader
+            .map_or_else(|| state.preferred_leader(), |_| None);
         Some(Command::AlterPartition {
             partition,
             expected_epoch: state.epoch.saturating_sub(u64::from(self.rng.chance(40))),

@@ -133,7 +133,7 @@ impl GossipNetwork {
             let addresses = members.iter().filter_map(|it| Some((it.id, it.address?)));
             gossiper.addresses = addresses.collect();
         }
-        self.input(now, process, Input::Roster(members), links);
+        self.input(now, process, Input::MemberList(members), links);
     }
 
     /// Returns the time of the next event.

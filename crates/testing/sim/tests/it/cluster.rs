@@ -15,9 +15,6 @@ const KNOWN_PURE: [u64; 17] = [
 ];
 const KNOWN_WHOLE: [u64; 4] = [114, 900_222, 902_081, 902_678];
 
-/// How long each kind of fresh seeds is tried; `HARK_SIM_SECONDS` sets another time.
-const FRESH_SECONDS: u64 = 15;
-
 pub(crate) fn replay(what: &str, seed: u64, violation: &Violation) -> String {
     format!("{violation}\nreplay: cargo xtask sim {what} --seed {seed} --seeds 1")
 }
@@ -30,16 +27,16 @@ fn run_whole(seed: u64) -> whole::WholeReport {
     whole::run(seed).unwrap_or_else(|violation| panic!("{}", replay("cluster", seed, &violation)))
 }
 
-/// At least one, and then as many as the time allows.
-pub(crate) fn survive_fresh_seeds(run: impl Fn(u64)) {
-    let seconds = env::var("HARK_SIM_SECONDS").map_or(FRESH_SECONDS, |text| {
+/// Runs `count` seeds, and then further ones until `HARK_SIM_SECONDS` have passed.
+pub(crate) fn survive_fresh_seeds(count: u64, run: impl Fn(u64)) {
+    let seconds = env::var("HARK_SIM_SECONDS").map_or(0, |text| {
         let seconds = text.parse();
         seconds.unwrap_or_else(|_| panic!("HARK_SIM_SECONDS is no number of seconds: {text}"))
     });
     let until = Instant::now() + Duration::from_secs(seconds);
-    for seed in fresh_seed().. {
+    for (seed, done) in (fresh_seed()..).zip(1..) {
         run(seed);
-        if Instant::now() >= until {
+        if done >= count && Instant::now() >= until {
             return;
         }
     }
@@ -60,7 +57,7 @@ fn pure_machines_survive_fixed_seeds() {
 
 #[test]
 fn pure_machines_survive_fresh_seeds() {
-    survive_fresh_seeds(|seed| {
+    survive_fresh_seeds(100, |seed| {
         run_pure(seed);
     });
 }
@@ -87,7 +84,7 @@ fn whole_nodes_survive_fixed_seeds() {
 
 #[test]
 fn whole_nodes_survive_fresh_seeds() {
-    survive_fresh_seeds(|seed| {
+    survive_fresh_seeds(8, |seed| {
         run_whole(seed);
     });
 }

@@ -21,7 +21,7 @@ fn gossiped_topics_survive_fixed_seeds() {
 
 #[test]
 fn gossiped_topics_survive_fresh_seeds() {
-    survive_fresh_seeds(|seed| {
+    survive_fresh_seeds(4, |seed| {
         run(seed);
     });
 }

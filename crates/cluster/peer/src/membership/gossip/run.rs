@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::limits::DATAGRAM_BYTES_TAKEN;
+use model::limits::DATAGRAM_RECEIVED_BYTES_MAX;
 use model::{Instant, NodeId};
 use parking_lot::Mutex;
 use tokio::net::UdpSocket;
@@ -88,7 +88,7 @@ pub(super) async fn run(
     };
     run.input(Input::Tick);
     // The extra byte reveals oversized datagrams, which the socket would silently truncate.
-    let mut buffer = [0; DATAGRAM_BYTES_TAKEN + 1];
+    let mut buffer = [0; DATAGRAM_RECEIVED_BYTES_MAX + 1];
     while !run.ended {
         let event = run.next(&mut buffer, &mut requests).await;
         run.on_event(event, &buffer);
@@ -176,8 +176,8 @@ impl GossipTask {
                 Output::Answer { ticket, body } => self.answers.give(ticket, body),
                 Output::Changed => changed = true,
                 Output::Challenged { by } => {
-                    if let Some(kept_back) = self.challenges.permit() {
-                        tracing::warn!(incarnation = %by.incarnation, address = %by.address, kept_back,
+                    if let Some(suppressed) = self.challenges.permit() {
+                        tracing::warn!(incarnation = %by.incarnation, address = %by.address, suppressed,
                             "gossip says that another process was registered as this node; asking the others");
                     }
                 }

@@ -42,7 +42,13 @@ impl Ledger {
 
 /// Checks M8: new replicas go only to eligible nodes and are spread evenly.
 pub(super) fn m8_placement_is_valid(step: &Step<'_>) -> Result<(), Violation> {
-    let told = matches!(step.command, Command::CreateTopic { home: Some(_), .. });
+    let told = matches!(
+        step.command,
+        Command::CreateTopic {
+            preferred_leader: Some(_),
+            ..
+        }
+    );
     let mut fit = fit_for_partitions(step.before);
     fit.retain(|id| step.after.node(*id).is_some());
     let mut given: BTreeMap<NodeId, usize> = BTreeMap::new();

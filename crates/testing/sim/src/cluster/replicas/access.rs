@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    AccessError, Broker, Caller, Client, Fault, LoginOptions, NewTopic, TopicChanges, UserChanges,
+    AccessError, Broker, Caller, Client, LoginOptions, NewTopic, TopicChanges, UserChanges,
 };
 use catalog::{AclEntry, Catalog, Command, Effect, Operation, Resource};
 use login::{Account, Proof, Token};
@@ -136,7 +136,7 @@ impl World {
             if let Some((_, life, broker)) = self.any_broker() {
                 match timeout(Duration::from_secs(1), life.run_until_exit(change(broker))).await {
                     Ok(Some(Ok(done))) => return Some(done),
-                    Ok(Some(Err(error))) if error.fault() != Fault::Busy => return None,
+                    Ok(Some(Err(error))) if !error.code().is_transient() => return None,
                     _ => {}
                 }
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use broker::seams::{CallError, Cluster, ClusterError, ClusterOverview, ProposeError};
+use broker::environment::{CallError, Cluster, ClusterError, ClusterOverview, ProposeError};
 use bytes::Bytes;
 use catalog::{Catalog, Command, Outcome};
 use futures_util::future::BoxFuture;

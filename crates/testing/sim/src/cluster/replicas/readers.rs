@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::{Fault, GapReason, Poll, Polled, Start};
+use broker::{GapReason, Poll, Polled, Start};
 use model::{Offset, PartitionIndex};
 use tokio::time::timeout;
 
@@ -42,7 +42,7 @@ impl World {
         if let Err(error) = &polled {
             let text = format!("a poll with a cursor failed on node {machine}: {error}");
             self.lock().detail(format_args!("{text}"));
-            self.record_violation(ensure(error.fault() == Fault::Busy, L2, || text));
+            self.record_violation(ensure(error.code().is_transient(), L2, || text));
         }
         polled.ok()
     }

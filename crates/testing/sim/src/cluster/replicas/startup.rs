@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::seams::{Clock, Entropy};
+use broker::environment::{Clock, Entropy};
 use broker::{Broker, BrokerOptions, TopicSettings};
 use catalog::{Addresses, Claim, Command, Outcome, Registration};
 use model::{Instant, Rng, Site, Timestamp};
@@ -236,7 +236,7 @@ fn options(scenario: Scenario) -> BrokerOptions {
         default_partitions: 1,
         default_copies: 3,
         default_mode: model::Mode::Gossip,
-        home_patience: Duration::from_secs(2),
+        preferred_leader_delay: Duration::from_secs(2),
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(10),
         initial_rebalance_delay: Duration::ZERO,

@@ -9,8 +9,8 @@ use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::log::{Log, LogOptions};
 use seglog::{
-    Aged, AppendError, Appender, Bounds, Done, Health, PartitionSettings, Progress, ReadError,
-    Reader, Store, StoreError,
+    AppendError, Appender, Bounds, Done, Health, PartitionSettings, Progress, ReadError, Reader,
+    RetentionCutoff, Store, StoreError,
 };
 use simdisk::SimDisk;
 use tokio::sync::Notify;
@@ -219,7 +219,7 @@ impl Store for SimStore {
         self.changing(|log| log.restore(partition, batches))
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, Aged>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         self.changing(|log| {
             log.retain(ages);
             let mut contents = self.contents.lock();

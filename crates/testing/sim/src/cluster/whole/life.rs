@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::{Addresses, Outcome, Registration};
-use control::{Control, ControlError, ControlOptions, Introduction, Newcomer, Seams};
+use control::{Control, ControlDeps, ControlError, ControlOptions, Introduction, Newcomer};
 use model::{Rng, Site};
 use parking_lot::Mutex;
 use peer::membership::MemberId;
@@ -149,7 +149,7 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
             world: world.clone(),
             process,
         });
-        let seams = Seams {
+        let seams = ControlDeps {
             network,
             liveness: environment.clone(),
             clock: environment.clone(),

@@ -10,7 +10,8 @@ use hark_client::{
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{hark, run};
+use crate::fixtures;
+use crate::login::Secured;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -20,7 +21,7 @@ mod front_page {
 
     #[tokio::test]
     async fn the_example_runs() {
-        let (_dir, node) = e2e::single(&[], None).await.unwrap();
+        let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
         hello(&node.url()).await.unwrap();
     }
 }
@@ -30,8 +31,8 @@ async fn soon<T>(future: impl Future<Output = T> + Send) -> T {
     timeout(DEADLINE, future).await.unwrap()
 }
 
-async fn start() -> (TempDir, e2e::Node, Client) {
-    let (dir, node) = e2e::single(&[], None).await.unwrap();
+async fn start() -> (TempDir, fixtures::Node, Client) {
+    let (dir, node) = fixtures::single(&[], None).await.unwrap();
     let client = soon(Client::connect(&node.url())).await.unwrap();
     (dir, node, client)
 }
@@ -305,7 +306,7 @@ async fn nothing_hangs_during_an_outage_and_the_producer_recovers() {
 
 #[tokio::test]
 async fn clients_fail_over_when_their_only_configured_node_is_killed() {
-    let mut cluster = e2e::Cluster::form(3).await.unwrap();
+    let mut cluster = fixtures::Cluster::form(3).await.unwrap();
     let client = Client::connect(&cluster.node(0).url()).await.unwrap();
     let producer = create(&client, 3).await;
     let mut alone = from_start(&client).subscribe().await.unwrap();
@@ -337,54 +338,17 @@ async fn clients_fail_over_when_their_only_configured_node_is_killed() {
 
 #[tokio::test]
 async fn a_client_logs_in_over_tls() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (pki, ca) = (path("pki"), path("pki/ca.crt"));
-    run(&mut hark(&[
-        "init",
-        "--hosts",
-        "node.example",
-        "--users",
-        "ann",
-        "--dir",
-        &pki,
-    ]))
-    .exits(0);
-    let mut node = e2e::node(&dir.path().join("node")).unwrap();
-    let server = |end| path(&format!("pki/server-node.example/server.{end}"));
-    node.options([
-        "--tls-cert",
-        &server("crt"),
-        "--tls-key",
-        &server("key"),
-        "--tls-client-ca",
-        &ca,
-    ]);
-    node.start().unwrap();
-    soon(async {
-        while !node.printed().contains("listens on") {
-            sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
-    let (url, token_file) = (format!("https://{}", node.http), path("node/admin.token"));
-    for words in ["user add ann --password-file -", "acl allow ann write t"] {
-        let mut command = hark(&Vec::from_iter(words.split(' ')));
-        command
-            .env("HARK_SERVER", &url)
-            .env("HARK_CA", &ca)
-            .env("HARK_TOKEN_FILE", &token_file);
-        crate::support::run_with_input(&mut command, "correct horse").exits(0);
-    }
-
-    let builder = || Client::builder(&node.http.to_string()).ca_file(&ca);
-    let token = std::fs::read_to_string(token_file).unwrap();
-    create(&builder().token(token.trim()).connect().await.unwrap(), 1).await;
+    let secured = Secured::start(&[]).await;
+    secured.add_user("alice", "write t");
+    let path = |name| secured.path(name);
+    let builder = || Client::builder(&secured.node.http.to_string()).ca_file(path("pki/ca.crt"));
+    let admin = builder().token(secured.admin_token());
+    create(&admin.connect().await.unwrap(), 1).await;
     for login in [
-        builder().password("ann", "correct horse"),
+        builder().password("alice", "correct horse"),
         builder().client_certificate(
-            path("pki/client-ann/client.crt"),
-            path("pki/client-ann/client.key"),
+            path("pki/client-alice/client.crt"),
+            path("pki/client-alice/client.key"),
         ),
     ] {
         let client = login.connect().await.unwrap();
@@ -396,12 +360,12 @@ async fn a_client_logs_in_over_tls() {
             Some(ErrorCode::NotAuthorized)
         );
     }
-    for login in [builder(), builder().password("ann", "wrong")] {
+    for login in [builder(), builder().password("alice", "wrong")] {
         assert_eq!(
             login.connect().await.unwrap_err().code(),
             Some(ErrorCode::NotAuthenticated)
         );
     }
-    let untrusted = Client::connect(&url).await.unwrap_err();
+    let untrusted = Client::connect(&secured.url()).await.unwrap_err();
     assert!(untrusted.to_string().contains("certificate"), "{untrusted}");
 }
