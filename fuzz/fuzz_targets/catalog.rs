@@ -36,6 +36,6 @@ fn create() -> Option<Command> {
         mode: Mode::Leader,
         settings: TopicSettings::default(),
         created: Timestamp::default(),
-        home: None,
+        preferred_leader: None,
     })
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groups::{
-    Assigner, Assignment, Assigns, Commit, Coordinator, GroupName, Input, Join, Membership,
-    Options, Output, Request, Restoring, StateRecord, StoredMember, Token,
+    Assigner, Assignment, Commit, Coordinator, CoordinatorLoader, GroupName, Input, Join,
+    MemberSubscription, Membership, Options, Output, Request, StateRecord, StoredMember, Token,
 };
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
@@ -33,16 +33,16 @@ begin_with!(|| {
         host: "h".into(),
         session_timeout: Duration::from_secs(10),
         rebalance_timeout: Duration::from_secs(60),
-        assigns,
+        subscription: assigns,
         assignment,
     };
     let protocols = vec![("range".into(), vec![1, 2].into())];
-    let by_client = Assigns::ByClient {
+    let by_client = MemberSubscription::ByClient {
         protocol_type: "consumer".into(),
         protocols,
         topics: topics.clone(),
     };
-    let by_server = Assigns::ByServer { topics };
+    let by_server = MemberSubscription::ByServer { topics };
     let share = Assignment::Partitions([PARTITION].into());
     let of = |assigner, members: Vec<StoredMember>| StateRecord::Membership {
         group: group.clone(),
@@ -136,7 +136,7 @@ fn check(key: &[u8], value: &[u8]) {
 
 fn work_with(record: StateRecord) {
     let group = record.group().clone();
-    let mut restoring = Restoring::new();
+    let mut restoring = CoordinatorLoader::new();
     restoring.apply(record);
     let topic: TopicName = "t".parse().unwrap();
     let topics = [(TOPIC, topic.clone(), 3)];
@@ -192,7 +192,7 @@ fn newcomer(group: GroupName, topic: TopicName) -> Join {
         host: "h".into(),
         session_timeout: Duration::from_secs(10),
         rebalance_timeout: Duration::from_secs(10),
-        assigns: Assigns::ByServer {
+        subscription: MemberSubscription::ByServer {
             topics: BTreeSet::from([topic]),
         },
         member_id_required: false,

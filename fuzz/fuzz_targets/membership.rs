@@ -21,7 +21,7 @@ fuzz_target!(|input: &[u8]| {
         address: Some(member(node).address),
         process: member(node).process(),
     };
-    swim.handle(now, Input::Roster((0..NODES).map(listed).collect()));
+    swim.handle(now, Input::MemberList((0..NODES).map(listed).collect()));
     let mut rest = input;
     while let Some(([kind, wait, length], after)) = rest.split_first_chunk() {
         let (body, after) = after.split_at(usize::from(*length).min(after.len()));

@@ -49,7 +49,7 @@ pub fn mutate(
     valid: &[Vec<u8>],
 ) -> usize {
     let turn = seed as usize;
-    let begins_anew = size <= 1 || turn % 256 == 0;
+    let begins_anew = size <= 1 || turn.is_multiple_of(256);
     let chosen = valid.get(turn / 256 % valid.len().max(1));
     match chosen.filter(|it| begins_anew && it.len() <= max_size) {
         Some(chosen) => {
