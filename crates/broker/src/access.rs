@@ -29,7 +29,6 @@ use crate::remote::Remote;
 /// Maximum number of concurrent password checks, so that a flood of logins cannot starve publishers of CPU.
 const CONCURRENT_CHECKS_MAX: usize = 2;
 
-/// The service that checks logins and rights, and manages users and rules.
 #[derive(Debug)]
 pub(crate) struct Access {
     node: Arc<Node>,
@@ -54,7 +53,6 @@ impl Access {
         })
     }
 
-    /// Checks that the principal may perform `operation` on `resource`, according to the local catalog.
     pub(crate) fn check(
         &self,
         options: &LoginOptions,

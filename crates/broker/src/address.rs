@@ -1,4 +1,3 @@
-//! Client addresses in logs and descriptions.
 
 use std::net::SocketAddr;
 

@@ -31,7 +31,6 @@ use crate::watchdog::Watchdog;
 const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
 const DELETE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The service for administrative requests, which span the other services.
 #[derive(Debug)]
 pub(crate) struct Admin {
     pub(crate) node: Arc<Node>,
@@ -125,7 +124,6 @@ impl Admin {
         })
     }
 
-    /// Deletes the records before `before` in a partition that this node leads.
     pub(crate) async fn delete_local_records(
         &self,
         topic: &Topic,

@@ -30,10 +30,8 @@ use crate::revision::RevisionWatcher;
 use crate::topics::Topics;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Timeout of the proposal to adopt or discard a topic.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The service that announces, adopts and merges this node's provisional topics.
 #[derive(Debug)]
 pub(crate) struct Adoption {
     pub(crate) node: Arc<Node>,
@@ -51,7 +49,6 @@ struct RoundState {
 }
 
 impl Adoption {
-    /// Resolves provisional topics until shutdown.
     pub(crate) async fn resolve_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();
         let mut progress = RoundState::default();
@@ -65,7 +62,6 @@ impl Adoption {
         stopped.unless_changed(work).await;
     }
 
-    /// Waits until this node has a provisional topic.
     async fn until_provisional(&self, changes: &mut RevisionWatcher) {
         while self.node.provisional.count() == 0 {
             changes.changed().await;

@@ -29,12 +29,9 @@ pub use self::share::Share;
 pub use self::totals::{Predecessor, Totals};
 use crate::error::{InvalidSetting, PublishError, TopicError};
 
-/// The startup configuration of a broker.
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
-    /// The name under which the cluster lists this node.
     pub node_name: Option<String>,
-    /// Creates an unknown topic on the first publish to it.
     pub auto_create_topics: bool,
     pub default_partitions: u32,
     /// The default replication factor, capped by the number of nodes.
@@ -50,7 +47,6 @@ pub struct BrokerOptions {
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
     /// out of a default retention, a topic sets a very long one.
     pub topic_defaults: TopicSettings,
-    /// The memory budgets of the broker's components.
     pub memory: Plan,
 }
 
@@ -66,7 +62,6 @@ pub struct EffectiveSettings {
     pub max_message_bytes: usize,
 }
 
-/// A request to create a topic.
 #[derive(Debug, Clone)]
 pub struct NewTopic {
     pub name: TopicName,
@@ -113,7 +108,6 @@ impl TopicKind {
 }
 
 impl NewTopic {
-    /// Returns a plain topic in leader mode, with the node's defaults.
     pub fn named(name: TopicName) -> Self {
         Self {
             name,
@@ -136,7 +130,6 @@ pub struct TopicDescription {
     pub created: Timestamp,
     /// The explicitly configured settings.
     pub settings: TopicSettings,
-    /// The settings with defaults applied.
     pub effective: EffectiveSettings,
     /// The explicitly configured replication settings.
     pub copies: ReplicationSettings,
@@ -195,7 +188,6 @@ pub struct PartitionDescription {
 }
 
 impl PartitionDescription {
-    /// Returns the number of records, if the bounds are known.
     #[must_use]
     pub fn records(&self) -> Option<u64> {
         let held = self.held?;
@@ -224,7 +216,6 @@ pub struct Publish {
 }
 
 impl Publish {
-    /// Creates a publish whose partitions the broker chooses.
     pub fn new(topic: &TopicName, records: Vec<Record>) -> Self {
         Self {
             topic: topic.clone(),
@@ -233,7 +224,6 @@ impl Publish {
         }
     }
 
-    /// Sends all records to one partition.
     #[must_use]
     pub const fn to(mut self, partition: PartitionIndex) -> Self {
         self.partition = Some(partition);
@@ -290,7 +280,6 @@ pub struct Receipt {
     pub duplicate: bool,
 }
 
-/// The outcome of each record of a [`Publish`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
     /// In the order of the records; empty with [`Acks::None`].
@@ -299,7 +288,6 @@ pub struct Published {
     pub refusal: Option<PublishError>,
 }
 
-/// An idempotent producer's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerGrant {
     /// Unique in the cluster, and never reused.
@@ -316,7 +304,6 @@ pub struct NodeStatus {
     pub store: StoreStatus,
     pub started: Timestamp,
     pub uptime: Duration,
-    /// The number of user topics in the cluster.
     pub topics: usize,
     pub partitions: PartitionCounts,
     /// The number of groups that this node coordinates.
@@ -335,9 +322,7 @@ pub struct NodeStatus {
 pub struct Publisher {
     /// The client's IP address.
     pub client: String,
-    /// The client's user agent.
     pub agent: Option<String>,
-    /// The client's most recent producer id.
     pub producer: Option<u64>,
     /// The time since the client's last message.
     pub silent: Duration,
@@ -345,7 +330,6 @@ pub struct Publisher {
     pub records: u64,
 }
 
-/// A topic and its subscribed nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSubscribers {
     pub topic: TopicName,
@@ -372,7 +356,6 @@ pub struct PartitionCounts {
     pub all: usize,
     /// Partitions that this node leads.
     pub led: usize,
-    /// Under-replicated partitions.
     pub lacking: usize,
     /// Partitions that cannot be read or written, because their leader is down.
     pub unavailable: usize,
@@ -385,7 +368,6 @@ pub struct Counters {
     pub published: Traffic,
     /// Appends refused or failed.
     pub publishes_failed: u64,
-    /// Records delivered to readers.
     pub delivered: Traffic,
     /// A gauge of reads that are waiting for records.
     pub polls_waiting: u64,
@@ -413,6 +395,5 @@ pub struct Calls {
     pub sent: u64,
     /// Sent calls that got no response.
     pub failed: u64,
-    /// Calls from other nodes that this node served.
     pub answered: u64,
 }

@@ -137,7 +137,6 @@ impl Broker {
         Client::new(Arc::clone(&self.services), Arc::new(login))
     }
 
-    /// Returns a handle for reading the node's status and metrics.
     pub fn monitor(&self) -> Monitor {
         Monitor(Arc::clone(&self.services))
     }

@@ -18,7 +18,6 @@ use crate::revision::RevisionWatcher;
 /// Maximum number of log lines per catalog update, counted separately for topics and partitions.
 const LINES_MAX: usize = 20;
 
-/// The service that watches the catalog and logs its changes.
 #[derive(Debug)]
 pub(crate) struct ChangeLog {
     cluster: Arc<dyn Cluster>,

@@ -32,7 +32,6 @@ pub struct Caller {
     pub principal: Principal,
     /// The client's address; `None` for in-process callers.
     pub address: Option<SocketAddr>,
-    /// The client's user agent.
     pub agent: Option<Arc<str>>,
     /// The time at which reads stop waiting and return the records found so far.
     pub deadline: Option<Instant>,
@@ -44,7 +43,6 @@ pub struct Caller {
 pub type Call<'a, T, E> = BoxFuture<'a, Result<T, E>>;
 
 impl Caller {
-    /// Applies the deadline and the read mode to a read.
     fn restrict(&self, request: &mut ReadRequest) {
         request.wait = self.limit(request.wait);
         if self.read_mode == ReadMode::Passive {
@@ -52,14 +50,12 @@ impl Caller {
         }
     }
 
-    /// Shortens a wait so that it ends by the deadline.
     fn limit(&self, wait: Duration) -> Duration {
         let left = |deadline: Instant| deadline.saturating_duration_since(Instant::now());
         self.deadline.map_or(wait, |it| left(it).min(wait))
     }
 }
 
-/// Runs an operation on the services, or fails if authorization was denied.
 fn call<'a, S, T, E, F>(granted: Result<S, Denied>, run: impl FnOnce(S) -> F) -> Call<'a, T, E>
 where
     E: From<Denied>,

@@ -21,7 +21,6 @@ use crate::node::Node;
 use crate::remote::Remote;
 pub(crate) use crate::remote::message::profile::Profile;
 
-/// The service that stores and replicates the profiles of all nodes.
 #[derive(Debug)]
 pub(crate) struct Directory {
     node: Arc<Node>,
@@ -75,7 +74,6 @@ impl Directory {
         Ok(Arc::new(directory))
     }
 
-    /// Returns this node's profile.
     pub(crate) fn own(&self) -> Arc<Profile> {
         let me = self.node.id();
         let own = self.profiles.lock().get(&me).cloned();
@@ -89,7 +87,6 @@ impl Directory {
         profiles
     }
 
-    /// Returns a snapshot of the names of the nodes.
     pub(crate) fn names(&self) -> NodeNames {
         let profiles = self.registered();
         let names = profiles

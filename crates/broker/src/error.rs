@@ -52,7 +52,6 @@ from_shared_causes!(TopicError as TopicError, PublishError as TopicError);
 from_shared_causes!(FetchError as FetchError, GroupError as FetchError);
 from_shared_causes!(NodeError as NodeError, AccessError as AccessError);
 
-/// A failure to create, change, describe or delete a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TopicError {
     #[error("topic '{0}' does not exist; create it first, or list the topics")]
@@ -186,7 +185,6 @@ impl PublishError {
     }
 }
 
-/// A failed read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FetchError {
     #[error("topic '{0}' does not exist; create it first, or list the topics")]
@@ -246,7 +244,6 @@ codes!(FetchError {
     Self::Io(_) => ReadFailed;
 });
 
-/// A failed request of a consumer group.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum GroupError {
     #[error("the name of a group or consumer has 1 to {max} bytes and no control characters (the limit is fixed), and contains no token or secret key", max = model::limits::GROUP_NAME_BYTES_MAX)]

@@ -57,7 +57,6 @@ const TIMINGS: Timings = Timings {
     pull_after: Duration::from_millis(100),
 };
 
-/// The service that replicates origin logs between nodes.
 #[derive(Debug)]
 pub(crate) struct Gossip {
     node: Arc<Node>,
@@ -66,7 +65,6 @@ pub(crate) struct Gossip {
     directory: Arc<Directory>,
     machine: Mutex<Spread>,
     grown: Arc<GrownLogs>,
-    /// The state from which the members of topics were last computed.
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
     /// an older release that cannot accept them on its behalf.
@@ -80,7 +78,6 @@ pub(crate) struct Gossip {
 /// The inputs that determine the members of all gossip topics.
 #[derive(Debug, PartialEq, Eq)]
 struct MembershipInputs {
-    /// The catalog revision that this node has applied.
     revision: u64,
     topics: usize,
     subscriptions: u64,
@@ -132,7 +129,6 @@ impl Gossip {
         tasks.shutdown().await;
     }
 
-    /// Feeds an input to the state machine, and wakes [`spread_logs`](Self::spread_logs) if that produced output.
     pub(crate) fn feed_machine(&self, input: Input) {
         match &input {
             Input::Stored { log, .. } if log.topic == SUBSCRIPTIONS_ID => {

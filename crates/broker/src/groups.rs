@@ -48,7 +48,6 @@ use crate::remote::Remote;
 use crate::replicate::Replication;
 use crate::topics::Topics;
 
-/// The service that coordinates local groups and routes requests for other groups to their coordinators.
 #[derive(Debug)]
 pub(crate) struct Groups {
     node: Arc<Node>,
@@ -59,7 +58,6 @@ pub(crate) struct Groups {
     read: Arc<ReadService>,
     pub(crate) coordinators: Coordinators,
     progress: Arc<Progress>,
-    /// Recent activity of the consumers connected to this node.
     pub(crate) visits: ConsumerActivity,
 }
 

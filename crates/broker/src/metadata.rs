@@ -40,7 +40,6 @@ use crate::api::TopicSettings;
 use crate::blocking::unblock;
 use crate::error::{OpenError, PublishError, StoreFailure, TopicError};
 
-/// A topic with partitions in the local store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TopicRow {
     pub(crate) id: TopicId,
@@ -65,14 +64,11 @@ impl TopicRow {
     }
 }
 
-/// The identity of the node that `hark.db` belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DatabaseOwner {
-    /// The id of the data directory.
     pub(crate) storage: StorageId,
     /// The last boot that used the database; `None` if no boot has been recorded.
     pub(crate) boot: Option<BootId>,
-    /// The cluster that the node has joined, if any.
     pub(crate) cluster: Option<ClusterId>,
     /// True once a broker has opened the database.
     pub(crate) is_opened: bool,
@@ -135,7 +131,6 @@ impl Metadata {
         })
     }
 
-    /// Records the storage id and the current boot id.
     pub(crate) fn set_boot(&self, storage: StorageId, boot: BootId) -> rusqlite::Result<()> {
         let change = "UPDATE node SET storage_id = ?1, boot = ?2";
         let ids = [storage.as_bytes(), boot.as_bytes()];
@@ -266,13 +261,11 @@ impl Metadata {
         )
     }
 
-    /// Records that a topic's settings have been applied to the store.
     pub(crate) fn mark_applied(&self, id: TopicId) -> rusqlite::Result<()> {
         let change = "UPDATE topics SET applied = 1 WHERE id = ?1";
         self.execute(change, [id.as_bytes()])
     }
 
-    /// Records that the settings of all topics have been applied to the store.
     pub(crate) fn mark_all_applied(&self) -> rusqlite::Result<()> {
         let change = "UPDATE topics SET applied = 1 WHERE applied = 0";
         self.execute(change, [])
@@ -302,7 +295,6 @@ impl Metadata {
         query.query_map([], rows::producers)?.collect()
     }
 
-    /// Writes producer snapshots in one transaction.
     pub(crate) fn save_producers(&self, saved: &[SavedProducers]) -> rusqlite::Result<()> {
         self.change(|change| {
             {
@@ -334,7 +326,6 @@ impl Metadata {
         Ok(SavedAges { lifetime, logs })
     }
 
-    /// Writes the encoded lifetime, and the age marks of `logs`.
     pub(crate) fn save_ages(
         &self,
         lifetime: &[u8],

@@ -25,7 +25,6 @@ use crate::environment::{Clock, Cluster, Entropy};
 use crate::error::{FetchError, StoreFailure, TopicError};
 use crate::metadata::Metadata;
 
-/// The timeout for confirming a leader epoch with the cluster.
 const EPOCH_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -51,7 +50,6 @@ struct State {
     closed: AtomicBool,
 }
 
-/// The broker's injected dependencies.
 pub(crate) struct Environment {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) cluster: Arc<dyn Cluster>,
@@ -95,7 +93,6 @@ impl Node {
         self.registration.check().is_ok() && self.cluster.has_majority()
     }
 
-    /// Returns the monotonic time.
     pub(crate) fn now(&self) -> Instant {
         self.clock.now()
     }
@@ -209,7 +206,6 @@ impl Node {
         self.state.clock_correction.store(millis, Ordering::Relaxed);
     }
 
-    /// Returns true unless the node is known to be down.
     pub(crate) fn is_up(&self, id: NodeId) -> bool {
         id == self.cluster.me() || !self.cluster.is_down(id)
     }
@@ -221,12 +217,10 @@ impl Node {
         me.map(|node| PartitionIndex(node.slot.0))
     }
 
-    /// Returns the last measured round-trip time to a node.
     pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
         round_trip(&*self.cluster, node)
     }
 
-    /// Returns the longest round-trip time to any node.
     pub(crate) fn farthest(&self) -> Duration {
         let nodes = self.cluster.overview().nodes;
         let farthest = nodes.iter().filter_map(|node| node.round_trip).max();

@@ -21,11 +21,9 @@ pub(crate) struct Partition {
     pub(crate) index: PartitionIndex,
     /// The append lock. It is fair, so appends keep their order while they wait for memory.
     append_lock: tokio::sync::Mutex<()>,
-    /// The producer ids under which this node forwards batches to the leader.
     pub(crate) senders: ForwardingIds,
     pub(crate) sequencer: Sequencer,
     agreed: RwLock<Arc<PartitionState>>,
-    /// The local replica.
     replica: RwLock<Option<Arc<Replica>>>,
     is_led: AtomicBool,
     /// The highest end offset of this origin log that another node has reported.
@@ -46,7 +44,6 @@ impl Partition {
         }
     }
 
-    /// Acquires the append lock.
     pub(crate) async fn lock_appends(&self) -> tokio::sync::MutexGuard<'_, ()> {
         match self.append_lock.try_lock() {
             Ok(append_lock) => append_lock,
@@ -87,7 +84,6 @@ impl Partition {
             .map_or(elsewhere, |replica| replica.end().max(elsewhere))
     }
 
-    /// Returns the partition's state in the catalog.
     pub(crate) fn agreed(&self) -> Arc<PartitionState> {
         Arc::clone(&self.agreed.read())
     }
@@ -102,7 +98,6 @@ impl Partition {
         self.agreed.read().leader.is_some()
     }
 
-    /// Applies a new catalog state to the partition and its replica.
     pub(crate) fn agree(&self, agreed: &Arc<PartitionState>, me: NodeId, now: Instant) {
         let is_led = agreed.leader == Some(me);
         if !is_led {
@@ -116,14 +111,12 @@ impl Partition {
         self.is_led.store(is_led, Ordering::Release);
     }
 
-    /// Attaches the newly opened local replica.
     pub(crate) fn make(&self, replica: Arc<Replica>, now: Instant) {
         replica.agree(&self.agreed(), now);
         let before = self.replica.write().replace(replica);
         debug_assert!(before.is_none(), "a replica is attached only once");
     }
 
-    /// Detaches the local replica.
     pub(crate) fn drop_replica(&self) {
         *self.replica.write() = None;
     }

@@ -43,7 +43,6 @@ use crate::topics::Topics;
 /// The polling interval while a new leader gets ready to serve.
 const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The service that accepts publishes from clients and other nodes.
 #[derive(Debug)]
 pub(crate) struct PublishService {
     node: Arc<Node>,
@@ -54,7 +53,6 @@ pub(crate) struct PublishService {
     pub(crate) publishers: Publishers,
 }
 
-/// An accepted batch whose outcome is pending.
 enum AcceptedBatch<'a> {
     Local(oneshot::Receiver<AppendOutcome>),
     Remote(ForwardedBatch<'a>),
@@ -340,7 +338,6 @@ impl PublishService {
         }
     }
 
-    /// Waits for the outcome of an accepted batch.
     async fn outcome(
         &self,
         topic: &Topic,

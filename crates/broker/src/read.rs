@@ -55,7 +55,6 @@ const MEMORY_WAIT_MIN: Duration = Duration::from_millis(500);
 /// Ends a wait early. The read keeps its state and can wait again.
 type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
 
-/// Reads records for clients, groups and other nodes.
 #[derive(Debug)]
 pub(crate) struct ReadService {
     pub(crate) node: Arc<Node>,
@@ -80,7 +79,6 @@ impl SharedResponse {
 }
 
 impl ReadService {
-    /// Reads stored batches for one topic of a response.
     pub(crate) async fn read(
         &self,
         mut request: ReadRequest,
@@ -106,7 +104,6 @@ impl ReadService {
         read.into_batches(parts, request.positions.cursor())
     }
 
-    /// Reads one topic and decodes its batches.
     pub(crate) async fn poll(&self, mut request: ReadRequest) -> Result<Polled, FetchError> {
         let until = deadline(request.wait);
         // A passive read stays on this node, because the other one would subscribe to the topic.

@@ -48,7 +48,6 @@ pub(crate) struct Reconciler {
 }
 
 impl Reconciler {
-    /// Reconciles after every catalog change, until shutdown.
     pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.cluster.changes();
         let mut provisional = self.node.provisional.changes();
@@ -119,7 +118,6 @@ impl Reconciler {
         due
     }
 
-    /// Returns whether this node is a follower of any partition of these topics.
     fn follows_any(&self, topics: &BTreeSet<TopicId>) -> bool {
         let me = self.node.id();
         let is_followed = |topic: Arc<Topic>| {
@@ -234,7 +232,6 @@ impl Reconciler {
             .change_store(move |store| store.drop_partitions(&deleted))
             .await
     }
-    /// Logs an error for each stored topic that the catalog does not know.
     async fn log_unknown_topics(&self, catalog: &Catalog) {
         let inventory = self.topics.applied.inventory.lock().await;
         let stored = self.node.store.partitions().into_iter();
@@ -333,7 +330,6 @@ impl Reconciler {
         ))
     }
 
-    /// Returns the origin logs of a topic that are on disk but not open.
     fn unopened_logs(&self, topic: &GossipedTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
         let slots = self.node.catalog().slots();
         let held = inventory.rows.get(&topic.id).map(|row| &row.held);

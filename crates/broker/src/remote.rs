@@ -48,13 +48,11 @@ use crate::environment::{CallError, Cluster};
 use crate::error::Outage;
 use crate::node::counts::Counts;
 
-/// The timeout for refreshing the catalog.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a request that is not a long poll.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of such a request to a fenced node.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most retries of a request whose route was replaced.
 const REROUTED_RETRIES_MAX: usize = 2;
 
 /// Decodes the bytes as a request and as a response, and encodes each again. For fuzzing: anything that decodes must
@@ -79,7 +77,6 @@ pub(crate) struct Remote {
     groups_topic: TopicId,
 }
 
-/// Partitions grouped by their leader.
 #[derive(Debug, Default)]
 struct Leaders {
     /// The catalog revision that the grouping is based on.
@@ -89,7 +86,6 @@ struct Leaders {
     no_leader: Vec<PartitionIndex>,
 }
 
-/// A failed call to another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RpcError {
     /// Not executed: the node is not the leader, or does not know it yet.
@@ -164,7 +160,6 @@ impl Remote {
         Ok((node, led, leaders.revision))
     }
 
-    /// Returns the timeout for a request to `node`.
     pub(crate) fn request_timeout(&self, node: NodeId) -> Duration {
         match self.cluster.catalog().node(node) {
             Some(node) if !node.fenced => RESPONSE_TIMEOUT,
@@ -261,7 +256,6 @@ pub(crate) const fn no_leader() -> RpcError {
     RpcError::Unavailable(Outage::NoLeader)
 }
 
-/// Returns the error for a response of the wrong type.
 pub(crate) const fn unexpected_response(to: NodeId) -> RpcError {
     RpcError::Unknown(Outage::UnexpectedResponse(to))
 }

@@ -46,7 +46,6 @@ use crate::waiters::Waiters;
 pub(crate) struct Replica {
     pub(crate) id: PartitionId,
     pub(crate) cache: Cache,
-    /// The ages of the records, for time-based retention.
     pub(crate) marks: Mutex<AgeMarks>,
     context: Context,
     log: Mutex<Log>,
@@ -64,7 +63,6 @@ pub(crate) struct Cache {
     pub(crate) partial: PartialBatchCache,
 }
 
-/// The state of the producer snapshot in `hark.db`.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     /// True once `hark.db` records that idempotent producers write to this partition.
@@ -85,7 +83,6 @@ struct Watermarks {
     synced_end: AtomicU64,
 }
 
-/// The replica's role according to the catalog.
 #[derive(Debug, Default)]
 struct Role {
     leader_epoch: AtomicU32,
@@ -93,13 +90,11 @@ struct Role {
     serves: AtomicBool,
     /// True during a leadership transfer, which rejects appends.
     resigns: AtomicBool,
-    /// True if the partition has replicas on other nodes.
     is_replicated: AtomicBool,
     /// True if the topic's minimum ISR size is above one.
     needs_followers: AtomicBool,
 }
 
-/// The state recovered from disk when a replica is opened.
 #[derive(Debug)]
 pub(crate) struct RecoveredState {
     pub(crate) bounds: Bounds,
@@ -107,11 +102,9 @@ pub(crate) struct RecoveredState {
     /// `None` if no idempotent producer has ever written to the partition.
     pub(crate) producers: Option<ProducerTable>,
     pub(crate) skipped: SkippedOffsets,
-    /// The ages of the records, for time-based retention.
     pub(crate) marks: AgeMarks,
 }
 
-/// The state that a replica shares with its node and topic.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) me: NodeId,
@@ -236,7 +229,6 @@ impl Replica {
         LeaderEpoch(self.role.leader_epoch.load(Ordering::Acquire))
     }
 
-    /// Sets the topic's minimum ISR size.
     pub(crate) fn require(&self, in_sync_min: Option<u16>) {
         let needs_followers = in_sync_min.is_some_and(|min| min > 1);
         self.role
@@ -316,7 +308,6 @@ impl Replica {
         }
     }
 
-    /// Updates the size from the store. May block.
     pub(crate) fn measure(&self, store: &dyn Store) {
         if let Ok(bytes) = store.size(self.id) {
             self.extent.bytes.store(bytes, Ordering::Relaxed);
@@ -376,7 +367,6 @@ impl Replica {
         Some((log.producers.encode(end), end))
     }
 
-    /// Passes a batch with assigned offsets to the store.
     fn store(
         self: &Arc<Self>,
         log: &mut Log,

@@ -24,14 +24,12 @@ use crate::watchdog::Watchdog;
 /// The time for committing accepted batches before a leadership transfer, in addition to two round trips.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
-/// The timeout for proposing a leadership transfer.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time that a shutdown waits for the followers to catch up.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The service that replicates the partitions of leader-mode topics.
 #[derive(Debug)]
 pub(crate) struct Replication {
     node: Arc<Node>,

@@ -23,12 +23,10 @@ use crate::watchdog::Watchdog;
 
 /// A segment is rolled after the retention time divided by this.
 const SEGMENT_AGE_DIVISOR: u32 = 4;
-/// Maximum number of logs in one request for age marks.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
 /// Interval between saves of the node's lifetime while no marks change.
 const SAVE_INTERVAL_MS: i64 = 3_600_000;
 
-/// The service that applies retention and compaction settings to this node's replicas.
 #[derive(Debug)]
 pub(crate) struct Retention {
     pub(crate) node: Arc<Node>,
@@ -37,7 +35,6 @@ pub(crate) struct Retention {
     pub(crate) watchdog: Arc<Watchdog>,
 }
 
-/// The result of sampling the ages of all logs.
 #[derive(Debug, Default)]
 struct AgeScan {
     ages: BTreeMap<PartitionId, RetentionCutoff>,
@@ -46,7 +43,6 @@ struct AgeScan {
     sources: BTreeMap<NodeId, Vec<Arc<Replica>>>,
 }
 
-/// The age thresholds of one topic.
 struct AgeLimits {
     spacing: Spacing,
     /// Records stored by the first moment have expired; records stored by the second cause their segment to roll.
@@ -237,7 +233,6 @@ impl Retention {
         }
     }
 
-    /// Saves all age marks at a clean shutdown.
     pub(crate) async fn save_all_ages(&self) {
         let now = self.topics.ages.lifetime.lock().at(self.node.now());
         let mut unsaved = Vec::new();

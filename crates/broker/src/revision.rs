@@ -32,14 +32,12 @@ impl Revision {
         self.0.newest.load(Ordering::SeqCst)
     }
 
-    /// Raises the revision to `to`, if that is higher.
     pub(crate) fn raise(&self, to: u64) {
         if self.0.newest.fetch_max(to, Ordering::SeqCst) < to {
             self.0.changed.notify_waiters();
         }
     }
 
-    /// Increments the revision.
     pub(crate) fn advance(&self) {
         self.0.newest.fetch_add(1, Ordering::SeqCst);
         self.0.changed.notify_waiters();
@@ -71,7 +69,6 @@ impl Revision {
 }
 
 impl RevisionWatcher {
-    /// Marks the current revision as seen.
     pub(crate) fn mark_seen(&mut self) {
         self.seen = self.revision.get();
     }

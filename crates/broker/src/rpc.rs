@@ -28,7 +28,6 @@ use crate::topic::Topic;
 use crate::topic::lookup::SearchResult;
 use crate::topics::internal::GROUPS_ID;
 
-/// The time that this node has to catch up to a caller's catalog revision.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A response. `Err` holds an early rejection, so that handlers can use `?`.

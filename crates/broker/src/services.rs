@@ -28,7 +28,6 @@ use crate::topics::Topics;
 use crate::topics::internal::GROUPS_ID;
 use crate::watchdog::Watchdog;
 
-/// The services that clients and other nodes call.
 #[derive(Debug)]
 pub(crate) struct Services {
     pub(crate) node: Arc<Node>,

@@ -35,7 +35,6 @@ pub struct StandaloneCluster {
 struct CatalogFile {
     data: PathBuf,
     newest: watch::Sender<Arc<Catalog>>,
-    /// Serializes commands.
     apply_lock: Mutex<()>,
 }
 

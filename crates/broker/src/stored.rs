@@ -17,7 +17,6 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone)]
 pub struct StoredTopic(TopicRow);
 
-/// A part of a partition that could not be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreadable {
     pub partition: PartitionId,
@@ -73,7 +72,6 @@ impl StoredTopic {
     }
 }
 
-/// A scan of one whole partition.
 struct PartitionScan<'a> {
     id: PartitionId,
     store: &'a dyn Store,

@@ -25,10 +25,8 @@ use crate::topics::Topics;
 const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks while only other nodes have partitions to close.
 const REMOTE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Timeout of the proposal that records a partition's final offset.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The service that closes topics that have a successor.
 #[derive(Debug)]
 pub(crate) struct Switching {
     pub(crate) node: Arc<Node>,

@@ -8,13 +8,11 @@ use crate::gossip::interest;
 use crate::replica::producers::ProducerTable;
 use crate::topic::duplicates::Duplicates;
 
-/// Decodes a record of `__subscriptions`, and encodes it again.
 #[must_use]
 pub fn reread_subscriptions(bytes: &[u8]) -> Option<Bytes> {
     interest::reread(bytes)
 }
 
-/// Decodes a producer snapshot from `hark.db`, and encodes it again.
 #[must_use]
 pub fn reread_producers(bytes: &[u8]) -> Option<Bytes> {
     let table = ProducerTable::decode(bytes)?;

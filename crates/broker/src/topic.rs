@@ -38,7 +38,6 @@ pub(crate) struct Topic {
     pub(crate) state: State,
 }
 
-/// The topic's node-local state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     deleted: AtomicBool,
@@ -52,7 +51,6 @@ pub(crate) struct State {
     reads: AtomicU64,
 }
 
-/// The topic's configuration from the catalog and the node.
 #[derive(Debug)]
 struct Config {
     agreed: RwLock<Arc<catalog::Topic>>,
@@ -109,22 +107,18 @@ impl Topic {
         self.partitions.get(usize::try_from(index.0).ok()?)
     }
 
-    /// Returns a partition's local replica if it is a serving leader.
     pub(crate) fn led(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         self.partition(index)?.led()
     }
 
-    /// Returns a partition's local replica if it is a serving leader or is in the ISR.
     pub(crate) fn in_sync_replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         self.partition(index)?.in_sync_replica()
     }
 
-    /// Returns a partition's local replica, in sync or not.
     pub(crate) fn replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         self.partition(index)?.replica()
     }
 
-    /// Returns all local replicas.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = Arc<Replica>> {
         self.partitions.iter().filter_map(Partition::replica)
     }
@@ -138,7 +132,6 @@ impl Topic {
         self.partitions.len() as u32
     }
 
-    /// Returns the topic's entry in the catalog.
     pub(crate) fn agreed(&self) -> Arc<catalog::Topic> {
         Arc::clone(&self.config.agreed.read())
     }
@@ -167,7 +160,6 @@ impl Topic {
         *self.config.copies.read()
     }
 
-    /// Returns the settings with defaults applied.
     pub(crate) fn effective(&self) -> EffectiveSettings {
         effective(&self.config.agreed.read().settings, &self.config.defaults)
     }
@@ -257,7 +249,6 @@ impl fmt::Debug for Topic {
     }
 }
 
-/// Returns a partition, or an error that names the topic and the index.
 pub(crate) fn partition_in(topic: &Topic, index: PartitionIndex) -> Result<&Partition, FetchError> {
     topic.partition(index).ok_or_else(|| FetchError::Partition {
         topic: topic.name.to_string(),
@@ -274,7 +265,6 @@ pub(crate) fn led_locally(
     partition.led().ok_or_else(|| led_elsewhere(topic, index))
 }
 
-/// Returns the error for a partition that this node does not lead.
 pub(crate) fn led_elsewhere(topic: &Topic, index: PartitionIndex) -> FetchError {
     let leader = topic
         .partition(index)

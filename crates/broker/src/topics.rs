@@ -133,7 +133,6 @@ impl Topics {
         self.maps.read().by_id.values().cloned().collect()
     }
 
-    /// Returns the topics in which this node holds a replica of a replicated partition.
     pub(crate) fn copied(&self) -> Vec<Arc<Topic>> {
         self.maps.read().copied.values().cloned().collect()
     }

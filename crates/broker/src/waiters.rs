@@ -21,7 +21,6 @@ const WAKE_INLINE_MAX: usize = 8;
 /// must not queue behind ten thousand of them.
 const WAKE_AT_ONCE: usize = 32;
 
-/// The waiters of one topic.
 #[derive(Debug)]
 pub(crate) struct Waiters {
     state: Mutex<State>,
@@ -47,7 +46,6 @@ struct State {
     due: Option<BTreeMap<Event, u64>>,
 }
 
-/// The subject of a notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Topic,
@@ -85,7 +83,6 @@ impl Waiters {
         self.register(vec![Event::AnyPartition, Event::Topic])
     }
 
-    /// Wakes the readers of a partition.
     pub(crate) fn notify(self: &Arc<Self>, partition: PartitionIndex) {
         self.deliver(&[Event::AnyPartition, Event::Partition(partition)]);
     }

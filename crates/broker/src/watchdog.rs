@@ -24,7 +24,6 @@ use crate::node::Node;
 use crate::remote::Remote;
 use crate::revision::{RevisionWatcher, every};
 
-/// Interval between checks of the local disk.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Base interval between health reports while nothing changes.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,10 +31,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
 /// A health report expires after this many intervals.
 const INTERVALS_VALID: u32 = 4;
-/// Maximum number of concurrent health reports.
 const CONCURRENT_REPORTS_MAX: usize = 16;
 
-/// The service that monitors the cluster's disks and clocks, and detects failed nodes.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     node: Arc<Node>,
@@ -54,16 +51,13 @@ pub(crate) struct DiskStates {
 /// The last exchange of health reports with another node.
 #[derive(Debug, Clone, Copy)]
 struct HealthExchange {
-    /// The other node's incarnation at that time.
     incarnation: Incarnation,
     /// The other node's health; `None` if its release does not support health reports.
     health: Option<NodeHealth>,
-    /// The health that this node reported.
     reported: NodeHealth,
     at: Instant,
 }
 
-/// Formats disk usage for a log line.
 fn describe_space(disk: Option<DiskSpace>) -> String {
     const MIB: u64 = 1 << 20;
     disk.map_or_else(String::new, |disk| {
@@ -82,7 +76,6 @@ impl Watchdog {
         })
     }
 
-    /// Checks the local disk and reports its state, until shutdown.
     pub(crate) async fn watch_disk(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(CHECK_INTERVAL);
         let mut events = DiskEvents::default();

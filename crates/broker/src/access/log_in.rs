@@ -20,7 +20,6 @@ use crate::error::{AccessError, LoginError, Outage};
 
 /// Maximum delay of a throttled login. Beyond it, the login fails with `too_many_logins`.
 const THROTTLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that a login waits for an up-to-date catalog.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Caches and throttles for recent logins. The caches are created on first use.
@@ -31,7 +30,6 @@ pub(super) struct Logins {
     password_throttle: Mutex<Throttle>,
     /// Separate, so that revoked tokens and unknown certificates do not hold up passwords.
     other_throttle: Mutex<Throttle>,
-    /// Number of catalog refreshes started so far.
     refreshes_started: AtomicU64,
     /// Sequence number of the last finished catalog refresh. Locked during a refresh.
     last_refresh: tokio::sync::Mutex<u64>,
@@ -138,7 +136,6 @@ impl Access {
         let _ = timeout(REFRESH_TIMEOUT, refresh).await;
     }
 
-    /// Returns the cached outcome of an identical earlier login, if there is one.
     fn cached_outcome(
         &self,
         options: &LoginOptions,

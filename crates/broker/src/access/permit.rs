@@ -13,7 +13,6 @@ use crate::error::Denied;
 use crate::node::Node;
 use crate::remote::version::VERSION_OF_GUARDS;
 
-/// The right that a change needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Right<'a> {
     To(Operation, Resource<'a>),
@@ -32,7 +31,6 @@ pub(crate) enum Permit<'a> {
     Client(Claim<'a>),
 }
 
-/// A client's claim to a right.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim<'a> {
     pub(crate) access: &'a Access,

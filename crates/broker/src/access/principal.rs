@@ -17,7 +17,6 @@ pub struct Principal(pub(super) Identity);
 pub(super) enum Identity {
     #[default]
     Anonymous,
-    /// The process itself, or a client that has the token in its data directory.
     Owner,
     User(Arc<Session>),
 }

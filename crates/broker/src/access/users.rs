@@ -16,7 +16,6 @@ use crate::error::{AccessError, Denied, Limit, Outage};
 use crate::remote::version::VERSION_OF_USERS;
 
 impl Access {
-    /// Returns all users, sorted by name.
     pub(crate) fn users(&self) -> Vec<UserDescription> {
         let catalog = self.node.catalog();
         let users = catalog.users();
@@ -32,7 +31,6 @@ impl Access {
         ))
     }
 
-    /// Adds a user if `is_new`; otherwise changes an existing user.
     pub(crate) async fn set_user(
         &self,
         name: &str,
@@ -72,7 +70,6 @@ impl Access {
         Ok(describe_user(name, account))
     }
 
-    /// Warns about nodes that are down, and so do not know that logins are now required.
     fn warn_of_open_nodes(&self) {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);

@@ -14,9 +14,7 @@ use crate::error::TopicError;
 use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
 
-/// Maximum number of topics that are described concurrently.
 const CONCURRENT_TOPICS_MAX: usize = 16;
-/// Maximum number of predecessors of one topic that are described concurrently.
 const CONCURRENT_PREDECESSORS_MAX: usize = 4;
 
 impl Admin {
@@ -147,7 +145,6 @@ impl Admin {
         health.is_some_and(|health| health.condition == Condition::DiskFull)
     }
 
-    /// Returns the follower lags of those `partitions` that this node leads.
     pub(crate) fn local_lags(
         &self,
         topic: &Topic,
@@ -186,7 +183,6 @@ impl Admin {
         partitions.filter(is_behind).count()
     }
 
-    /// Counts the partitions of user topics that have fewer in-sync replicas than configured.
     pub(crate) fn under_replicated_partitions(&self) -> usize {
         let catalog = self.node.catalog();
         let lacks = |topic: &Arc<catalog::Topic>| {

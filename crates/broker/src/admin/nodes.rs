@@ -7,10 +7,8 @@ use super::Admin;
 use crate::access::Permit;
 use crate::error::NodeError;
 
-/// An operator's change to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeChange {
-    /// Sets the node to active or draining.
     State(NodeState),
     /// Removes the node permanently. Its id is never reused.
     Remove {
@@ -19,7 +17,6 @@ pub enum NodeChange {
     },
     /// Declares the node's data directory lost, so that the same id may start with an empty one.
     ForgetDisk {
-        /// Accepts the loss of records that only this node stores.
         lose_partitions: bool,
     },
 }

@@ -14,7 +14,6 @@ use crate::metadata::provisional::Stage;
 use crate::remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use crate::revision::RevisionWatcher;
 
-/// The announcements that were acknowledged, by node and topic.
 type Announcements = BTreeSet<(NodeId, TopicId)>;
 
 impl Adoption {

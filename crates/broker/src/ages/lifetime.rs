@@ -61,7 +61,6 @@ struct Pause {
 }
 
 impl Lifetime {
-    /// Creates the lifetime of a node without saved state.
     pub(crate) const fn new() -> Self {
         Self {
             begun: Moment(1),

@@ -15,7 +15,6 @@ const AGE_DIVISOR: i64 = 4;
 const SPACING_MIN_MS: i64 = 600_000;
 const MARK_BYTES: usize = 16;
 
-/// The age marks of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct AgeMarks {
     /// Sorted by both offset and moment.
@@ -53,7 +52,6 @@ impl Spacing {
 }
 
 impl AgeMarks {
-    /// Returns the end offset of the last mark.
     pub(crate) fn end(&self) -> Offset {
         self.marks.last().map_or(Offset::ZERO, |mark| mark.end)
     }
@@ -102,7 +100,6 @@ impl AgeMarks {
         }
     }
 
-    /// Truncates the marks after the log was truncated to `end`.
     pub(crate) fn cut(&mut self, end: Offset) {
         let kept = self.marks.partition_point(|mark| mark.end < end);
         let at = self.marks.get(kept).map(|mark| mark.at);

@@ -25,7 +25,6 @@ pub enum LoginMode {
 }
 
 impl LoginMode {
-    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -36,7 +35,6 @@ impl LoginMode {
     }
 }
 
-/// A user, without its secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserDescription {
     pub name: String,
@@ -46,7 +44,6 @@ pub struct UserDescription {
     pub tokens: Vec<TokenDescription>,
 }
 
-/// A token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenDescription {
     /// Unique among the user's tokens.

@@ -18,7 +18,6 @@ pub struct GroupSubscribe {
     pub session_timeout: Duration,
 }
 
-/// The partitions assigned to a group member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assignment {
     /// The generation of the rebalance that produced this assignment.
@@ -41,15 +40,12 @@ pub struct GroupPoll {
     pub start: Start,
     /// Commits the returned records before responding, which gives at-most-once delivery.
     pub auto_commit: bool,
-    /// See [`Poll::max_records`].
     pub max_records: usize,
-    /// See [`Poll::wait`].
     pub wait: Duration,
     /// The maximum time between two polls.
     pub session_timeout: Duration,
 }
 
-/// The optional parts of a [`GroupPoll`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberOptions {
     /// The end of the records that the member is still processing. The poll continues there instead of at the group's
@@ -82,13 +78,11 @@ pub struct GroupPolled {
     pub assignment: Assignment,
 }
 
-/// A request to commit a group's offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commit {
     pub group: String,
     /// The committing member. `None` is allowed only while the group has no members.
     pub consumer: Option<String>,
-    /// The position up to which records are processed.
     pub cursor: Cursor,
 }
 
@@ -101,12 +95,10 @@ pub struct GroupList {
     pub silent: Vec<SilentCoordinator>,
 }
 
-/// A group coordinator that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SilentCoordinator {
     /// `None` if some groups currently have no coordinator.
     pub node: Option<NodeId>,
-    /// A human-readable reason.
     pub reason: String,
 }
 
@@ -138,7 +130,6 @@ pub struct GroupMember {
     pub is_shared: bool,
 }
 
-/// The committed offset of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupCommit {
     pub topic: TopicName,

@@ -2,7 +2,6 @@
 
 use seglog::{DiskSpace, Health};
 
-/// The ability of a store to accept appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     Ok,
@@ -38,7 +37,6 @@ impl From<&Health> for Condition {
 }
 
 impl Condition {
-    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -23,7 +23,6 @@ pub struct ReadRequest {
     /// A soft limit on the response size. The first batch or record is always returned whole.
     pub max_bytes: Share,
     pub wait: Duration,
-    /// The order of decoded records.
     pub order: Order,
     /// The node whose replicas to read, up to the high watermark known there. Other partitions are read from their
     /// leaders. Only polls with [`Positions::Start`] are forwarded to another node, and they fall back to the leaders
@@ -69,14 +68,12 @@ pub enum Order {
     Time,
 }
 
-/// The start position of a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
     /// The first retained record.
     Earliest,
     /// The next record published.
     Latest,
-    /// This offset, in every partition read.
     Offset(Offset),
     /// The first record at or after this time.
     Time(Timestamp),
@@ -97,7 +94,6 @@ pub struct Poll {
     pub wait: Duration,
 }
 
-/// The response to a poll.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Polled {
     /// Ordered within each partition. Empty if the wait timed out.
@@ -143,11 +139,8 @@ pub(crate) struct FetchedPartition {
 pub struct Batches {
     /// One for each partition that had batches, or for each of [`Positions::Exact`].
     pub parts: Vec<Part>,
-    /// See [`Polled::gaps`].
     pub gaps: Vec<Gap>,
-    /// See [`Polled::unavailable`].
     pub unavailable: Vec<Unavailable>,
-    /// See [`Polled::cursor`].
     pub cursor: Cursor,
 }
 
@@ -169,7 +162,6 @@ pub struct Unavailable {
     pub partition: PartitionIndex,
     /// The partition's leader, if any.
     pub node: Option<NodeId>,
-    /// A human-readable reason.
     pub reason: String,
 }
 
@@ -224,7 +216,6 @@ impl Positions {
         }
     }
 
-    /// Resets the start position to the earliest record.
     pub(crate) fn rewind(&mut self) {
         if let Self::Start { start, .. } = self {
             *start = Start::Earliest;
@@ -245,7 +236,6 @@ impl Polled {
 }
 
 impl Batches {
-    /// See [`Polled::before_topic`].
     pub(crate) const fn before_topic() -> Self {
         Self {
             parts: Vec::new(),
@@ -264,7 +254,6 @@ pub(crate) const UNRESOLVED_START: Offset = match Offset::new(Offset::MAX.get() 
     None => Offset::MAX,
 };
 
-/// Returns true for the two placeholder offsets.
 pub(crate) fn is_unresolved(at: Offset) -> bool {
     at >= UNRESOLVED_START
 }

@@ -65,7 +65,6 @@ fn put<T>(setting: &mut Option<T>, change: Option<Option<T>>) {
     }
 }
 
-/// Checks that a topic's settings, or a node's topic defaults, are within their bounds.
 pub fn check_settings(settings: &TopicSettings) -> Result<(), TopicError> {
     let segment = SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX;
     let message = MESSAGE_BYTES_LIMIT_MIN..=BATCH_BYTES_MAX;
@@ -96,7 +95,6 @@ pub(crate) fn effective(own: &TopicSettings, defaults: &TopicSettings) -> Effect
 }
 
 impl EffectiveSettings {
-    /// Returns the settings that the store needs.
     pub(crate) const fn of_store(&self) -> PartitionSettings {
         PartitionSettings {
             segment_bytes: self.segment_bytes,

@@ -19,11 +19,9 @@ struct Sizes {
     bytes: usize,
     /// The memory pool for responses. The limit shrinks while many responses wait for slow clients.
     answers: Option<Pool>,
-    /// The number of reads in progress.
     readers: AtomicUsize,
 }
 
-/// A guard that counts as one read in progress.
 #[derive(Debug)]
 pub(crate) struct ReadGuard(Arc<Sizes>);
 

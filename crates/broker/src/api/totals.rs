@@ -39,13 +39,11 @@ impl TopicDescription {
         sum(self.all_partitions())
     }
 
-    /// Returns the topic's partitions, followed by those of its predecessors.
     pub fn all_partitions(&self) -> impl Iterator<Item = &PartitionDescription> {
         let earlier = self.predecessors.iter().flat_map(|it| &it.partitions);
         self.partitions.iter().chain(earlier)
     }
 
-    /// Returns the nodes that lead at least one partition, in order.
     #[must_use]
     pub fn leaders(&self) -> Vec<NodeId> {
         let leaders: BTreeSet<NodeId> = self.partitions.iter().filter_map(|it| it.leader).collect();

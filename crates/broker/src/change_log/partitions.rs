@@ -7,7 +7,6 @@ use model::{NodeId, TopicName};
 
 use super::Line;
 
-/// Maximum number of partitions that one line names.
 const NAMED_MAX: usize = 5;
 
 /// The changes in one catalog update to partitions that have a replica on this node.
@@ -60,7 +59,6 @@ impl<'a> PartitionChanges<'a> {
         }
     }
 
-    /// Adds the differences between two versions of a topic.
     pub(super) fn add(&mut self, before: &Topic, after: &Topic) {
         let name = self.catalog.public_name(after);
         let pairs = before.partitions.iter().zip(&after.partitions);

@@ -14,7 +14,6 @@ use crate::error::AccessError;
 
 type Change<'a, T> = Call<'a, T, AccessError>;
 
-/// The right to change all users and rules.
 const MANAGE: Right<'static> = Right::To(Alter, Cluster);
 
 impl<'a> Client {
@@ -136,7 +135,6 @@ impl<'a> Client {
         )
     }
 
-    /// Returns the right that the caller needs to manage this user's password and tokens.
     fn right_to_manage(&self, user: &str) -> Right<'static> {
         match self.is_user(user) {
             true => Right::Login,

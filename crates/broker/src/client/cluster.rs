@@ -22,7 +22,6 @@ use crate::services::Services;
 pub struct Monitor(pub(crate) Arc<Services>);
 
 impl Client {
-    /// Returns a [`Monitor`] if the caller may describe the cluster.
     pub fn describe_cluster(&self) -> Result<Monitor, Denied> {
         self.authorize(Describe, Cluster).cloned().map(Monitor)
     }
@@ -42,7 +41,6 @@ impl Monitor {
         self.0.admin.status()
     }
 
-    /// Returns the counters since this node started.
     pub fn counters(&self) -> Counters {
         self.0.node.counters()
     }
@@ -52,7 +50,6 @@ impl Monitor {
         self.0.node.store.waits()
     }
 
-    /// Returns this node's view of the cluster.
     pub fn overview(&self) -> ClusterOverview {
         self.0.node.cluster.overview()
     }
@@ -61,12 +58,10 @@ impl Monitor {
         self.0.directory.names()
     }
 
-    /// Returns the lowest id that is available for a new node.
     pub fn free_id(&self) -> Option<NodeId> {
         self.0.admin.free_id()
     }
 
-    /// Returns the last reported state of a node's store and disk.
     pub fn health_of(&self, node: NodeId) -> Option<NodeHealth> {
         self.0.watchdog.health_of(node)
     }

@@ -29,25 +29,19 @@ pub struct Client {
     caller: Caller,
 }
 
-/// The node state that a readiness probe checks.
 #[derive(Debug, Clone)]
 pub struct Readiness {
-    /// The state of the store.
     pub health: Health,
     /// See [`NodeStatus::waits_for`](crate::NodeStatus::waits_for).
     pub waits_for: Option<String>,
-    /// True if this node reaches a majority of the voters.
     pub has_majority: bool,
 }
 
-/// The reason why a node is not ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Obstacle<'a> {
-    /// The store has failed with this error.
     StoreFailed(&'a str),
     /// The cluster has not registered this boot yet. The text says what the node is waiting for.
     NotRegistered(&'a str),
-    /// The node cannot reach a majority of the voters.
     NoMajority,
 }
 
@@ -89,7 +83,6 @@ impl Client {
         self.authorize(operation, resource).map(drop)
     }
 
-    /// Returns the services if the caller may perform `operation` on `resource`.
     pub(super) fn authorize(
         &self,
         operation: Operation,
@@ -100,7 +93,6 @@ impl Client {
         Ok(&self.services)
     }
 
-    /// Returns the services and the permit for a change, if the caller has the right.
     pub(super) fn authorize_change<'a>(
         &'a self,
         right: Right<'a>,
@@ -139,7 +131,6 @@ impl Client {
         })
     }
 
-    /// Returns the warnings for a rule that was added through this node.
     pub(super) fn rule_warnings(&self, rule: &AclEntry) -> Vec<&'static str> {
         login::rule_warnings(rule, &self.services.node.catalog(), self.login.is_required)
     }
@@ -192,7 +183,6 @@ impl Client {
         assignment
     }
 
-    /// Removes the topics that the caller may not describe from a group description.
     pub(super) fn visible_group(&self, mut group: GroupDescription) -> GroupDescription {
         group.commits = self.visible(group.commits, |it| Resource::Topic(&it.topic));
         group.uncommitted = self.visible(group.uncommitted, |it| Resource::Topic(&it.topic));
@@ -202,7 +192,6 @@ impl Client {
         group
     }
 
-    /// Drops the entries of a list that the caller may not describe.
     fn visible<T>(&self, mut all: Vec<T>, resource: fn(&T) -> Resource<'_>) -> Vec<T> {
         all.retain(|it| self.check(Operation::Describe, resource(it)).is_ok());
         all
@@ -292,14 +281,12 @@ impl Client {
         })
     }
 
-    /// Returns the topics with their subscribed nodes, sorted by name.
     pub fn subscribers(&self) -> Vec<TopicSubscribers> {
         self.visible(self.services.gossip.subscribers(), |it| {
             Resource::Topic(&it.topic)
         })
     }
 
-    /// Returns the groups, and the coordinators that did not respond.
     pub fn groups(&self) -> BoxFuture<'_, GroupList> {
         Box::pin(async {
             let mut list = self.services.groups.all_groups().await;
@@ -328,7 +315,6 @@ impl Client {
         self.services.node.catalog().cluster()
     }
 
-    /// Returns the mode of new topics that do not specify one.
     pub fn default_mode(&self) -> Mode {
         self.services.node.options.default_mode
     }

@@ -73,7 +73,6 @@ impl Client {
         })
     }
 
-    /// Describes a group, with its lags and members.
     pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
         let granted = self.authorize(Describe, Group(name));
         let request = GroupRequest::Describe { group: name.into() };

@@ -12,12 +12,10 @@ use crate::error::PublishError;
 use crate::publish::sources::Source;
 use crate::services::Services;
 
-/// A new producer, and the topic that it will publish to.
 #[derive(Debug, Clone)]
 pub struct TopicProducer {
     pub grant: ProducerGrant,
     pub topic: TopicDescription,
-    /// True if this call created the topic.
     pub is_new: bool,
 }
 
@@ -90,7 +88,6 @@ impl<'a> Client {
         })
     }
 
-    /// Allocates an idempotent producer id.
     pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {
         call(self.authorize(IdempotentWrite, Cluster), |services| {
             services.publish.new_producer()
@@ -121,7 +118,6 @@ impl<'a> Client {
         })
     }
 
-    /// Returns the permit with which a publish creates a missing topic.
     fn creation_permit(&'a self, topic: &'a TopicName) -> Permit<'a> {
         self.permit(Right::ToCreateByPublishing(topic))
     }

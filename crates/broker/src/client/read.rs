@@ -35,7 +35,6 @@ impl<'a> Client {
         Box::pin(join_all(reads))
     }
 
-    /// Reads one topic, and decodes its batches into records.
     pub fn poll(&'a self, request: impl Into<ReadRequest>) -> ReadCall<'a, Polled> {
         // Not generic, so that the future is compiled in this crate.
         fn poll(client: &Client, mut request: ReadRequest) -> ReadCall<'_, Polled> {

@@ -12,7 +12,6 @@ use crate::api::{
 };
 use crate::error::{FetchError, TopicError};
 
-/// A call that returns the topic's resulting description.
 type TopicCall<'a> = Call<'a, TopicDescription, TopicError>;
 
 impl<'a> Client {
@@ -79,7 +78,6 @@ impl<'a> Client {
         })
     }
 
-    /// Changes a topic's replication factor and its minimum number of in-sync replicas.
     pub fn configure_copies(
         &'a self,
         name: &'a TopicName,
@@ -113,7 +111,6 @@ impl<'a> Client {
         })
     }
 
-    /// Changes the partition count of a live topic.
     pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {

@@ -8,7 +8,6 @@ use model::NodeId;
 
 use crate::error::{NodeError, NodeNameError};
 
-/// Maximum number of input characters that an error message quotes.
 const QUOTED_CHARS_MAX: usize = 64;
 
 /// A snapshot of the names of the cluster's nodes. Names need not be unique, and may look like numbers.

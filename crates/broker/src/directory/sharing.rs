@@ -18,7 +18,6 @@ use crate::revision::RevisionWatcher;
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval between checks for the upgrade of a node that runs an earlier release.
 const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RELAY_SUCCESSORS: usize = 2;
 const CONCURRENT_CALLS: usize = 16;
@@ -37,7 +36,6 @@ pub(super) struct Peer {
     retry_at: Option<Instant>,
 }
 
-/// Profiles that a node has not acknowledged yet.
 #[derive(Debug)]
 struct Delivery {
     to: NodeId,

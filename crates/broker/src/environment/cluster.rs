@@ -16,7 +16,6 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn me(&self) -> NodeId;
     /// Returns the newest catalog that this node has applied.
     fn catalog(&self) -> Arc<Catalog>;
-    /// Subscribes to changes of the catalog.
     fn changes(&self) -> watch::Receiver<Arc<Catalog>>;
     /// Performs a linearizable read: returns a catalog with every change acknowledged before this call.
     fn fresh(&self) -> BoxFuture<'_, Result<Arc<Catalog>, ClusterError>>;
@@ -42,14 +41,12 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         Box::pin(async {})
     }
-    /// Sends a request to another node's broker.
     fn call(
         &self,
         to: NodeId,
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>>;
-    /// Returns this node's view of the cluster.
     fn overview(&self) -> ClusterOverview;
     /// Returns true if a majority of the voters is believed to be reachable.
     fn has_majority(&self) -> bool {
@@ -62,7 +59,6 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     }
 }
 
-/// A failed read of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ClusterError {
     /// No majority responded. Carries the implementation's opaque reason.
@@ -70,7 +66,6 @@ pub enum ClusterError {
     Unavailable(String),
 }
 
-/// A failed proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
     /// The catalog rejected the command, and nothing changed.
@@ -81,7 +76,6 @@ pub enum ProposeError {
     Unavailable(String),
 }
 
-/// A call to another broker that got no response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
     /// The request never left this node.
@@ -97,21 +91,18 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Returns true if the other node may have received and executed the request.
     #[must_use]
     pub const fn may_have_arrived(&self) -> bool {
         !matches!(self, Self::Unreachable(_))
     }
 }
 
-/// One node's view of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterOverview {
     pub cluster: Option<ClusterId>,
     pub me: NodeId,
     /// The Raft leader, if known.
     pub controller: Option<NodeId>,
-    /// The Raft term.
     pub term: u64,
     /// The catalog revision that this node has applied.
     pub revision: u64,
@@ -129,7 +120,6 @@ pub struct ClusterOverview {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeOverview {
     pub id: NodeId,
-    /// The node's entry in the catalog.
     pub registered: Arc<catalog::Node>,
     pub liveness: Liveness,
     /// The time of the last change of `liveness`.
@@ -141,7 +131,6 @@ pub struct NodeOverview {
     /// The hypercube neighbours: registered nodes whose id differs in one bit.
     pub neighbours: Vec<NodeId>,
     pub role: Role,
-    /// True for the Raft leader.
     pub is_controller: bool,
 }
 
@@ -155,7 +144,6 @@ pub enum Liveness {
 }
 
 impl Liveness {
-    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -166,7 +154,6 @@ impl Liveness {
     }
 }
 
-/// A node's role in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Voter,
@@ -176,7 +163,6 @@ pub enum Role {
 }
 
 impl Role {
-    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

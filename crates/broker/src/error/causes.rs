@@ -86,7 +86,6 @@ pub enum InvalidSetting {
     Reported(Box<str>),
 }
 
-/// A fixed limit that a request would exceed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Limit {
     #[error("a user has at most {TOKENS_PER_USER_MAX} tokens; revoke some")]
@@ -118,7 +117,6 @@ pub enum Limit {
     Reported(Box<str>),
 }
 
-/// The reason why the store cannot be read or written.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum StoreFailure {
     #[error("the node is stopping")]

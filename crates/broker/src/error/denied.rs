@@ -87,14 +87,12 @@ pub struct MissingRight {
     pub right: RequiredRight,
 }
 
-/// An operation on a resource that a request needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequiredRight {
     pub operation: Operation,
     pub resource: OwnedResource,
 }
 
-/// A [`Resource`] that owns its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OwnedResource {
     Cluster,

@@ -7,7 +7,6 @@ use thiserror::Error;
 use super::{LoginError, NotRegistered, Outage, PermissionError, TopicError};
 use crate::environment::ProposeError;
 
-/// A failure to drain, replace or remove a node.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NodeError {
     #[error("there is no node {0}; list them with `hark node list`")]
@@ -123,7 +122,6 @@ pub enum ForeignData {
 const RESTORE: &str = "restore the whole data directory, or run `hark node replace ID` on another node of its \
     cluster, empty this directory, and start the node with --id ID";
 
-/// The reason why the stored state cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Corruption {
     #[error("the start was interrupted")]

@@ -29,7 +29,6 @@ pub(crate) enum RequiredDisks {
 }
 
 impl Gossip {
-    /// Fails if fewer than `wanted` nodes store the topic.
     pub(crate) fn check_disks(
         &self,
         topic: &GossipedTopic,

@@ -17,16 +17,13 @@ use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
-/// Timeout for an active node to confirm that it stores a log.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
-/// Maximum number of logs that are checked concurrently.
 const CONCURRENT_CHECKS_MAX: usize = 16;
 /// Maximum time that a node's removal waits for the node's handoff marker.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Gossip {
-    /// Returns whether this node forwards publishes for a gossip topic to other nodes.
     pub(crate) fn forwards_publishes(&self, topic: TopicId) -> bool {
         let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
@@ -141,7 +138,6 @@ impl Gossip {
     }
 }
 
-/// Returns the active nodes that have a disk.
 fn active_nodes(catalog: &catalog::Catalog) -> impl Iterator<Item = NodeId> {
     let nodes = catalog.nodes();
     let stay = nodes.filter(|node| node.state == NodeState::Active && !node.awaits_disk);

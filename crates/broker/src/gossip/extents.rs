@@ -6,7 +6,6 @@ use crate::remote::message::origin::LogExtent;
 use crate::topic::GossipedTopic;
 
 impl Gossip {
-    /// Returns the offset ranges of the topic's logs on this node.
     pub(crate) fn local_logs(&self, topic: &GossipedTopic) -> Vec<LogExtent> {
         let logs = topic.replicas().map(|log| LogExtent {
             index: log.id.index,

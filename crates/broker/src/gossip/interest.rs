@@ -35,7 +35,6 @@ use crate::topics::internal::SUBSCRIPTIONS_ID;
 /// The handoff marker, written as a subscription to this pseudo topic: the node is drained or stopped, accepts no more
 /// gossip records, and other nodes store all its records. Older releases ignore it.
 const HANDOFF_MARKER_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
-/// Interval between checks of this node's subscriptions.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This node's view of all nodes' subscriptions.
@@ -45,15 +44,12 @@ pub(crate) struct Interests {
     is_restored: AtomicBool,
     /// The latest announcement of each node, by origin log.
     announced: Mutex<BTreeMap<PartitionIndex, Announcement>>,
-    /// Incremented on each change.
     version: AtomicU64,
     /// True while this node's announcement contains the handoff marker.
     handed_off: AtomicBool,
-    /// Held while this node restores or announces its subscriptions.
     announce_lock: tokio::sync::Mutex<()>,
     /// Held while pending subscriptions are delivered, so that a delivery cannot undo a cancellation.
     delivery_lock: tokio::sync::Mutex<()>,
-    /// Notified when this node's subscriptions need checking.
     pub(crate) changed: Notify,
 }
 
@@ -74,7 +70,6 @@ impl Interests {
         self.handed_off.load(Ordering::SeqCst)
     }
 
-    /// Returns whether `node` has announced the handoff marker.
     pub(crate) fn has_handoff_marker(&self, node: &catalog::Node) -> bool {
         has_subscribed(&self.announced.lock(), node, HANDOFF_MARKER_ID)
     }
@@ -290,7 +285,6 @@ fn record_of(subscriptions: &Subscriptions) -> Record {
     }
 }
 
-/// Returns whether the latest announcement of `node` lists `topic`.
 fn has_subscribed(
     announced: &BTreeMap<PartitionIndex, Announcement>,
     node: &catalog::Node,

@@ -14,11 +14,9 @@ use crate::topic::GossipedTopic;
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
-/// Interval between checks for accepted batches to reach the disk.
 const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Gossip {
-    /// Returns the local replica of an origin log, creating it if necessary.
     pub(crate) async fn open_log(
         &self,
         topic: &GossipedTopic,

@@ -21,7 +21,6 @@ const MESSAGE_BYTES: usize = 4 << 20;
 const UNCERTAIN_END_BYTES: usize = 64 << 10;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The result of reading one log for a push.
 enum PushPart {
     Batches(Pushed),
     /// The message is full.
@@ -169,7 +168,6 @@ impl Gossip {
         }
     }
 
-    /// Pulls the next batches of a log from another node, and stores them.
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
         let part = self
@@ -259,7 +257,6 @@ impl PushBuilder {
     }
 }
 
-/// Returns the size limit for one log.
 fn share_of(part: &Part, left: usize) -> usize {
     if part.is_sure {
         left
@@ -277,7 +274,6 @@ fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> PushPart {
     })
 }
 
-/// The index and end offset of an origin log.
 pub(super) type Head = (PartitionIndex, Offset);
 
 #[cfg(test)]

@@ -150,7 +150,6 @@ impl Gossip {
         Response::Ahead(ahead.unwrap_or_default())
     }
 
-    /// Handles a pull: returns the local batches of a log, starting at `from`.
     pub(crate) async fn handle_pull(
         &self,
         to: NodeId,

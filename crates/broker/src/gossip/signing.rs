@@ -18,11 +18,9 @@ use crate::blocking::unblock;
 use crate::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
 use crate::revision::RevisionWatcher;
 
-/// Timeout of the proposal that registers the public key.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This node's signing key, loaded on first use.
 #[derive(Debug)]
 pub(crate) struct Signing {
     dir: PathBuf,

@@ -25,12 +25,10 @@ struct ConsumerState {
     subscribed_early: BTreeSet<TopicName>,
 }
 
-/// The activity of this node's consumers, by group and consumer name.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerActivity(Mutex<BTreeMap<String, BTreeMap<String, ConsumerState>>>);
 
 impl ConsumerActivity {
-    /// Updates a consumer's entry. A missing entry is created only if `may_create`.
     fn update(
         &self,
         group: &str,
@@ -51,7 +49,6 @@ impl ConsumerActivity {
         }
     }
 
-    /// Returns the activity of a group's consumers on this node.
     pub(crate) fn of(&self, group: &str) -> Vec<Visit> {
         let groups = self.0.lock();
         let consumers = groups.get(group).into_iter().flatten();
@@ -143,7 +140,6 @@ impl Groups {
         Ok(self.read.with_unavailable(polled))
     }
 
-    /// Commits for a client of this node, and records the activity.
     pub(crate) async fn commit_for_client(&self, commit: Commit) -> Result<(), GroupError> {
         if commit.cursor.awaits_topic() {
             return Ok(());

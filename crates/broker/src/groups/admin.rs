@@ -53,7 +53,6 @@ impl Groups {
         self.groups_of(&coordinators, after, bytes_max)
     }
 
-    /// Returns one page of the groups of these coordinators, like [`local_groups`](Self::local_groups).
     pub(super) fn groups_of(
         &self,
         coordinators: &[Arc<Coordinator>],

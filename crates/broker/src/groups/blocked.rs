@@ -26,7 +26,6 @@ impl Groups {
         self.partition_blocked_reason(partition_of(topic, group))
     }
 
-    /// Returns the reason why a partition of `__groups` cannot accept writes until nodes return, if there is one.
     pub(super) fn partition_blocked_reason(&self, index: PartitionIndex) -> Option<Outage> {
         let catalog = self.node.catalog();
         let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;

@@ -101,7 +101,6 @@ impl Coordinator {
         Self::outcome_for(slot, membership, committed)
     }
 
-    /// Converts the result of a commit into the consumer's error type.
     fn outcome_for(
         slot: &ConsumerSlot,
         membership: &Membership,
@@ -164,7 +163,6 @@ impl Coordinator {
         (now.member == before.member && now.generation != before.generation).then_some(now)
     }
 
-    /// Looks up a consumer's membership in the state machine.
     fn described(&self, slot: &ConsumerSlot) -> Option<Arc<Membership>> {
         let described = self.call_now(Request::Describe(slot.group.clone()));
         let Some(Ok(Answer::Description(group))) = described else {
@@ -207,7 +205,6 @@ impl Groups {
         }
     }
 
-    /// Sets the offsets of a group that has no members.
     pub(super) async fn set_positions(
         &self,
         coordinator: &Coordinator,

@@ -27,11 +27,9 @@ pub(crate) struct Coordinator {
     /// The leader epoch in which this coordinator started.
     epoch: LeaderEpoch,
     pub(super) machine: Mutex<Machine>,
-    /// Cached state of the consumers that have sent requests.
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
     pub(super) ledgers: Ledgers,
-    /// Consumer names that several clients use at once.
     pub(super) duplicate_names: DuplicateNames,
     pub(super) node: Arc<Node>,
     pub(super) log: Log,
@@ -45,7 +43,6 @@ pub(crate) struct Coordinator {
 /// The events that wake [`Coordinator::drive`].
 #[derive(Debug)]
 pub(super) struct TaskInputs {
-    /// Notified when the state machine's deadline has moved earlier.
     pub(super) deadline_moved: Notify,
     /// Writes submitted to the log. The driver task takes the receiver.
     pub(super) written: Mutex<Option<mpsc::UnboundedReceiver<SubmittedWrite>>>,
@@ -66,7 +63,6 @@ pub(super) struct Machine {
     is_stopped: bool,
 }
 
-/// A request that awaits its response.
 #[derive(Debug)]
 struct PendingRequest {
     answer: oneshot::Sender<MachineResponse>,
@@ -133,7 +129,6 @@ impl Coordinator {
         self.slots.notify_all();
     }
 
-    /// Returns the number of groups.
     pub(crate) fn count(&self) -> usize {
         match self.call_now(Request::List) {
             Some(Ok(Answer::List(list))) => list.len(),
@@ -151,7 +146,6 @@ impl Coordinator {
         self.slots.notify_all();
     }
 
-    /// Drops the cached state of inactive consumers.
     pub(crate) fn forget_silent(&self) {
         self.slots.forget_silent(self.node.now());
         let catalog = self.node.catalog();
@@ -212,7 +206,6 @@ impl Coordinator {
         self.step(&mut self.machine.lock(), input);
     }
 
-    /// Feeds one input to the state machine, and executes its outputs.
     pub(super) fn step(&self, machine: &mut Machine, input: Input) {
         let before = machine.coordinator.deadline();
         machine.coordinator.handle(self.node.now(), input);

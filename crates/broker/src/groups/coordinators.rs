@@ -25,12 +25,9 @@ use crate::topics::internal::GROUPS_ID;
 
 /// Interval between checks for a newly led partition to become ready.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
-/// Delay before a failed log replay is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum time that a request waits for a coordinator to start.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The running coordinators, by partition.
 #[derive(Debug, Default)]
 pub(crate) struct Coordinators {
     running: RwLock<BTreeMap<PartitionIndex, Arc<Coordinator>>>,
@@ -38,7 +35,6 @@ pub(crate) struct Coordinators {
     started: Revision,
 }
 
-/// The result of an attempt to start all missing coordinators.
 enum StartOutcome {
     All,
     /// Some partitions are not fully committed yet.
@@ -48,14 +44,12 @@ enum StartOutcome {
 }
 
 impl Coordinators {
-    /// Returns the running coordinators in partition order.
     pub(crate) fn all(&self) -> Vec<Arc<Coordinator>> {
         let running = self.running.read();
         let current = running.values().filter(|groups| groups.is_current());
         current.cloned().collect()
     }
 
-    /// Returns the number of groups that this node coordinates.
     pub(crate) fn groups(&self) -> usize {
         self.all().iter().map(|groups| groups.count()).sum()
     }
@@ -67,12 +61,10 @@ impl Coordinators {
         }
     }
 
-    /// Drops the cached state of inactive consumers.
     pub(crate) fn forget_silent(&self) {
         self.all().iter().for_each(|groups| groups.forget_silent());
     }
 
-    /// Stops all coordinators, and fails their pending requests.
     pub(crate) fn stop(&self) {
         let running = std::mem::take(&mut *self.running.write());
         running.values().for_each(|groups| groups.stop());
@@ -238,7 +230,6 @@ impl Groups {
         Ok(groups)
     }
 
-    /// Creates a coordinator from replayed state records.
     pub(super) fn restored(
         &self,
         records: CoordinatorLoader,

@@ -29,7 +29,6 @@ const FLAG_DURATION: Duration = Duration::from_secs(60);
 
 type PollKey = (GroupName, InstanceId, TopicName);
 
-/// The consumers that have a poll in flight or were recently flagged as duplicates.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateNames(Mutex<BTreeMap<PollKey, PollStats>>);
 
@@ -39,7 +38,6 @@ struct PollStats {
     /// The number of polls that completed while another poll was open.
     overlaps: u32,
     last_overlap: Option<Instant>,
-    /// The time of the last detection.
     flagged_at: Option<Instant>,
 }
 
@@ -54,7 +52,6 @@ impl PollStats {
         is_recent(self.flagged_at, now)
     }
 
-    /// Returns whether the entry can be dropped.
     fn is_expired(&self, now: Instant) -> bool {
         self.open == 0 && !self.is_shared(now) && !is_recent(self.last_overlap, now)
     }
@@ -105,7 +102,6 @@ impl DuplicateNames {
         }
     }
 
-    /// Drops expired entries.
     pub(super) fn forget(&self) {
         let now = Instant::now();
         self.0.lock().retain(|_, polls| !polls.is_expired(now));
@@ -123,7 +119,6 @@ impl DuplicateNames {
 }
 
 impl PollGuard<'_> {
-    /// Runs `check` on the state of this poll's consumer and topic, and returns its result.
     fn check(&self, check: impl FnOnce(&mut PollStats, Instant) -> bool) -> bool {
         let mut polls = self.duplicate_names.0.lock();
         let known = polls.get_mut(&self.reader);

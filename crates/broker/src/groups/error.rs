@@ -4,7 +4,6 @@ use ::groups::Error;
 
 use crate::error::{GroupError, Limit, Outage};
 
-/// Converts an error of a request about `group` and `consumer`.
 pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError {
     match error {
         Error::InvalidName(_) => GroupError::InvalidName,

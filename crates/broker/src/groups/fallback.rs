@@ -27,7 +27,6 @@ use crate::topics::internal::GROUPS_ID;
 pub(crate) const FALLBACK_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 /// Interval at which a pending request checks whether it must switch to the fallback coordinator.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which the fallback coordinator checks whether it is still needed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Groups {
@@ -78,7 +77,6 @@ impl Groups {
         }
     }
 
-    /// Returns this node's fallback coordinator, starting it if necessary.
     pub(crate) async fn local_fallback(&self, group: &str) -> Result<Arc<Coordinator>, GroupError> {
         if self.node.is_closed() {
             return Err(stopping());

@@ -6,10 +6,8 @@ use model::Instant;
 use model::limits::GROUPS_LOG_BYTES_MAX;
 use parking_lot::Mutex;
 
-/// Delay before a failed rewrite is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// The total and the live size of a groups log.
 #[derive(Debug)]
 pub(super) struct LogGrowth(Mutex<State>);
 
@@ -21,7 +19,6 @@ struct State {
     old_bytes: u64,
     /// The size right after the last rewrite, when all records were live.
     live_bytes: u64,
-    /// The earliest time for the next rewrite.
     not_before: Instant,
 }
 
@@ -56,7 +53,6 @@ impl LogGrowth {
         state.old_bytes = 0;
     }
 
-    /// Counts the old part again, and delays the next rewrite.
     pub(super) fn fail_rewrite(&self, now: Instant) {
         let mut state = self.0.lock();
         state.bytes += std::mem::take(&mut state.old_bytes);

@@ -15,7 +15,6 @@ use super::coordinator::Coordinator;
 use super::slot::ConsumerSlot;
 use crate::api::Polled;
 
-/// The ledgers of a coordinator's groups.
 #[derive(Debug, Default)]
 pub(super) struct Ledgers(Mutex<BTreeMap<GroupName, Arc<Ledger>>>);
 
@@ -73,7 +72,6 @@ impl Coordinator {
         result
     }
 
-    /// Decides what a member may read now.
     pub(super) fn claim(&self, slot: &ConsumerSlot, claim: &Claim<'_>) -> Grant {
         // The clone keeps a new ledger from being pruned before it has its first consumer.
         let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());

@@ -12,7 +12,6 @@ use crate::partition::extent;
 use crate::remote::message::origin::LogExtent;
 use crate::topic::Topic;
 
-/// Maximum number of topics that are queried concurrently.
 const CONCURRENT_TOPICS_MAX: usize = 16;
 
 /// A topic with the offset range of each partition, or the reason why that is unknown.
@@ -163,7 +162,6 @@ fn never_committed(
     }
 }
 
-/// Returns the topics in which a group has assignments or commits.
 fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
     let held = group.members.iter().flat_map(|member| &member.partitions);
     let held = held.map(|(topic, _)| topic.clone());

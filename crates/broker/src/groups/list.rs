@@ -27,7 +27,6 @@ impl Groups {
 }
 
 impl Remote {
-    /// Returns the groups that other nodes coordinate, and the coordinators that did not respond.
     async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<SilentCoordinator>) {
         let catalog = self.cluster.catalog();
         let states = catalog.topic_by_id(GROUPS_ID);

@@ -18,19 +18,15 @@ use crate::replica::{AppendOutcome, Replica};
 
 pub(crate) const GROUPS_TOPIC: &str = "__groups";
 
-/// Read size during a replay.
 const READ_BYTES: usize = 1 << 20;
 
-/// The summary of a log replay.
 #[derive(Debug)]
 pub(super) struct ReplaySummary {
-    /// The total size of the batches read.
     pub(super) bytes: u64,
     /// The start offsets of damaged ranges, which were skipped.
     pub(super) damaged: Vec<Offset>,
 }
 
-/// Replays a log's records in order.
 pub(super) fn replay_log(
     store: &dyn Store,
     id: PartitionId,
@@ -78,7 +74,6 @@ fn read_batch(
     Ok(())
 }
 
-/// The write handle of a coordinator's log.
 #[derive(Debug)]
 pub(super) struct Log {
     /// `None` for the fallback coordinator, which persists nothing.
@@ -94,7 +89,6 @@ pub(crate) enum PendingBatch {
 }
 
 impl PendingBatch {
-    /// Waits until the batch is committed or has failed.
     pub(crate) async fn committed(self) -> Result<(), String> {
         match self {
             Self::Accepted(outcome) => match outcome.await {
@@ -115,7 +109,6 @@ impl Log {
         }
     }
 
-    /// Creates a log that discards all records.
     pub(super) fn discarding() -> Self {
         Self {
             replica: None,

@@ -217,7 +217,6 @@ impl Groups {
         }
     }
 
-    /// Groups partitions by topic name, sorted.
     pub(super) fn by_topic(
         &self,
         partitions: &[PartitionId],
@@ -265,7 +264,6 @@ pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError>
     }
 }
 
-/// Updates the cached membership from a heartbeat response.
 fn updated(slot: &ConsumerSlot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
     let partitions = alive.partitions.unwrap_or_default();
     if alive.generation == membership.generation && partitions == membership.partitions {

@@ -157,7 +157,6 @@ const fn is_fenced(error: &GroupError) -> bool {
     matches!(error, GroupError::NotMember { .. } | GroupError::Rebalanced)
 }
 
-/// Keeps the positions that lie beyond the group's commits.
 fn advancing(
     coordinator: &Coordinator,
     slot: &ConsumerSlot,

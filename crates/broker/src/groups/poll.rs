@@ -32,11 +32,8 @@ use crate::node::budget::ResponseMemory;
 use crate::read::{Decoder, Purpose, Read, Scan};
 use crate::topic::Topic;
 
-/// Maximum wait of a poll in a predecessor topic.
 const PREDECESSOR_WAIT_MAX: Duration = Duration::from_millis(500);
-/// The approximate overhead of a record in a response.
 const RECORD_OVERHEAD_BYTES: usize = 64;
-/// Minimum time that a poll waits for a join.
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// One attempt to serve a poll under a fixed assignment.

@@ -38,7 +38,6 @@ const SETTINGS: TopicSettings = TopicSettings {
 };
 /// The delay during which commits are collected into one write.
 const LINGER: Duration = Duration::from_millis(100);
-/// Interval between retries of failed writes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A group's offset in one origin log. In a conflict, the greater value wins.
@@ -61,7 +60,6 @@ pub(crate) struct Progress {
     read: Mutex<BTreeMap<PartitionIndex, Offset>>,
     /// Nodes whose progress has been pulled since they last became reachable.
     pulled_from: Mutex<BTreeSet<NodeId>>,
-    /// Notified when there is something to read or write.
     changed: Arc<Notify>,
 }
 
@@ -109,7 +107,6 @@ impl Progress {
         });
     }
 
-    /// Sets the group's offsets, which may rewind them.
     pub(super) fn set(&self, group: &GroupName, positions: &Positions) {
         self.change(group, positions, |progress, offset| GroupOffset {
             resets: progress.resets + u32::from(progress.offset > Some(offset)),
@@ -199,7 +196,6 @@ impl Groups {
         }
     }
 
-    /// Returns the positions that belong to gossip topics.
     pub(super) fn in_gossiped(&self, positions: &Positions) -> Positions {
         let mut positions = positions.clone();
         positions.retain(|(id, _)| self.topics.gossiped_by_id(id.topic).is_some());

@@ -25,14 +25,12 @@ use crate::topics::internal::GROUPS_ID;
 
 /// Upper limit on the timeout of a request to a remote coordinator, not counting a poll's own wait.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for creating `__groups`.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a request is retried after its coordinator fails.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between retries, unless the catalog changes sooner.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The location of a group's coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Location {
     Local(PartitionIndex),
@@ -258,7 +256,6 @@ impl Groups {
         }
     }
 
-    /// Returns whether this node has groups in the legacy log of an earlier release.
     pub(crate) fn has_legacy_groups(&self) -> bool {
         let bounds = self.node.store.bounds(legacy_log());
         bounds.is_ok_and(|bounds| bounds.start < bounds.end)
@@ -299,7 +296,6 @@ impl Groups {
         known.map(Some).map_err(unavailable)
     }
 
-    /// Returns the location of the fallback coordinator on `node`.
     fn fallback_location(&self, node: NodeId) -> Location {
         let (index, epoch) = (FALLBACK_PARTITION, LeaderEpoch(0));
         match node == self.node.id() {
@@ -378,7 +374,6 @@ impl Remote {
     }
 }
 
-/// Returns the partition whose leader coordinates a group.
 pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
     let count = u32::try_from(topic.partitions.len()).unwrap_or(1);
     wire::partition_for_key(group.as_bytes(), count.max(1))

@@ -16,7 +16,6 @@ use tokio::sync::Notify;
 use super::error::refused;
 use crate::error::GroupError;
 
-/// The slots of all consumers, by group and consumer name.
 #[derive(Debug, Default)]
 pub(super) struct ConsumerSlots(Mutex<BTreeMap<GroupName, GroupSlots>>);
 
@@ -36,7 +35,6 @@ impl GroupSlots {
     }
 }
 
-/// The cached state and the locks of one consumer.
 #[derive(Debug)]
 pub(super) struct ConsumerSlot {
     pub(super) group: GroupName,
@@ -45,7 +43,6 @@ pub(super) struct ConsumerSlot {
     pub(super) changed: Arc<Notify>,
     /// Held while the group's initial offsets in a topic are committed.
     pub(super) beginning: Arc<tokio::sync::Mutex<()>>,
-    /// Held during a join.
     pub(super) joining: Arc<tokio::sync::Mutex<()>>,
     /// Serializes the consumer's commits, because a commit is invisible to the next one until it is stored.
     pub(super) committing: tokio::sync::Mutex<()>,
@@ -63,7 +60,6 @@ struct State {
     subscribed_early: BTreeSet<TopicName>,
 }
 
-/// A consumer's member id, generation, subscription and assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Membership {
     pub(super) member: MemberId,
@@ -116,7 +112,6 @@ impl ConsumerSlots {
             .for_each(|slots| slots.changed.notify_waiters());
     }
 
-    /// Removes the slot of a consumer that is no longer a member.
     pub(super) fn remove(&self, slot: &ConsumerSlot) {
         slot.state.lock().membership = None;
         let mut groups = self.0.lock();

@@ -12,11 +12,9 @@ use super::coordinator::{Coordinator, SubmittedWrite};
 use super::log::PendingBatch;
 use crate::blocking::unblock;
 
-/// The sleep of a coordinator without a deadline.
 const IDLE_SLEEP: Duration = Duration::from_secs(3600);
 
 impl Coordinator {
-    /// Runs until the coordinator is stopped.
     pub(super) async fn drive(self: Arc<Self>) {
         let Some(mut written) = self.task.written.lock().take() else {
             return;
@@ -31,7 +29,6 @@ impl Coordinator {
         }
     }
 
-    /// Waits for one event and handles it.
     async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<SubmittedWrite>) {
         tokio::select! {
             // Timers come before writes, so that a steady stream of writes cannot starve them.
@@ -50,7 +47,6 @@ impl Coordinator {
         deadline.map_or(IDLE_SLEEP, |deadline| deadline.since(self.node.now()))
     }
 
-    /// Waits for a write's outcome, and reports it to the state machine.
     async fn report(&self, write: SubmittedWrite) {
         let ticket = write.ticket;
         let input = match committed(write.batches).await {

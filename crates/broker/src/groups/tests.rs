@@ -26,7 +26,6 @@ use crate::services::Services;
 use crate::standalone::StandaloneCluster;
 use crate::tasks::Tasks;
 
-/// Starts a broker with one topic, `t`.
 async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let disk = Arc::new(RealDisk::open(dir.path()).unwrap());
@@ -141,7 +140,6 @@ async fn a_failed_join_leaves_no_slot() {
     assert_eq!(groups.slots.count(), 0);
 }
 
-/// A consumer that polls repeatedly during a rebalance starts only one join task.
 #[tokio::test]
 async fn cancelled_polls_share_one_join_task() {
     let (services, _tasks, _dir) = broker(Duration::from_secs(20)).await;

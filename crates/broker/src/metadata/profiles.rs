@@ -22,7 +22,6 @@ CREATE TABLE IF NOT EXISTS awaited (
 ";
 
 impl Metadata {
-    /// Returns the encoded profiles of all nodes.
     pub(crate) fn profiles(&self) -> rusqlite::Result<Vec<Vec<u8>>> {
         let database = self.database.lock();
         let connection = database.connection();
@@ -33,7 +32,6 @@ impl Metadata {
         query.query_map([], |row| row.get(0))?.collect()
     }
 
-    /// Returns the rows of `awaited`.
     pub(crate) fn awaited(&self) -> rusqlite::Result<Vec<(NodeId, TopicName)>> {
         let database = self.database.lock();
         let connection = database.connection();

@@ -15,14 +15,12 @@ const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
     stage INTEGER NOT NULL CHECK (stage IN (0, 1, 2))
 ) STRICT, WITHOUT ROWID";
 
-/// A provisional topic and its stage on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) topic: ProvisionalTopic,
     pub(crate) stage: Stage,
 }
 
-/// The stage of a provisional topic on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The node's own messages are not yet in any topic of the catalog.

@@ -57,7 +57,6 @@ pub(super) fn settings(settings: &TopicSettings) -> [Option<i64>; 4] {
     ]
 }
 
-/// Decodes the columns `topic, partition`.
 pub(super) fn partition(row: &Row<'_>) -> rusqlite::Result<PartitionId> {
     Ok(PartitionId {
         topic: TopicId::from_bytes(row.get(0)?),
@@ -65,7 +64,6 @@ pub(super) fn partition(row: &Row<'_>) -> rusqlite::Result<PartitionId> {
     })
 }
 
-/// Decodes the columns `topic, partition, up_to, state`.
 pub(super) fn producers(row: &Row<'_>) -> rusqlite::Result<SavedProducers> {
     Ok(SavedProducers {
         partition: partition(row)?,

@@ -176,7 +176,6 @@ fn set_version(change: &Transaction<'_>) -> rusqlite::Result<()> {
     change.pragma_update(None, "user_version", VERSION)
 }
 
-/// Adds the failed step to an SQLite error.
 fn with_step<T>(what: &'static str, result: rusqlite::Result<T>) -> Result<T, OpenError> {
     result.map_err(|source| OpenError::Control { what, source })
 }

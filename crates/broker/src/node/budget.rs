@@ -18,9 +18,7 @@ use crate::error::PublishError;
 pub(crate) struct Budget {
     local: Arc<Semaphore>,
     local_bytes: usize,
-    /// For batches being forwarded to other nodes.
     remote: PeerBudget,
-    /// For responses to other nodes.
     answers: PeerBudget,
     /// One permit per concurrent blocking read.
     pub(super) disk_reads: Arc<Semaphore>,
@@ -36,7 +34,6 @@ struct PeerBudget {
     node_bytes: usize,
 }
 
-/// A reservation in a [`PeerBudget`], released on drop.
 #[derive(Debug)]
 pub(crate) struct PeerPermit {
     of_node: OwnedSemaphorePermit,
@@ -61,7 +58,6 @@ impl Budget {
         }
     }
 
-    /// Reserves memory for a local append, waiting if necessary.
     pub(crate) async fn reserve_local(
         &self,
         bytes: usize,
@@ -70,7 +66,6 @@ impl Budget {
         taken.ok_or_else(PublishError::stopping)
     }
 
-    /// Reserves memory for a batch to forward, waiting if necessary.
     pub(crate) async fn reserve_remote(
         &self,
         to: NodeId,
@@ -127,7 +122,6 @@ impl PeerBudget {
 }
 
 impl PeerPermit {
-    /// Releases everything beyond `bytes`.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         for permit in [&mut self.of_node, &mut self.of_all] {
             let surplus = permit.num_permits().saturating_sub(bytes);
@@ -156,7 +150,6 @@ impl ResponseMemory {
         }
     }
 
-    /// Releases everything beyond `bytes`.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         if let Some(memory) = &mut self.taken {
             memory.shrink_to(bytes);

@@ -59,7 +59,6 @@ impl Provisional {
         view
     }
 
-    /// Adds an entry, or changes its stage.
     pub(crate) fn put(&self, entry: Entry) {
         let mut state = self.state.lock();
         if let Some(cached) = &mut state.cached {
@@ -106,7 +105,6 @@ impl Provisional {
         self.state.lock().entries.values().any(is_unmerged)
     }
 
-    /// Returns a watcher for changes of the entries.
     pub(crate) fn changes(&self) -> RevisionWatcher {
         self.changes.watcher()
     }

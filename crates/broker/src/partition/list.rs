@@ -43,7 +43,6 @@ impl Partitions {
         self.iter().count()
     }
 
-    /// Grows the list to at least `count` partitions.
     pub(crate) fn grow(&self, count: usize, make: &dyn Fn(PartitionIndex) -> Partition) {
         let (mut part, mut len) = (self, self.first.len());
         while len < count {

@@ -14,13 +14,11 @@ use wire::batch::Producer;
 /// The maximum number of ids per partition. Further batches are forwarded without one.
 const IDS_MAX: usize = 32;
 
-/// The forwarding producer ids of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct ForwardingIds(Mutex<BTreeMap<ProducerId, IdState>>);
 
 #[derive(Debug)]
 struct IdState {
-    /// The sequence number of the next record.
     next: Sequence,
     /// The number of batches without an outcome. Limited, because a leader deduplicates only the last few.
     in_flight: usize,

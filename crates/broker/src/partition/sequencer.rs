@@ -15,7 +15,6 @@ use wire::batch::Producer;
 
 /// The maximum wait for the preceding batch, which may never arrive.
 const REORDER_TIMEOUT: Duration = Duration::from_millis(500);
-/// The maximum number of producers tracked per partition.
 const PUBLISHERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -76,7 +75,6 @@ mod tests {
 
     use super::*;
 
-    /// Returns a one-record batch with this producer id and sequence number.
     fn batch(id: u64, number: u32) -> Batch {
         let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
             id: ProducerId(id),

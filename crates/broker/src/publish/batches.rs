@@ -13,7 +13,6 @@ use crate::replica::AppendOutcome;
 
 pub(super) type PartitionBatch = (PartitionIndex, Batch);
 
-/// The position of a record within the batches of a publish.
 pub(super) struct Entry {
     batch: usize,
     index: u32,

@@ -23,17 +23,14 @@ const TRANSACTIONAL_BIT: u16 = 1 << 4;
 const CONTROL_BIT: u16 = 1 << 5;
 const SIGNED_BIT: u16 = 1 << 15;
 
-/// A validated publish.
 #[derive(Debug)]
 pub(super) struct CheckedPublish<'a> {
     pub(super) topic: &'a Topic,
     pub(super) route: Route,
-    /// The acknowledgement level that the publisher requested.
     pub(super) acks: Acks,
     pub(super) options: AppendOptions,
 }
 
-/// The destination of the batches of a publish.
 #[derive(Debug)]
 pub(super) enum Route {
     /// The leader of each partition.
@@ -48,7 +45,6 @@ pub(super) enum Route {
     OtherNode(GossipedTopic),
 }
 
-/// The acknowledgement level and deadline of an append to a log.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AppendOptions {
     pub(super) acks: Acks,
@@ -125,7 +121,6 @@ const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
 }
 
 impl<'a> CheckedPublish<'a> {
-    /// Returns the timestamp for records that have none.
     pub(super) fn time(&self, now: Timestamp) -> Timestamp {
         match &self.route {
             Route::Leaders => now,

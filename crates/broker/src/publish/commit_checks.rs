@@ -14,11 +14,9 @@ use crate::api::Acks;
 use crate::error::{Outage, PublishError};
 use crate::replica::{AppendOutcome, Replica};
 
-/// The interval for checking whether a pending batch can still be committed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl PublishService {
-    /// Refuses a batch that the leader could not commit.
     pub(super) fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         self.node.registration.check()?;
         if let Some((in_sync, needed)) = replica.lacks_copies() {

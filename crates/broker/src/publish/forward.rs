@@ -13,7 +13,6 @@ use crate::partition::senders::IdLease;
 use crate::replica::{AppendOutcome, deposed};
 use crate::topic::Topic;
 
-/// A forwarded batch whose outcome is pending.
 pub(super) struct ForwardedBatch<'a> {
     outcome: oneshot::Receiver<AppendOutcome>,
     /// The batch as the client sent it.
@@ -24,7 +23,6 @@ pub(super) struct ForwardedBatch<'a> {
 }
 
 impl PublishService {
-    /// Forwards a batch to the leader of its partition, in order.
     pub(super) async fn forward<'a>(
         &self,
         topic: &Topic,
@@ -121,7 +119,6 @@ impl PublishService {
         accepted.outcome().await
     }
 
-    /// Returns true if the catalog names this node as the partition's leader.
     fn is_next(&self, topic: &Topic, partition: &Partition) -> bool {
         let catalog = self.node.catalog();
         let state = catalog.partition(topic.partition_id(partition.index));

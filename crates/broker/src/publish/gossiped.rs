@@ -176,7 +176,6 @@ impl PublishService {
         )))
     }
 
-    /// Appends a batch that a drained node has forwarded.
     pub(crate) async fn append_for_drained(
         &self,
         topic: TopicId,
@@ -199,7 +198,6 @@ pub(crate) const fn drained() -> PublishError {
     PublishError::LeaderUnavailable(Outage::Drained)
 }
 
-/// Returns true if a batch was rejected because the node is drained.
 pub(crate) const fn is_drained(error: &PublishError) -> bool {
     matches!(error, PublishError::LeaderUnavailable(Outage::Drained))
 }

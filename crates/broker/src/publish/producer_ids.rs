@@ -17,9 +17,7 @@ use crate::error::{Outage, PublishError, TopicError};
 use crate::metadata::Metadata;
 use crate::revision::RevisionWatcher;
 
-/// The interval for checking the supply of ids.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval while the supply is empty.
 const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The low-water mark at which the next block is reserved.
 const IDS_MIN: u64 = PRODUCER_IDS_PER_BLOCK as u64 / 2;
@@ -32,7 +30,6 @@ pub(crate) struct ProducerIds {
     metadata: Metadata,
     /// The reserved blocks; none is empty.
     blocks: Mutex<Vec<Range<u64>>>,
-    /// Held while a block is being reserved.
     refill_lock: tokio::sync::Mutex<()>,
 }
 
@@ -46,7 +43,6 @@ impl ProducerIds {
         }
     }
 
-    /// Returns an unused producer id, reserving a block if necessary.
     pub(crate) async fn grant(&self) -> Result<ProducerGrant, PublishError> {
         loop {
             if let Some(id) = self.next() {
@@ -59,7 +55,6 @@ impl ProducerIds {
         }
     }
 
-    /// Returns an unused producer id, if the supply has one.
     pub(crate) fn next(&self) -> Option<ProducerId> {
         let mut blocks = self.blocks.lock();
         let block = blocks.last_mut()?;
@@ -103,7 +98,6 @@ impl ProducerIds {
 }
 
 impl PublishService {
-    /// Keeps the supply of ids filled until shutdown.
     pub(crate) async fn refill_producer_ids(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             let pause = match self.producer_ids.left() {
@@ -153,7 +147,6 @@ impl PublishService {
             && inventory.is_ok_and(|inventory| !inventory.is_import_due)
     }
 
-    /// Returns a new idempotent producer.
     pub(crate) async fn new_producer(&self) -> Result<ProducerGrant, PublishError> {
         self.node.registration.check()?;
         self.producer_ids.grant().await

@@ -14,25 +14,19 @@ use tokio::time::timeout;
 use super::PublishService;
 use crate::api::Publisher;
 
-/// The timeout for querying another node.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time after which an idle publisher is forgotten.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// The length at which a user agent is truncated.
 const AGENT_CHARS_MAX: usize = 64;
 /// At the node-wide limit, the least recently active 1/N of the publishers is evicted.
 const FORGOTTEN_SHARE: usize = 10;
 
-/// The client behind a publish.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Source<'a> {
     pub(crate) client: IpAddr,
-    /// The client's user agent.
     pub(crate) agent: Option<&'a str>,
     pub(crate) producer: Option<ProducerId>,
 }
 
-/// The recent publishers of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Publishers(Mutex<PublisherTable>);
 
@@ -59,7 +53,6 @@ impl PublisherEntry {
 }
 
 impl Publishers {
-    /// Records that a client has published `records` messages.
     pub(crate) fn note(&self, topic: TopicId, source: &Source<'_>, records: u64, now: Instant) {
         let mut known = self.0.lock();
         let PublisherTable { topics, count } = &mut *known;
@@ -94,13 +87,11 @@ impl Publishers {
         }
     }
 
-    /// Evicts publishers that have been idle for [`IDLE_TIMEOUT`].
     pub(crate) fn forget_silent(&self, now: Instant) {
         let mut known = self.0.lock();
         known.keep(|heard| now.since(heard.last) < IDLE_TIMEOUT);
     }
 
-    /// Returns the publishers of one topic.
     pub(crate) fn of(&self, topic: TopicId, now: Instant) -> Vec<Publisher> {
         let known = self.0.lock();
         let heard = known.topics.get(&topic).into_iter().flatten();
@@ -126,7 +117,6 @@ impl PublisherTable {
 }
 
 impl PublishService {
-    /// Records a publish by a client of this node.
     pub(crate) fn note_publisher(&self, topic: &TopicName, source: &Source<'_>, records: u64) {
         if let Some(topic) = self.topics.by_name(topic) {
             let now = self.node.now();
@@ -169,7 +159,6 @@ fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
 }
 
 impl Publisher {
-    /// Merges another entry for the same client.
     fn add(&mut self, other: Self) {
         self.records = self.records.saturating_add(other.records);
         if other.silent < self.silent {

@@ -19,7 +19,6 @@ use crate::replica::Replica;
 use crate::replica::partial::{CacheEntry, PartialBatch};
 use crate::replica::tail::DecodedBatch;
 
-/// The minimum size of a read from the store or a leader.
 const READ_BYTES_MIN: usize = 64 * 1024;
 /// The assumed record size, for converting a record limit into a read size.
 const RECORD_BYTES_GUESS: usize = 1024;
@@ -29,7 +28,6 @@ const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The memory that a response may pin beyond its records before they are copied out.
 const HELD_BYTES_FREE: usize = 4 * 1024;
 
-/// The [`Output`] that decodes the batches of a scan into records.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     pub(crate) found: DecodedRecords,
@@ -43,12 +41,10 @@ pub(crate) struct Decoder {
     held: Option<Duration>,
 }
 
-/// The records and gaps decoded so far.
 #[derive(Debug, Default)]
 pub(crate) struct DecodedRecords {
     pub(crate) records: Vec<Delivered>,
     pub(super) gaps: Vec<Gap>,
-    /// The total size of `records`.
     pub(super) bytes: usize,
 }
 

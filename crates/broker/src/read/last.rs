@@ -14,7 +14,6 @@ use crate::error::FetchError;
 use crate::topic::Topic;
 use crate::topic::lookup::{SearchResult, last_of, look_back};
 
-/// The number of partitions searched concurrently.
 const SEARCHED_AT_ONCE: usize = 4;
 
 impl ReadService {

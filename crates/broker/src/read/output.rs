@@ -38,14 +38,11 @@ pub(crate) trait Output: Sized + Send + 'static {
     fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason);
     /// Reports that a partition cannot be read. Returns the error if it fails the whole read.
     fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError>;
-    /// Records the log bounds from a leader's response.
     fn note_bounds(&mut self, _part: &FetchedPartition) {}
     /// Handles an aborted pass that began at `positions`.
     fn abort(_scan: &mut Scan<Self>, _positions: Vec<(PartitionIndex, Offset)>) {}
-    /// Handles a completed pass.
     fn complete(_scan: &mut Scan<Self>, _now: &dyn Fn() -> Timestamp) {}
 
-    /// Returns the size to request from remote leaders.
     fn fetch_size(&self, max_bytes: usize) -> FetchSize;
     /// Returns the time until the next held-back record is due.
     fn held(&self) -> Option<Duration> {
@@ -55,7 +52,6 @@ pub(crate) trait Output: Sized + Send + 'static {
     fn is_enough(&self) -> bool;
 }
 
-/// The origin of batches. All batches of one store read or one response share a buffer.
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'a> {
     TailCache,

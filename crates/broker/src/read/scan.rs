@@ -22,7 +22,6 @@ use crate::topic::Topic;
 use crate::topic::lookup::read_failed;
 use crate::waiters::Waiter;
 
-/// The kind of reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
@@ -72,7 +71,6 @@ pub(crate) struct Span<'a> {
     positions: &'a [(PartitionIndex, Offset)],
 }
 
-/// The reason why reading a partition stopped early.
 enum Stop {
     NeedsStore,
     Damaged(Offset),
@@ -136,7 +134,6 @@ impl<O: Output> Scan<O> {
         Ok(ScanOutcome::All)
     }
 
-    /// Stores a leader's response for the next pass.
     pub(super) fn receive(&mut self, parts: Vec<FetchedPartition>) {
         for part in parts {
             self.output.note_bounds(&part);
@@ -299,7 +296,6 @@ impl Span<'_> {
         skips
     }
 
-    /// Advances past this offset.
     pub(super) fn pass(&mut self, last: Offset) {
         self.next = self.next.max(last.saturating_add(1));
     }

@@ -68,7 +68,6 @@ impl ReadService {
         Ok(Read::new(scan, until))
     }
 
-    /// Resolves a start position to a cursor.
     pub(crate) async fn resolve(
         &self,
         name: &TopicName,
@@ -124,7 +123,6 @@ impl ReadService {
         Ok(self.topics.by_name(name))
     }
 
-    /// Returns a user topic for reading.
     pub(crate) async fn topic_to_read(
         &self,
         name: &TopicName,
@@ -343,7 +341,6 @@ fn partitions_asked(
     Ok(partitions)
 }
 
-/// Sorts positions by partition, and keeps the first one of each.
 fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionIndex, Offset)> {
     positions.sort_by_key(|(index, _)| *index);
     positions.dedup_by_key(|(index, _)| *index);

@@ -19,7 +19,6 @@ use crate::remote::FetchSize;
 use crate::replica::tail::DecodedBatch;
 use crate::topic::Topic;
 
-/// The [`Output`] that collects the batches of one topic for a response.
 #[derive(Debug, Default)]
 pub(super) struct BatchCollector {
     /// The start offset and the batches of each slot.
@@ -34,7 +33,6 @@ pub(super) struct BatchCollector {
     bytes: Arc<AtomicUsize>,
     min_bytes: usize,
     max_bytes: usize,
-    /// True once a batch did not fit.
     is_full: bool,
 }
 

@@ -40,7 +40,6 @@ impl ReadService {
         away.collect()
     }
 
-    /// Adds the member's unavailable partitions to the response to a group poll.
     pub(crate) fn with_unavailable(&self, mut answer: GroupPolled) -> GroupPolled {
         let polled = &mut answer.polled;
         if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {

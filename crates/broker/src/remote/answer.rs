@@ -11,7 +11,6 @@ use super::message::Response;
 use crate::node::Node;
 use crate::node::budget::{Budget, PeerPermit, ResponseMemory};
 
-/// A response, with the memory reserved for it.
 #[derive(Debug)]
 pub(crate) struct ReservedResponse {
     pub(crate) response: Response,
@@ -82,7 +81,6 @@ impl AsRef<[u8]> for ReservedBytes {
     }
 }
 
-/// Returns the response to a request for a partition that this node does not lead.
 pub(crate) fn not_leader(node: &Node, leader: Option<NodeId>) -> Response {
     let revision = node.catalog().revision();
     Response::NotLeader { leader, revision }

@@ -38,7 +38,6 @@ const DEPOSED_GRACE_MIN: Duration = Duration::from_millis(10);
 /// The delay before retrying a leaderless partition, unless the catalog changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The partition and acknowledgement level of a call.
 #[derive(Debug, Clone, Copy)]
 struct AppendTarget {
     partition: PartitionId,
@@ -49,7 +48,6 @@ struct AppendTarget {
 #[derive(Debug, Default)]
 pub(super) struct AppendQueues(Mutex<BTreeMap<PartitionId, VecDeque<QueuedBatch>>>);
 
-/// Batches for one call.
 #[derive(Debug, Default)]
 struct AppendCall {
     queued: Vec<QueuedBatch>,
@@ -61,7 +59,6 @@ struct AppendCall {
     late: Vec<QueuedBatch>,
 }
 
-/// A batch that waits for its call.
 struct QueuedBatch {
     batch: Batch,
     acks: Acks,
@@ -393,17 +390,14 @@ impl AppendQueues {
     }
 }
 
-/// Returns true if the leader can deduplicate a retry of the batch.
 fn is_idempotent(batch: &Batch) -> bool {
     batch.header().producer.is_some()
 }
 
-/// Returns true if a batch was rejected because its leader was deposed.
 fn was_deposed(outcome: &AppendOutcome) -> bool {
     outcome.as_ref().is_err_and(is_deposed)
 }
 
-/// Returns the error for a batch that expired before it was sent.
 pub(crate) const fn too_late() -> PublishError {
     PublishError::LeaderUnavailable(Outage::QueueTimeout)
 }

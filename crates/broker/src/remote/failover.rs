@@ -24,7 +24,6 @@ use crate::revision::{Revision, RevisionWatcher};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time that a replaced leader still has to respond. A leader that shuts down cleanly does.
 const GRACE: Duration = Duration::from_millis(100);
-/// The ping timeout for a suspected node.
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Extra round trips allowed for a ping, which may need a new connection.
 const ROUND_TRIPS: u32 = 4;
@@ -38,7 +37,6 @@ pub(super) struct Suspects {
 }
 
 impl Remote {
-    /// Keeps the set of suspects up to date until it is stopped.
     pub(crate) async fn watch_suspects(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.cluster.changes();
         loop {

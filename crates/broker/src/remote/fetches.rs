@@ -20,14 +20,12 @@ use crate::api::FetchedPartition;
 use crate::error::{FetchError, Outage};
 use crate::topic::Topic;
 
-/// The delay before retrying a failed fetch.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The time that fetches may keep failing before the reader gets an error.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum byte limit per leader, regardless of the number of leaders.
 const SHARE_BYTES_MIN: usize = 1 << 20;
 
-/// The remote partitions of one read.
 pub(crate) struct Fetches {
     remote: Remote,
     topic: Arc<Topic>,
@@ -45,7 +43,6 @@ pub(crate) struct Fetches {
 
 type FetchResult = Result<Vec<FetchedPartition>, RpcError>;
 
-/// The limits of one leader's response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FetchSize {
     pub(crate) max_bytes: usize,
@@ -53,7 +50,6 @@ pub(crate) struct FetchSize {
     pub(crate) max_records: Option<usize>,
 }
 
-/// A fetch from one leader.
 struct Fetch {
     remote: Remote,
     topic: TopicId,
@@ -153,7 +149,6 @@ impl Fetches {
         answer.unwrap_or_default()
     }
 
-    /// Marks the fetches in flight as failed.
     pub(crate) fn time_out(&mut self) {
         let late = self.partitions.iter().filter(|it| !self.idle.contains(it));
         self.failed

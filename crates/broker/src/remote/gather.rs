@@ -19,7 +19,6 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Positions = Vec<(PartitionIndex, Result<Offset, FetchError>)>;
 
-/// The partitions requested from one leader, and its result.
 type LeaderResult<T> = (Vec<PartitionIndex>, Result<T, RpcError>);
 
 impl Remote {
@@ -140,7 +139,6 @@ impl Remote {
         }
     }
 
-    /// Runs one round of the backward search for a key in a partition.
     pub(crate) async fn seek(
         &self,
         of: PartitionId,

@@ -89,17 +89,14 @@ pub(crate) enum RequestKind {
         partitions: Vec<PartitionEpoch>,
         start: Start,
     },
-    /// Returns the log bounds of the partitions.
     Extents {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
     },
-    /// Returns the newest record across the partitions.
     Last {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
     },
-    /// Deletes the records before an offset.
     DeleteRecords {
         topic: TopicId,
         partition: PartitionEpoch,
@@ -125,7 +122,6 @@ pub(crate) enum RequestKind {
     Ended { node: NodeId, incarnation: u64 },
     /// Reads records from the receiver's replicas.
     Poll(Poll),
-    /// Returns the follower lags of the partitions.
     Lags {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
@@ -147,7 +143,6 @@ pub(crate) enum RequestKind {
         heads: Vec<(PartitionIndex, Offset)>,
         is_all: bool,
     },
-    /// Fetches batches of an origin log.
     Pull {
         log: PartitionId,
         from: Offset,
@@ -161,7 +156,6 @@ pub(crate) enum RequestKind {
     },
     /// Subscribes the receiver to a gossip topic, or unsubscribes it.
     Subscribe { topic: TopicId, is_on: bool },
-    /// Lists the receiver's origin logs of a gossip topic.
     Logs { topic: TopicId },
     /// Runs one round of the backward search for a key, starting before `before`.
     Seek {
@@ -184,7 +178,6 @@ pub(crate) enum RequestKind {
         batch: Batch,
         acks: Acks,
     },
-    /// Returns the receiver's wall-clock time.
     Time,
     /// Returns the ages of the records in the receiver's replicas of these logs.
     Ages { logs: Vec<PartitionId> },
@@ -192,7 +185,6 @@ pub(crate) enum RequestKind {
     Publishers { topic: TopicId },
     /// Announces a provisional topic, and returns its stage on the receiver.
     Provisional { topic: TopicId, name: TopicName },
-    /// Exchanges the health of the caller and the receiver.
     Health(NodeHealth),
     /// Stores node profiles, unless the receiver has newer ones.
     Profiles { profiles: Vec<Profile> },
@@ -223,7 +215,6 @@ pub(crate) enum Response {
         leader: Option<NodeId>,
         revision: u64,
     },
-    /// The outcome of each batch.
     AppendOutcome(Vec<Result<PeerReceipt, PublishError>>),
     /// One part per requested position, in order.
     Fetched(Vec<FetchedPartition>),
@@ -233,11 +224,9 @@ pub(crate) enum Response {
     Last(Option<Delivered>),
     /// The partition's bounds after the deletion.
     Deleted(Extent),
-    /// The whole read failed.
     FetchFailed(FetchError),
     Group(Box<GroupResponse>),
     GroupFailed(GroupError),
-    /// One page of groups.
     Groups {
         groups: Vec<GroupDescription>,
         more: bool,
@@ -351,7 +340,6 @@ impl RequestKind {
         matches!(self, Self::Extents { .. } | Self::Lags { .. })
     }
 
-    /// Estimates the encoded size.
     fn bytes_guess(&self) -> usize {
         match self {
             Self::Append { batches, .. } | Self::AppendQuickly { batches, .. } => {
@@ -377,7 +365,6 @@ impl Response {
         Reader::shared(&bytes).version(VERSION)?.last()
     }
 
-    /// Estimates the encoded size.
     fn bytes_guess(&self) -> usize {
         match self {
             Self::Fetched(parts) => {

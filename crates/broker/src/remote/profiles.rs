@@ -10,7 +10,6 @@ use super::version::VERSION_OF_REPLICA_SETTINGS;
 use super::{Remote, unexpected};
 use crate::error::{Limit, Outage};
 
-/// The first version of messages with profiles.
 const VERSION_OF_PROFILES: u8 = 10;
 /// Covers a round trip and a write to `hark.db`.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,7 +27,6 @@ impl Remote {
         }
     }
 
-    /// Sends profiles, and returns once the node has stored them.
     pub(crate) async fn send_profiles(
         &self,
         node: NodeId,

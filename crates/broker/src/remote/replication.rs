@@ -62,7 +62,6 @@ impl Remote {
         }
     }
 
-    /// Reports to `to` that the process of `node` has exited.
     pub(crate) async fn report_exit(&self, to: NodeId, node: NodeId, incarnation: Incarnation) {
         let request = RequestKind::Ended {
             node,

@@ -55,7 +55,6 @@ impl RequestKind {
 }
 
 impl GroupRequest {
-    /// Subtracts the time that a long poll has already waited.
     pub(crate) fn shorten_wait(&mut self, waited: Duration) {
         if let Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) = self {
             poll.wait = poll.wait.saturating_sub(waited);

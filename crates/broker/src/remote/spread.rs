@@ -69,7 +69,6 @@ impl Remote {
         }
     }
 
-    /// Subscribes a node to a topic, or unsubscribes it.
     pub(crate) async fn subscribe(
         &self,
         node: NodeId,
@@ -106,7 +105,6 @@ impl Remote {
         }
     }
 
-    /// Announces a provisional topic to a node, and returns its stage there.
     pub(crate) async fn announce(
         &self,
         node: NodeId,
@@ -135,7 +133,6 @@ impl Remote {
         }
     }
 
-    /// Fetches the batches of an origin log from offset `from`.
     pub(crate) async fn pull(
         &self,
         to: NodeId,

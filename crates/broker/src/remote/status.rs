@@ -33,7 +33,6 @@ impl Remote {
         }
     }
 
-    /// Returns a node's wall-clock time, if the node responds.
     pub(crate) async fn time(&self, node: NodeId) -> Option<Timestamp> {
         match self
             .request_raw(node, 0, RequestKind::Time, TIME_TIMEOUT)

@@ -13,7 +13,6 @@ use self::strategies::{request, response};
 use super::message::{Request, Response};
 use super::reread;
 
-/// Generates a byte position and a mask of bits to flip.
 fn change() -> impl Strategy<Value = (Index, u8)> {
     let bit = (0..8).prop_map(|bit| 1_u8 << bit);
     (any::<Index>(), prop_oneof![bit, 1..=u8::MAX])

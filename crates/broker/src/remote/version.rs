@@ -10,19 +10,14 @@ use super::replication::CALL_TIMEOUT;
 use super::{Remote, RpcError};
 use crate::error::{Outage, TopicError};
 
-/// Adds replicated partitions.
 pub(crate) const VERSION_OF_REPLICATION: u8 = 1;
 /// Adds changing the replication factor.
 pub(crate) const VERSION_OF_REPLICA_SETTINGS: u8 = 2;
-/// Adds gossip topics.
 pub(crate) const VERSION_OF_GOSSIP: u8 = 3;
 /// Adds changing a topic's mode.
 pub(crate) const VERSION_OF_SWITCHING: u8 = 4;
-/// Adds compaction.
 pub(crate) const VERSION_OF_COMPACTION: u8 = 5;
-/// Adds signed topics.
 pub(crate) const VERSION_OF_SIGNING: u8 = 6;
-/// Adds changing a topic's partition count.
 pub(crate) const VERSION_OF_REPARTITIONING: u8 = 7;
 /// Adds appending to gossip topics on behalf of drained nodes.
 pub(crate) const VERSION_OF_DRAINING: u8 = 8;
@@ -30,16 +25,12 @@ pub(crate) const VERSION_OF_DRAINING: u8 = 8;
 pub(crate) const VERSION_OF_USERS: u8 = 9;
 /// Adds announcing and discarding provisional topics.
 pub(crate) const VERSION_OF_PROVISIONAL_TOPICS: u8 = 10;
-/// Adds guarded commands.
 pub(crate) const VERSION_OF_GUARDS: u8 = 11;
 
-/// Adds the `Time` request.
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;
 
-/// Adds the `Ages` request.
 pub(super) const VERSION_OF_AGES: u8 = 8;
 
-/// Adds the `Publishers` request.
 pub(super) const VERSION_OF_PUBLISHERS: u8 = 8;
 
 /// A session that no leader knows.
@@ -85,7 +76,6 @@ impl Remote {
         Ok(())
     }
 
-    /// Checks that a node supports commands and messages of this version.
     pub(crate) async fn understands(&self, node: NodeId, version: u8) -> Result<(), Outage> {
         let request = match version <= VERSION_OF_REPLICATION {
             // Nodes of version 1 do not know `Understands`.

@@ -18,7 +18,6 @@ use super::{AppendOutcome, Replica, SkippedOffsets};
 use crate::api::{Acks, Receipt};
 use crate::error::{PublishError, StoreFailure};
 
-/// The replica state that only origin logs use.
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) skipped: SkippedOffsets,

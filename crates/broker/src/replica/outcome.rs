@@ -21,7 +21,6 @@ pub(super) const MOVED: &Outage = &Outage::LeaderChanged;
 
 pub(crate) type AppendOutcome = Result<Receipt, PublishError>;
 
-/// The replication state machine, and the batches that wait for an outcome.
 #[derive(Debug)]
 pub(super) struct Outcomes {
     pub(super) replica: replica::Replica,
@@ -40,7 +39,6 @@ struct Retry {
     reply: oneshot::Sender<AppendOutcome>,
 }
 
-/// A locally durable batch that waits for the followers.
 #[derive(Debug)]
 struct PendingBatch {
     /// One past its last record.
@@ -202,7 +200,6 @@ impl Replica {
         Due(due)
     }
 
-    /// Returns true if any batch waits for the followers.
     pub(crate) fn has_waiting(&self) -> bool {
         !self.outcomes.lock().waiting.is_empty()
     }

@@ -38,15 +38,12 @@ pub(crate) struct PartialBatch {
     /// Starts at `from`.
     pub(crate) records: Records,
     pub(crate) from: Offset,
-    /// The offset of the batch's first record.
     pub(crate) base: Offset,
-    /// The offset of the batch's last record.
     pub(crate) last: Offset,
     /// True if the records own their buffer, and do not pin a larger one.
     pub(crate) is_detached: bool,
 }
 
-/// A cache entry.
 #[derive(Debug, Clone)]
 pub(crate) struct CacheEntry {
     pub(crate) batch: PartialBatch,

@@ -32,7 +32,6 @@ pub(crate) struct ProducerTable {
     reach: Coverage,
 }
 
-/// The part of the log that a table covers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Coverage {
     /// The whole local log.
@@ -47,7 +46,6 @@ enum Coverage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
     epoch: ProducerEpoch,
-    /// The expected sequence number of the next batch.
     next: Sequence,
     /// Oldest first: the last few committed batches, and all uncommitted ones.
     batches: VecDeque<Remembered>,
@@ -55,7 +53,6 @@ struct Entry {
     heard: u64,
 }
 
-/// An accepted batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Remembered {
     pub(crate) base_sequence: Sequence,
@@ -64,12 +61,10 @@ pub(crate) struct Remembered {
     pub(crate) timestamp: Timestamp,
 }
 
-/// The result of checking a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Append the batch, and call [`ProducerTable::record`].
     Append,
-    /// A retry of this batch.
     Duplicate(Remembered),
     /// A newer epoch is known.
     Fenced,
@@ -78,7 +73,6 @@ pub(crate) enum Verdict {
 }
 
 impl ProducerTable {
-    /// Returns an empty table that is marked as incomplete.
     pub(crate) fn lacking() -> Self {
         Self {
             reach: Coverage::Lacking,

@@ -94,7 +94,6 @@ impl Replica {
         }
     }
 
-    /// Returns true if no write is in flight.
     pub(crate) fn is_written(&self) -> bool {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
@@ -207,7 +206,6 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns true if the follower must fetch the leader's producer table before it replicates up to `up_to`.
     pub(crate) fn lacks_producers(&self, up_to: Offset, catches_up: bool) -> bool {
         self.log.lock().producers.is_lacking(up_to, catches_up)
     }
@@ -275,12 +273,10 @@ impl Replica {
         self.update(|machine| machine.next_isr(now, is_fenced))
     }
 
-    /// See [`replica::Replica::isr_request_rejected`].
     pub(crate) fn isr_request_rejected(&self) {
         self.update(replica::Replica::isr_request_rejected);
     }
 
-    /// See [`replica::Replica::isr_request_unanswered`].
     pub(crate) fn isr_request_unanswered(&self) {
         self.update(replica::Replica::isr_request_unanswered);
     }
@@ -328,7 +324,6 @@ impl<'a> StoredHistory<'a> {
         Ok(log)
     }
 
-    /// Reads the batch that contains this offset.
     fn batch(&self, at: Offset) -> Result<Batch, ReadError> {
         let batches = self.store.read(self.replica.id, at, 1)?;
         let first = batches.into_iter().next();

@@ -36,7 +36,6 @@ impl SkippedOffsets {
         ranges.extend(range);
     }
 
-    /// Drops the ranges beyond `end`.
     pub(super) fn truncate(&self, end: Offset) {
         self.0.lock().retain(|range| range.end <= end);
     }

@@ -15,12 +15,10 @@ use parking_lot::Mutex;
 use wire::batch::Records;
 use wire::{Batch, Compression};
 
-/// A batch with its lazily decompressed records.
 #[derive(Debug)]
 pub(crate) struct DecodedBatch {
     batch: Batch,
     records: OnceLock<Records>,
-    /// The memory accounting of a cached batch.
     charge: Option<Charge>,
 }
 
@@ -134,7 +132,6 @@ impl Drop for Charge {
 #[derive(Debug)]
 pub(crate) struct TailCache {
     run: Mutex<Run>,
-    /// The bytes cached by all partitions of the node.
     node_bytes: Arc<AtomicUsize>,
 }
 
@@ -203,7 +200,6 @@ impl TailCache {
 }
 
 impl Run {
-    /// Returns true if the run is empty or ends directly before `next`.
     fn ends_before(&self, next: Offset) -> bool {
         let last = self.batches.back().map(|last| last.batch.header());
         last.is_none_or(|last| last.last_offset.saturating_add(1) == next)

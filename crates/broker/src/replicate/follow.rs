@@ -27,9 +27,7 @@ use crate::replica::Replica;
 use crate::revision::RevisionWatcher;
 use crate::topic::Topic;
 
-/// The byte limit of one response.
 const RESPONSE_BYTES: u32 = 4 << 20;
-/// The long-poll wait of a fetch.
 const WAIT: Duration = Duration::from_millis(150);
 /// A response that is this much overdue triggers a liveness check of the leader.
 const LATE: Duration = Duration::from_millis(100);
@@ -42,14 +40,12 @@ const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// The longest pause between two large catch-up fetches.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A local follower replica, with the leader epoch that it follows.
 #[derive(Debug)]
 struct FollowerReplica {
     replica: Arc<Replica>,
     epoch: LeaderEpoch,
 }
 
-/// The effect of applying one response.
 #[derive(Debug, Default)]
 struct AppliedResponse {
     /// The session indexes of the replicas that may have changed.
@@ -72,7 +68,6 @@ impl ListingPacer {
         }
     }
 
-    /// Returns the earliest time for the next listing.
     fn next(&self) -> Instant {
         let replicas = u32::try_from(self.replicas).unwrap_or(u32::MAX);
         match LIST_INTERVAL_PER_REPLICA.saturating_mul(replicas) {
@@ -464,7 +459,6 @@ fn lane_of(isr: &[NodeId], me: NodeId) -> Lane {
     }
 }
 
-/// Returns the full list of replicas that starts a session.
 fn listed(replicas: &[FollowerReplica], extents: &[(usize, FollowerLog)]) -> Vec<FollowedReplica> {
     let following = |(copy, (_, extent)): (&FollowerReplica, &(usize, FollowerLog))| {
         let PartitionId { topic, index } = copy.replica.id;

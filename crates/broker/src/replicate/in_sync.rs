@@ -26,23 +26,18 @@ const CHECK_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(5);
 /// A follower that has not fetched for this long, plus a round trip, gets a liveness check.
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// The actions that one check has found necessary.
 #[derive(Debug, Default)]
 struct PendingActions {
     /// Followers whose fetch is overdue.
     silent: BTreeSet<NodeId>,
-    /// ISR changes to propose.
     in_sync: Vec<(Arc<Replica>, PartitionChange)>,
-    /// Leadership transfers to propose.
     leaving: Vec<(Arc<Replica>, PartitionChange)>,
     /// True if this node cannot write, so that transfers must not wait for a drain.
     must_leave: bool,
-    /// The number of partitions checked.
     partitions: u32,
 }
 
 impl Replication {
-    /// Checks the followers periodically until shutdown.
     pub(crate) async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut pause = Duration::ZERO;
         while stopped.unless_changed(sleep(pause)).await.is_some() {
@@ -166,7 +161,6 @@ impl Replication {
         }
     }
 
-    /// Returns the replicated partitions that this node leads.
     pub(crate) fn led_replicas(
         &self,
     ) -> impl Iterator<Item = (TopicId, Arc<Replica>, Arc<PartitionState>)> {

@@ -23,7 +23,6 @@ use crate::topic::lookup::read_failed;
 /// The time after a failed repair during which the partition is not tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The approximate size of one repair response.
 const REPAIR_BYTES: usize = 4 << 20;
 
 impl Replication {
@@ -62,7 +61,6 @@ impl Replication {
         }
     }
 
-    /// Returns the other in-sync replicas.
     fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let isr = catalog.partition(id).map(|state| state.isr.as_slice());

@@ -27,11 +27,9 @@ use crate::replica::{Replica, bytes_of};
 /// The interval at which fetches refresh the follower's liveness for unchanged replicas.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The current fetch session of each follower and lane.
 #[derive(Debug, Default)]
 pub(crate) struct Followers(Mutex<BTreeMap<(NodeId, Lane), Arc<FetchSession>>>);
 
-/// One fetch session of a follower.
 #[derive(Debug)]
 struct FetchSession {
     node: NodeId,
@@ -92,7 +90,6 @@ struct SessionReplica {
     last_sent: (Offset, Offset),
 }
 
-/// The result of reading the store for one replica.
 struct StoreRead {
     fits: bool,
     next: Option<NextStep>,
@@ -157,7 +154,6 @@ impl Replication {
         }
     }
 
-    /// Serves a follower's request for the producer table.
     pub(crate) fn serve_producers(&self, topic: TopicId, partition: PartitionEpoch) -> Response {
         let Some(partition) = self.led_in(topic, partition) else {
             return not_leader(&self.node, None);
@@ -167,7 +163,6 @@ impl Replication {
         Response::Producers { table, up_to }
     }
 
-    /// Returns the local replica if this node leads the partition in that epoch.
     fn led_in(&self, topic: TopicId, led: PartitionEpoch) -> Option<Arc<Replica>> {
         let topic = self.topics.any_by_id(topic)?;
         let partition = topic.partition(led.index)?;
@@ -359,7 +354,6 @@ impl SessionReplica {
         Some((place, replica, self.asked.extent, self.fits))
     }
 
-    /// Converts the result of a store read into an update.
     fn found(
         &mut self,
         place: usize,

@@ -25,7 +25,6 @@ use crate::topic::Topic;
 /// The retention of tombstones. A replica that is down for longer may miss the deletion.
 const TOMBSTONE_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The compaction progress of one log since startup.
 #[derive(Debug, Default)]
 struct CompactionState {
     /// The end of the finished parts at the previous pass. Newer batches stay intact, because producers may retry them.
@@ -35,7 +34,6 @@ struct CompactionState {
 }
 
 impl Retention {
-    /// Compacts periodically until shutdown.
     pub(crate) async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut ticks = every(self.node.options.retention_interval);
         let mut state = BTreeMap::new();
@@ -230,12 +228,10 @@ impl Retention {
     }
 }
 
-/// One compaction pass over the finished parts of a log.
 struct CompactionPass {
     topic: Arc<Topic>,
     log: Arc<Replica>,
     newest: Arc<OffsetMap>,
-    /// True if the disk was full when the pass started.
     is_full: bool,
 }
 

@@ -14,9 +14,7 @@ use parking_lot::Mutex;
 use seglog::{Bounds, ReadError, Store};
 use wire::{Batch, BatchHeader};
 
-/// The maximum number of producers tracked per topic.
 const PRODUCERS_MAX: usize = 10_000;
-/// The maximum number of duplicate pairs remembered.
 const PAIRS_MAX: usize = 100_000;
 /// The size and the maximum number of reads when searching another log for a batch.
 const READ_BYTES: usize = 1 << 20;
@@ -52,7 +50,6 @@ struct Run {
 }
 
 impl DuplicateTable {
-    /// Records a batch, and returns another log that also has it.
     pub(crate) fn note(
         &mut self,
         log: PartitionIndex,
@@ -96,7 +93,6 @@ impl Duplicates {
         other
     }
 
-    /// Records that two positions hold the same batch.
     pub(super) fn pair(&self, a: Spot, b: Spot) {
         self.known.lock().pair(a, b);
         self.has_pairs.store(true, Ordering::Release);

@@ -27,7 +27,6 @@ pub(crate) struct GossipedTopic {
     pub(crate) gossip: Arc<GossipState>,
 }
 
-/// The state that only gossip topics have.
 #[derive(Debug, Default)]
 pub(crate) struct GossipState {
     pub(super) is_signed: bool,
@@ -50,7 +49,6 @@ pub(crate) struct Demand {
 }
 
 impl Demand {
-    /// Records a local read.
     pub(crate) fn note(&self, now: Instant) {
         let millis = u64::try_from(now.since(Instant::ZERO).as_millis()).unwrap_or(u64::MAX);
         self.last.store(millis.saturating_add(1), Ordering::Relaxed);
@@ -87,7 +85,6 @@ impl GossipState {
         }
     }
 
-    /// Returns the index of this node's origin log, once its first epoch has started.
     pub(crate) fn own(&self) -> Option<PartitionIndex> {
         self.own.get().copied()
     }
@@ -129,7 +126,6 @@ impl GossipedTopic {
         self.replica(self.gossip.own()?)
     }
 
-    /// Records that this node's origin log is ready for appends.
     pub(crate) fn begin(&self, own: PartitionIndex) {
         self.gossip.own.get_or_init(|| own);
     }

@@ -18,12 +18,10 @@ use crate::replica::Replica;
 const ONE_BATCH: usize = 1;
 /// The bytes that one round of a search reads before it yields to other reads.
 const ROUND_BYTES: usize = 32 * 1024 * 1024;
-/// The size of each read during a key search.
 const READ_BYTES: usize = 1024 * 1024;
 /// The number of records in the first step of a backward search. Each further step doubles it.
 const FIRST_RECORDS: u64 = 64;
 
-/// The result of one round of a backward search.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct SearchResult {
     pub(crate) found: Option<Delivered>,
@@ -114,7 +112,6 @@ pub(crate) fn look_back(
     })
 }
 
-/// The result of searching one range of offsets.
 struct RangeSearch {
     found: Option<Delivered>,
     /// The lowest offset covered, which may precede the range because batches are read whole.
@@ -167,7 +164,6 @@ fn look_through(
     Ok(looked)
 }
 
-/// Returns the last matching record of a batch.
 fn last_match(
     batch: &Batch,
     partition: PartitionIndex,
@@ -215,7 +211,6 @@ pub(crate) fn find_time(
     Ok(first.map_or(base, |(offset, _)| offset))
 }
 
-/// Converts a store error into the error for a client.
 pub(crate) fn read_failed(error: ReadError, topic: &Topic, replica: &Replica) -> FetchError {
     let partition = replica.id.index;
     match error {

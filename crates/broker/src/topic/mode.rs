@@ -13,7 +13,6 @@ use super::duplicates::Duplicates;
 use super::gossiped::{GossipState, GossipedTopic};
 use crate::partition::Partition;
 
-/// A mode, with the state that only its topics have.
 #[derive(Debug)]
 pub(crate) enum Kind {
     /// A fixed number of partitions, each with a leader.
@@ -39,7 +38,6 @@ impl Topic {
         }
     }
 
-    /// Returns the topic as a [`GossipedTopic`], if it is in gossip mode.
     pub(crate) fn gossiped(self: &Arc<Self>) -> Option<GossipedTopic> {
         let state = Arc::clone(self.gossip_state()?);
         Some(GossipedTopic::new(Arc::clone(self), state))
@@ -60,7 +58,6 @@ impl Topic {
         matches!(self.kind, Kind::Led)
     }
 
-    /// Returns the duplicates table of a gossip topic.
     pub(crate) fn duplicates(&self) -> Option<&Arc<Duplicates>> {
         self.gossip_state().map(|state| &state.duplicates)
     }

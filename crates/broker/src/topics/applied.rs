@@ -16,7 +16,6 @@ use crate::topic::Topic;
 /// A revision that no catalog reaches. Set at shutdown to release all waiters.
 const NEVER_AGAIN: u64 = u64::MAX;
 
-/// The progress of applying the catalog on this node.
 #[derive(Debug)]
 pub(crate) struct AppliedCatalog {
     /// Locked while replicas are created or dropped.
@@ -105,7 +104,6 @@ impl AppliedCatalog {
         self.done.reached(revision).await;
     }
 
-    /// Returns a watcher for the applied revision.
     pub(crate) fn watcher(&self) -> RevisionWatcher {
         self.done.watcher()
     }
@@ -116,12 +114,10 @@ impl AppliedCatalog {
         self.copies.watcher()
     }
 
-    /// Returns the catalog revision that this node has applied.
     pub(crate) fn revision(&self) -> u64 {
         self.done.get()
     }
 
-    /// Returns the error that kept a topic's local replicas from opening, if any.
     pub(crate) fn failure(&self, topic: TopicId) -> Option<TopicError> {
         let failures = self.failures.lock();
         failures.get(&topic).cloned().map(TopicError::from)

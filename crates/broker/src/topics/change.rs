@@ -70,7 +70,6 @@ impl Topics {
         self.create_topic_as(self.new_topic_id(), new, permit).await
     }
 
-    /// Creates a topic with the given unused id.
     pub(crate) async fn create_topic_as(
         &self,
         id: TopicId,
@@ -217,7 +216,6 @@ impl Topics {
         compacted
     }
 
-    /// Turns compaction on or off.
     pub(crate) async fn set_compaction(
         &self,
         name: &TopicName,
@@ -238,7 +236,6 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    /// Creates a gossip topic whose batches are signed.
     pub(crate) async fn create_signed(
         &self,
         new: NewTopic,
@@ -260,7 +257,6 @@ impl Topics {
     }
 }
 
-/// Converts a failed proposal for the topic `name` into a topic error.
 fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
         ProposeError::Refused(refusal) if refusal.is_topic_limit() => {

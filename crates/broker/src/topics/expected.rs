@@ -43,7 +43,6 @@ impl AwaitedTopics {
         }
     }
 
-    /// Wakes the readers of a topic that now exists.
     pub(crate) fn notify(&self, name: &TopicName) {
         if let Some((_, waiters)) = self.0.lock().get(name) {
             waiters.notify_all();

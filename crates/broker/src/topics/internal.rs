@@ -50,7 +50,6 @@ impl Topics {
         }
     }
 
-    /// Creates `__subscriptions` if it does not exist.
     pub(crate) async fn create_subscriptions_topic(&self) -> Result<(), TopicError> {
         self.create_internal_topic(SUBSCRIPTIONS_ID, "__subscriptions", SUBSCRIPTIONS_SETTINGS)
             .await

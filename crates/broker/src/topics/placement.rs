@@ -15,9 +15,7 @@ use crate::remote::version::VERSION_OF_REPLICATION;
 use crate::revision::{RevisionWatcher, every};
 use crate::topic::Topic;
 
-/// The interval at which the controller checks the placement.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The timeout for proposing a reassignment.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of partitions in one command or leadership transfer.
@@ -72,7 +70,6 @@ impl Topics {
         usize::from(self.node.options.default_copies)
     }
 
-    /// Returns the target replication factor of a topic.
     pub(crate) fn target_replicas(&self, topic: TopicId) -> usize {
         let catalog = self.node.catalog();
         // No replication while any node runs a release without it.
@@ -124,7 +121,6 @@ impl Topics {
         })
     }
 
-    /// Checks that there are enough nodes for this replication factor.
     pub(crate) fn check_copies(&self, copies: u16) -> Result<(), TopicError> {
         let there = available_nodes(&self.node.catalog());
         match usize::from(copies) > there.max(1) {

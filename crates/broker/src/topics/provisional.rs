@@ -131,7 +131,6 @@ impl Topics {
         matches!(stage.await, Ok(Some(Stage::Open | Stage::Merged)))
     }
 
-    /// Waits until the reconciler has opened the topic of this name.
     pub(crate) async fn until_opened(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         let _ = timeout(OPEN_TIMEOUT, self.until_created(name)).await;
         let late = || TopicError::Unavailable(Outage::TopicNotOpen);

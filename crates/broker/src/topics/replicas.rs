@@ -33,7 +33,6 @@ use crate::waiters::Waiters;
 pub(crate) type Prefill =
     fn(&dyn Store, &[(PartitionId, LeaderEpoch)], u32, Timestamp) -> Result<(), StoreError>;
 
-/// The state shared by all topics and replicas of the node.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplicaResources {
     pub(crate) counts: Arc<Counts>,
@@ -45,7 +44,6 @@ pub(crate) struct ReplicaResources {
     runtime: Handle,
 }
 
-/// A failure to create or open a topic's local replicas.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Failure {
     /// A write to the store or to `hark.db` failed.
@@ -61,9 +59,7 @@ struct OpenPlan {
     /// The topic's new row, which lists all its local replicas.
     row: TopicRow,
     settings: PartitionSettings,
-    /// Set for a gossip topic.
     duplicates: Option<Arc<Duplicates>>,
-    /// True if any replica is new to the store and to `hark.db`.
     has_new_replicas: bool,
     /// True if the settings differ from those in `hark.db`.
     is_configured: bool,
@@ -266,7 +262,6 @@ fn restart_offset(created: Timestamp, now: Timestamp) -> Offset {
     Offset::new(minutes << 28).unwrap_or(Offset::MAX)
 }
 
-/// Recovers a partition's state from the store.
 fn find(
     store: &dyn Store,
     id: PartitionId,

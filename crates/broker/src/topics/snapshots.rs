@@ -21,7 +21,6 @@ use crate::topic::duplicates::duplicates_id;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The producer state that awaits the next snapshot.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     /// The replicas that idempotent producers write to.
@@ -122,7 +121,6 @@ impl Topics {
         true
     }
 
-    /// Returns the duplicates tables that have changed.
     fn changed_duplicates(&self) -> Vec<SavedProducers> {
         let changed = self.gossiped().into_iter().filter_map(|topic| {
             // Read the ends before encoding, so that a concurrent append is replayed rather than missed.

@@ -100,7 +100,6 @@ impl Topics {
         })
     }
 
-    /// Returns the succession record of a superseded topic.
     pub(crate) fn succession(&self, topic: &Topic) -> Option<Arc<Succession>> {
         if !topic.is_former() {
             return None;

@@ -26,7 +26,6 @@ const QUERIED_NODES_MAX: usize = 8;
 /// The minimum skew at which a clock counts as wrong.
 const SKEW_MIN_MS: i64 = 1_000;
 
-/// Readings of this node's and other nodes' clocks.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     known: Mutex<ClockState>,
@@ -35,7 +34,6 @@ pub(crate) struct Clocks {
 #[derive(Debug, Default)]
 struct ClockState {
     votes: ClockVotes,
-    /// The nodes whose clocks this node queries.
     asked: Vec<NodeId>,
     /// The nodes whose release is known to support the time request.
     supported: BTreeSet<NodeId>,
@@ -84,7 +82,6 @@ impl Clocks {
 }
 
 impl Watchdog {
-    /// Compares the clocks periodically until shutdown.
     pub(crate) async fn watch_clocks(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             let compared = async {

@@ -18,7 +18,6 @@ pub(super) enum DiskEvent {
 /// Debounces the store's condition into one event per change.
 #[derive(Debug, Default)]
 pub(super) struct DiskEvents {
-    /// True if the last event was [`DiskEvent::IsFull`].
     is_full: bool,
     /// The time since which the store has accepted records again.
     healthy_since: Option<Instant>,

@@ -98,7 +98,6 @@ impl Watchdog {
         }
     }
 
-    /// Returns the current controller, unless that is the node `gone`.
     fn controller_other_than(&self, gone: NodeId) -> Option<NodeId> {
         let controller = self.node.cluster.overview().controller;
         controller.filter(|controller| *controller != gone)
@@ -113,7 +112,6 @@ impl Watchdog {
         }
     }
 
-    /// Waits until a node's process has exited.
     async fn until_exited(&self, node: NodeId) {
         let mut pause = EXIT_CHECK_DELAY;
         while !self.node.cluster.has_ended(node).await {

@@ -38,7 +38,6 @@ pub(crate) async fn spread(nodes: &[ClusterNode], name: &str, partitions: u32) -
     name
 }
 
-/// Returns the partitions that a node leads.
 pub(crate) fn led_by(broker: &Broker, name: &TopicName, node: NodeId) -> Vec<u32> {
     let described = broker.topic(name).unwrap();
     let led = described.partitions.iter();
@@ -185,7 +184,6 @@ async fn polled(node: &ClusterNode, poll: Poll) -> Polled {
         .unwrap()
 }
 
-/// A malformed request from another node gets an error response, and the node keeps working.
 #[tokio::test]
 async fn malformed_requests_are_rejected() {
     let (_hub, nodes) = Hub::of(2).await;

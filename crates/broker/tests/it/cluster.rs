@@ -30,11 +30,9 @@ pub(crate) struct Hub {
     state: Mutex<State>,
     /// Notified when queued responses are released.
     gone: Notify,
-    /// The amount by which each node's clock is ahead.
     clocks: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
-/// A node's clock, with the skew set in the hub.
 #[derive(Debug)]
 struct HubClock {
     real: SystemClock,
@@ -72,9 +70,7 @@ struct State {
     rerouted_answers: BTreeMap<NodeId, usize>,
     /// Nodes that handle requests, but whose responses never arrive.
     paused: BTreeSet<NodeId>,
-    /// Nodes that cannot reach a majority.
     minority: BTreeSet<NodeId>,
-    /// Nodes whose current boot is not registered yet.
     unregistered: BTreeSet<NodeId>,
     /// Nodes whose large responses are queued until the test releases them.
     congested: BTreeSet<NodeId>,
@@ -141,7 +137,6 @@ impl Hub {
         (hub, started)
     }
 
-    /// Registers a node of this release.
     pub(crate) fn register(&self, id: NodeId) {
         self.register_with(id, catalog::new_boot_id);
     }
@@ -171,7 +166,6 @@ impl Hub {
         self.agree(&Command::Register(registration)).unwrap();
     }
 
-    /// Returns a node's view of the cluster.
     pub(crate) fn member(self: &Arc<Self>, me: NodeId) -> Arc<dyn Cluster> {
         let mut state = self.state.lock();
         let newest = Arc::clone(&state.catalog);
@@ -185,7 +179,6 @@ impl Hub {
         })
     }
 
-    /// Starts a node with an empty directory and store.
     pub(crate) async fn start(self: &Arc<Self>, id: NodeId, options: BrokerOptions) -> ClusterNode {
         let dir = tempfile::tempdir().unwrap();
         self.start_on(id, dir, MemoryStore::new(), options)
@@ -193,7 +186,6 @@ impl Hub {
             .unwrap()
     }
 
-    /// Starts a node with an existing directory and store.
     pub(crate) async fn start_on(
         self: &Arc<Self>,
         id: NodeId,
@@ -227,7 +219,6 @@ impl Hub {
         self.open_bound(id, dir, store, options).await
     }
 
-    /// Opens a broker whose `hark.db` is already bound.
     pub(crate) async fn open_bound(
         self: &Arc<Self>,
         id: NodeId,
@@ -261,17 +252,14 @@ impl Hub {
         }
     }
 
-    /// Returns the latest catalog.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&self.state.lock().catalog)
     }
 
-    /// Sets a node's wall clock ahead of the true time.
     pub(crate) fn set_clock(&self, id: NodeId, ahead: Duration) {
         self.clocks.lock().insert(id, ahead);
     }
 
-    /// Isolates a node, or reconnects it.
     pub(crate) fn cut(&self, id: NodeId, is_cut: bool) {
         let mut state = self.state.lock();
         if is_cut {
@@ -294,7 +282,6 @@ impl Hub {
         state.views.remove(&id);
     }
 
-    /// Makes a node accept requests without ever handling them.
     pub(crate) fn mute(&self, id: NodeId) {
         self.state.lock().mute.insert(id);
     }
@@ -310,7 +297,6 @@ impl Hub {
         }
     }
 
-    /// Loses a node's next `count` responses, after it has handled the requests.
     pub(crate) fn lose_answers(&self, id: NodeId, count: usize) {
         self.state.lock().lost_answers.insert(id, count);
     }
@@ -337,7 +323,6 @@ impl Hub {
         .await;
     }
 
-    /// Cuts a node off from the majority.
     pub(crate) fn move_to_minority(&self, id: NodeId) {
         self.state.lock().minority.insert(id);
     }
@@ -346,7 +331,6 @@ impl Hub {
         self.state.lock().minority.remove(&id);
     }
 
-    /// Marks a node's boot as unregistered or as registered.
     pub(crate) fn set_unregistered(&self, id: NodeId, waits: bool) {
         let mut state = self.state.lock();
         if waits {
@@ -356,7 +340,6 @@ impl Hub {
         }
     }
 
-    /// Queues a node's large responses until the test releases them.
     pub(crate) fn congest(&self, id: NodeId) {
         self.state.lock().congested.insert(id);
     }
@@ -370,12 +353,10 @@ impl Hub {
         bytes
     }
 
-    /// Returns the peak size of the queued responses.
     pub(crate) fn queued_bytes_max(&self) -> usize {
         self.state.lock().queued_bytes_max
     }
 
-    /// Returns the total size of all responses so far.
     pub(crate) fn answer_bytes(&self) -> usize {
         self.state.lock().answer_bytes
     }
@@ -419,7 +400,6 @@ impl State {
         }
     }
 
-    /// Returns the target broker of a call, if it is reachable.
     fn reached(&self, from: NodeId, to: NodeId) -> Result<Broker, CallError> {
         let broker = self.brokers.get(&to).cloned();
         let is_parted = self.half.contains(&from) != self.half.contains(&to);

@@ -12,7 +12,6 @@ use crate::groups::group_poll;
 use crate::idempotence::batch;
 use crate::node::{AppendAcked, texts};
 
-/// The number of batches.
 const COUNT: i32 = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -11,7 +11,6 @@ use self::world::World;
 const PARTITIONS: u32 = 6;
 const GROUPS: usize = 4;
 
-/// A client request.
 #[derive(Debug, Clone)]
 enum Request {
     Publish {
@@ -76,7 +75,6 @@ enum StartAt {
     Cursor,
 }
 
-/// A request, and the node that receives it.
 type Step = (Request, Index);
 
 fn from() -> impl Strategy<Value = StartAt> {

@@ -20,7 +20,6 @@ on_both_engines!(
     a_cursor_continues_a_batch_read,
 );
 
-/// Returns a request for batches at exact offsets.
 pub(crate) fn fetch(topic: &TopicName, positions: &[(u32, u64)]) -> ReadRequest {
     let position = |(index, at): &(u32, u64)| (PartitionIndex(*index), offset(*at));
     let positions = Positions::Exact(positions.iter().map(position).collect());
@@ -41,7 +40,6 @@ pub(crate) fn from_copy(node: NodeId, poll: Poll) -> ReadRequest {
     }
 }
 
-/// Shortcuts for reading a single topic.
 pub(crate) trait ReadOne {
     async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError>;
 
@@ -56,7 +54,6 @@ impl ReadOne for Broker {
     }
 }
 
-/// Returns the base offsets of the batches.
 fn bases(row: &Part) -> Vec<u64> {
     let batches = row.batches.as_ref().unwrap();
     batches

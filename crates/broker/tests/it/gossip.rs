@@ -50,7 +50,6 @@ pub(crate) struct Reader {
     /// The texts received from each origin log, in order.
     read: BTreeMap<PartitionIndex, Vec<String>>,
     count: usize,
-    /// An optional limit on the records per poll.
     max_records: Option<usize>,
 }
 

@@ -37,7 +37,6 @@ async fn commit_all(node: &Node, name: &TopicName, at: u64) {
     node.broker.commit(commit).await.unwrap();
 }
 
-/// Returns the partition of `__groups` that stores the group "g".
 fn log_of_groups() -> PartitionId {
     PartitionId {
         topic: TopicId::from_bytes(*b"hark-__groups-at"),

@@ -12,7 +12,6 @@ use crate::node::{poll, record, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Polls `find` until it returns a value.
 async fn until<T>(what: &str, mut find: impl AsyncFnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {

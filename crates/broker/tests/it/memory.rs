@@ -35,9 +35,7 @@ struct State {
     failure: Option<AppendError>,
     /// Reads block while this is set.
     reads_held: bool,
-    /// The number of blocked reads.
     reads_waiting: usize,
-    /// The total number of reads.
     reads: usize,
     /// True while queued appends are being failed. New appends are rejected during that time.
     refusing: bool,
@@ -46,7 +44,6 @@ struct State {
     is_full: bool,
     /// Creating partitions blocks while this is set.
     creation_held: bool,
-    /// The number of retention passes.
     retained: usize,
     space: Option<DiskSpace>,
 }
@@ -92,7 +89,6 @@ impl MemoryStore {
         Arc::new(Self { shared })
     }
 
-    /// Returns the number of retention passes.
     pub(crate) fn retained(&self) -> usize {
         self.shared.state.lock().retained
     }
@@ -102,12 +98,10 @@ impl MemoryStore {
         self.shared.state.lock().is_full = is_full;
     }
 
-    /// Sets the disk space that the store reports.
     pub(crate) fn set_space(&self, disk: DiskSpace) {
         self.shared.state.lock().space = Some(disk);
     }
 
-    /// Blocks or unblocks the creation of partitions.
     pub(crate) fn hold_creation(&self, held: bool) {
         self.shared.state.lock().creation_held = held;
         self.shared.changed.notify_all();
@@ -123,7 +117,6 @@ impl MemoryStore {
         self.shared.changed.notify_all();
     }
 
-    /// Blocks or unblocks reads.
     pub(crate) fn hold_reads(&self, held: bool) {
         self.shared.state.lock().reads_held = held;
         self.shared.changed.notify_all();

@@ -18,7 +18,6 @@ use wire::cursor::Cursor;
 
 use crate::memory::MemoryStore;
 
-/// The storage engine that a test runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
     Log,
@@ -156,13 +155,11 @@ impl Node {
         Self { broker, clock, dir }
     }
 
-    /// Stops the node, and returns its directory.
     pub(crate) async fn close(self) -> TempDir {
         self.broker.close().await;
         self.dir
     }
 
-    /// Opens a broker in an existing directory.
     pub(crate) async fn open(engine: Engine, dir: &TempDir) -> Result<Broker, broker::OpenError> {
         let store = open_store(engine, dir);
         open(dir, store, options(), &TestClock::new()).await
@@ -227,14 +224,12 @@ impl Node {
         self.broker.poll(poll(topic, start)).await
     }
 
-    /// Polls without waiting.
     pub(crate) async fn peek(&self, topic: &TopicName, start: Start) -> Result<Polled, FetchError> {
         let mut poll = poll(topic, start);
         poll.wait = Duration::ZERO;
         self.broker.poll(poll).await
     }
 
-    /// Reads all records currently in the topic.
     pub(crate) async fn read_all(&self, topic: &TopicName) -> Vec<Delivered> {
         let mut all = Vec::new();
         let mut start = Start::Earliest;
@@ -250,7 +245,6 @@ impl Node {
 }
 
 pub(crate) trait AppendAcked {
-    /// Appends a batch, and waits for the usual acknowledgement.
     async fn append_acked(
         &self,
         topic: &TopicName,
@@ -378,7 +372,6 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
     }
 }
 
-/// Waits until exactly `count` reads are waiting for records on a node.
 pub(crate) async fn until_waiting(broker: &Broker, count: u64) {
     let are_waiting = || broker.monitor().counters().polls_waiting == count;
     eventually(&format!("{count} reads wait"), are_waiting).await;

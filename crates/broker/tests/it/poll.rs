@@ -168,7 +168,6 @@ async fn a_reader_continues_in_a_recreated_topic(engine: Engine) {
     assert_eq!(foreign, FetchError::ForeignCursor);
 }
 
-/// Without automatic topic creation, a poll does not wait for a missing topic.
 async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
     let options = broker::BrokerOptions {
         auto_create_topics: false,

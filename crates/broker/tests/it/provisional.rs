@@ -89,7 +89,6 @@ impl Split {
         self.broker(0).create_topic(new).await.unwrap();
     }
 
-    /// Reads until `count` messages have arrived.
     async fn read(&self, node: usize, mut start: Start, count: usize) -> (Vec<String>, Cursor) {
         let (began, mut read) = (Instant::now(), Vec::new());
         loop {

@@ -44,7 +44,6 @@ impl Pair {
         }
     }
 
-    /// Returns the node that forwards the publishes.
     fn local(&self) -> &Broker {
         &self.nodes[0].broker
     }
@@ -60,7 +59,6 @@ impl Pair {
         self.local().publish(publish, Acks::Usual).await
     }
 
-    /// Reads the partition's records from its leader.
     async fn written(&self) -> Vec<String> {
         let poll = broker::Poll {
             partitions: Some(vec![self.theirs]),

@@ -111,7 +111,6 @@ impl Replicas {
         texts(&node.broker.poll(poll).await.unwrap().records)
     }
 
-    /// Returns the log start offset on a node.
     fn start(&self, on: NodeId) -> Offset {
         let store = &self.nodes[usize::from(on.0)].store;
         store

@@ -294,7 +294,6 @@ async fn start_positions_span_a_mode_change() {
     assert!(gone.awaits_topic());
 }
 
-/// Reads `count` records from `start` through one node.
 async fn all_from(broker: &Broker, name: &TopicName, start: Start, count: usize) -> Vec<Delivered> {
     let (mut all, mut start, begun) = (Vec::new(), start, Instant::now());
     while all.len() < count {

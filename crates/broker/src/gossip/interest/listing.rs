@@ -10,7 +10,6 @@ use crate::gossip::Gossip;
 use crate::topic::Topic;
 
 impl Gossip {
-    /// Returns the topics that this node is subscribed to, sorted by name.
     pub(crate) fn subscribed_topics(&self) -> Vec<TopicName> {
         let gossiped = self.subscribed().filter(|(topic, _)| !topic.is_former());
         let mut topics: BTreeSet<_> = gossiped.map(|(topic, _)| topic.name.clone()).collect();

@@ -14,11 +14,9 @@ use tokio::time::{Instant as Deadline, timeout, timeout_at};
 use crate::gossip::Gossip;
 use crate::topic::GossipedTopic;
 
-/// Timeout for other nodes to report their log end offsets.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum interval between catch-up attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of nodes that are queried, and of logs that are pulled concurrently.
 const CONCURRENT_REQUESTS_MAX: usize = 4;

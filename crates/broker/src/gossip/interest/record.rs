@@ -13,10 +13,8 @@ use model::TopicId;
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 17;
 
-/// The reason why a node is subscribed to a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// A client requested the subscription.
     Explicit,
     /// Clients read the topic on that node.
     Read,
@@ -56,7 +54,6 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     entries.filter(|_| rest.is_empty())
 }
 
-/// Decodes and re-encodes a record, for fuzzing.
 #[cfg(feature = "testing")]
 pub(crate) fn reread(bytes: &[u8]) -> Option<Bytes> {
     decode(bytes).map(|subscriptions| encode(&subscriptions))

@@ -11,7 +11,6 @@ use crate::gossip::Gossip;
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
-/// Timeout for the assigned replicas to confirm that they store a log.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Gossip {

@@ -67,7 +67,6 @@ impl Gossip {
             .await
     }
 
-    /// Returns whether this node has an explicit subscription to a topic.
     pub(crate) fn has_subscription(&self, topic: &TopicName) -> bool {
         let id = self.directory.own().subscriptions.get(topic).copied();
         id.is_some_and(|id| !self.is_deleted(id))

@@ -65,7 +65,6 @@ impl Groups {
 }
 
 impl PollAttempt<'_> {
-    /// Sends heartbeats until the assignment or the grant changes.
     async fn until_changed(&self) -> Result<(), GroupError> {
         let interval = heartbeat_interval(self.membership.session_timeout);
         loop {

@@ -15,7 +15,6 @@ use crate::error::{
 const DEPOSED: &str = "it no longer leads the partition";
 const DRAINED: &str = "this node is drained and takes nothing for gossiped topics";
 
-/// Parses a reason that another node sent.
 pub(in crate::remote) fn parse_outage(text: &str) -> Outage {
     match text {
         DEPOSED => Outage::Deposed,

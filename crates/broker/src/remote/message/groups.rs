@@ -18,11 +18,9 @@ use crate::remote::codec::Rpc;
 pub(crate) struct Visit {
     /// Empty for commits to a group without members.
     pub(crate) consumer: String,
-    /// The client's address.
     pub(crate) client: Option<String>,
     /// The time of the last request.
     pub(crate) heard: Timestamp,
-    /// The time of the last commit.
     pub(crate) committed: Option<Timestamp>,
 }
 
@@ -91,7 +89,6 @@ impl GroupRequest {
         }
     }
 
-    /// Returns true if the request may create the group.
     pub(crate) const fn may_create_group(&self) -> bool {
         match self {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,

@@ -31,7 +31,6 @@ impl LogExtent {
     }
 }
 
-/// The next batches of an origin log.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Pushed {
     pub(crate) log: PartitionId,

@@ -46,13 +46,11 @@ impl FollowedReplica {
     }
 }
 
-/// The bounds of a follower's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FollowerLog {
     pub(crate) start: Offset,
     /// One past its last record.
     pub(crate) end: Offset,
-    /// The leader epoch of the last record.
     pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 
@@ -64,10 +62,8 @@ pub(crate) struct ChangedReplica {
     pub(crate) extent: FollowerLog,
 }
 
-/// The leader's update for one replica.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ReplicaUpdate {
-    /// The replica's index in the session's initial list.
     pub(crate) place: u32,
     /// The leader's first retained offset.
     pub(crate) start: Offset,
@@ -78,7 +74,6 @@ pub(crate) struct ReplicaUpdate {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum NextStep {
-    /// The next batches to append.
     Batches(Vec<Batch>),
     /// The logs diverge at or before `end`, where the leader's preceding record has this epoch.
     Parts { end: Offset, epoch: LeaderEpoch },
@@ -96,7 +91,6 @@ impl FollowerLog {
 }
 
 impl ReplicaUpdate {
-    /// Estimates the encoded size.
     pub(crate) fn bytes(&self) -> usize {
         match &self.next {
             NextStep::Batches(batches) => bytes_of(batches),

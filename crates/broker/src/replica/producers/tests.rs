@@ -159,7 +159,6 @@ fn nothing_but_a_snapshot_decodes() {
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// A producer sends its next batch, or retries a recent one.
     Send {
         id: u64,
         back: usize,

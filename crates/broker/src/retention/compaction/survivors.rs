@@ -11,11 +11,9 @@ use super::offset_map::OffsetMap;
 
 const READ_BYTES: usize = 1 << 20;
 
-/// An iterator over the compacted batches of an offset range.
 pub(super) struct Survivors<'a> {
     pub(super) store: &'a dyn Store,
     id: PartitionId,
-    /// The log's start offset.
     start: Offset,
     next: Offset,
     end: Offset,
@@ -36,7 +34,6 @@ pub(super) struct ExpiryOffsets {
     pub(super) drop_before: Offset,
 }
 
-/// The filter that decides which records survive.
 struct RecordFilter<'a> {
     newest: &'a OffsetMap,
     limits: ExpiryOffsets,
@@ -59,7 +56,6 @@ impl RecordFilter<'_> {
 }
 
 impl<'a> Survivors<'a> {
-    /// Creates an iterator that keeps all records.
     pub(super) const fn new(
         store: &'a dyn Store,
         id: PartitionId,
@@ -93,7 +89,6 @@ impl<'a> Survivors<'a> {
         });
     }
 
-    /// Returns whether any batch was rewritten so far.
     pub(super) const fn is_changed(&self) -> bool {
         self.is_changed
     }

@@ -55,7 +55,6 @@ impl Duplicates {
         to.finish()
     }
 
-    /// Decodes a table. Returns `None` for invalid input.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut from = Reader::new(bytes).version(VERSION).ok()?;
         let mut known = DuplicateTable::default();

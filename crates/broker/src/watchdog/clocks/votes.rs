@@ -69,7 +69,6 @@ impl ClockVotes {
         self.others.insert(node, RemoteReading { began, error });
     }
 
-    /// Drops the readings of all nodes except `nodes`.
     pub(crate) fn keep(&mut self, nodes: &[NodeId]) {
         self.others.retain(|node, _| nodes.contains(node));
     }
@@ -128,7 +127,6 @@ impl ClockVotes {
     }
 }
 
-/// Returns the milliseconds since the process started.
 pub(super) fn millis(now: Instant) -> i64 {
     i64::try_from(Duration::from_nanos(now.as_nanos()).as_millis()).unwrap_or(i64::MAX)
 }

@@ -47,7 +47,6 @@ fn fetch(
     }
 }
 
-/// Returns the partition index with its number of batches, or its error code.
 fn batches(part: &Part) -> (u32, Result<usize, &'static str>) {
     let batches = part.batches.as_ref();
     (
@@ -231,7 +230,6 @@ async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
     }
 }
 
-/// A hung leader does not delay the batches of other leaders.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hung_leader_does_not_delay_a_fetch() {
     let (hub, nodes) = Hub::of(3).await;

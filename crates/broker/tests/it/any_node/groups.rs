@@ -38,7 +38,6 @@ pub(super) async fn choose_coordinators(node: &ClusterNode, name: &TopicName) {
     node.broker.commit(nothing).await.unwrap();
 }
 
-/// Returns the node that coordinates a group according to the catalog.
 pub(super) fn coordinator(hub: &Hub, group: &str) -> NodeId {
     let catalog = hub.catalog();
     let topic = catalog.topic(&topic("__groups")).unwrap();
@@ -46,7 +45,6 @@ pub(super) fn coordinator(hub: &Hub, group: &str) -> NodeId {
     topic.partition(index).unwrap().leader.unwrap()
 }
 
-/// Returns one group name per node, coordinated by that node.
 pub(super) fn one_group_per_node(hub: &Hub, nodes: &[ClusterNode]) -> Vec<String> {
     let of = |node: &ClusterNode| {
         let names = (0..).map(|number| format!("g{number}"));

@@ -13,7 +13,6 @@ use super::{peek, send, spread};
 use crate::cluster::Hub;
 use crate::node::{texts, topic};
 
-/// Returns the code and message of an error.
 macro_rules! reported {
     ($answer:expr) => {{
         let error = $answer.unwrap_err();

@@ -9,7 +9,6 @@ use super::{LONG, led_by, peek, polled, send, spread, wait};
 use crate::cluster::{ClusterNode, Hub};
 use crate::node::{after, eventually, record, texts};
 
-/// Publishes `count` records of about `size` bytes in one request.
 async fn send_large(
     node: &ClusterNode,
     name: &TopicName,

@@ -74,7 +74,6 @@ async fn a_dead_leader_affects_only_its_partitions() {
     assert_eq!(texts(&read.records), ["second of 2"]);
 }
 
-/// A hung leader delays polls only briefly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hung_leader_delays_polls_only_briefly() {
     let (hub, nodes) = Hub::of(3).await;

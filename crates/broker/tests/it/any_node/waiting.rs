@@ -40,7 +40,6 @@ async fn a_record_on_any_node_ends_a_wait() {
     }
 }
 
-/// Cancelling a poll also cancels its waits on other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_poll_is_cancelled_on_all_nodes() {
     let (_hub, nodes) = Hub::of(3).await;

@@ -19,7 +19,6 @@ const CLOCK_REQUESTS: [u8; 2] = [14, 30];
 /// The request kinds that forward client requests: appends, reads and group requests.
 const CLIENT_REQUESTS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
 
-/// One node's view of the cluster.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) me: NodeId,

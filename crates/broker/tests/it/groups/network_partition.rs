@@ -87,7 +87,6 @@ fn known_progress(node: &ClusterNode) -> Option<BTreeMap<PartitionIndex, Offset>
     entries.iter().map(entry).collect()
 }
 
-/// Fences or unfences a node, as the controller would.
 fn fence(hub: &Hub, id: NodeId, fenced: bool) {
     let incarnation = hub.catalog().node(id).unwrap().incarnation;
     let fence = Command::Fence {

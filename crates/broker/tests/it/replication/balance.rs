@@ -21,7 +21,6 @@ fn eager_balancing() -> BrokerOptions {
 }
 
 impl Replicas {
-    /// Returns the number of the topic's partitions that each node leads.
     fn leader_counts(&self, name: &TopicName) -> BTreeMap<NodeId, usize> {
         let (mut leader_counts, catalog) = (BTreeMap::new(), self.hub.catalog());
         for partition in &catalog.topic(name).unwrap().partitions {

@@ -24,7 +24,6 @@ impl Replicas {
             .map_err(|error| error.code().as_str())
     }
 
-    /// Returns the size of the in-sync set according to `node`.
     fn known_in_sync(&self, node: NodeId) -> usize {
         let broker = &self.nodes[usize::from(node.0)].broker;
         broker.topic(&self.name).unwrap().partitions[0].isr.len()
