@@ -1,4 +1,3 @@
-
 use std::net::SocketAddr;
 
 /// Formats a client's address. Omits port 0, which means that a proxy did not report the port.

@@ -190,7 +190,7 @@ impl Adoption {
         }
         let (target, _) = self
             .topics
-            .find_or_create_gossiped(&topic.name, Permit::Node)
+            .find_or_create_gossip(&topic.name, Permit::Node)
             .await?;
         // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);

@@ -148,7 +148,6 @@ pub struct TopicDescription {
 
 impl TopicDescription {
     /// Returns the replication factor. Some partitions may not have all their replicas yet.
-    #[must_use]
     pub fn replication_factor(&self) -> u16 {
         let placed = self.partitions.iter().map(|it| it.replicas.len()).max();
         let copies = match self.mode {
@@ -159,7 +158,6 @@ impl TopicDescription {
     }
 
     /// Returns the minimum ISR size. `None` for a gossip topic, where each publisher chooses its durability.
-    #[must_use]
     pub fn effective_in_sync_min(&self) -> Option<u16> {
         let half = || self.replication_factor().div_ceil(2);
         (self.mode == Mode::Leader).then(|| self.copies.in_sync_min.unwrap_or_else(half))
@@ -188,7 +186,6 @@ pub struct PartitionDescription {
 }
 
 impl PartitionDescription {
-    #[must_use]
     pub fn records(&self) -> Option<u64> {
         let held = self.held?;
         Some(held.end.since(held.start).saturating_sub(self.skipped))

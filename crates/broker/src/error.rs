@@ -8,7 +8,6 @@ use thiserror::Error;
 macro_rules! codes {
     ($name:ident $(, $inner:pat => $by:ident)? { $($variant:pat => $code:ident;)* }) => {
         impl $name {
-            #[must_use]
             pub const fn code(&self) -> model::ErrorCode {
                 match self { $($inner => $by.code(),)? $($variant => model::ErrorCode::$code,)* }
             }

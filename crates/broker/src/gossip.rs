@@ -41,7 +41,7 @@ use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::origin::GrownLogs;
 use crate::revision::RevisionWatcher;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
@@ -153,7 +153,7 @@ impl Gossip {
     fn compare_heads(
         &self,
         from: Peer,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         heads: &[(PartitionIndex, Offset)],
         is_all: bool,
     ) -> Heads {
@@ -180,7 +180,7 @@ impl Gossip {
         if self.is_leaving_cluster() != self.interests.is_handed_off() {
             self.interests.changed.notify_one();
         }
-        let gossiped = self.topics.gossiped();
+        let gossiped = self.topics.gossip_topics();
         if gossiped.is_empty() {
             return;
         }
@@ -205,14 +205,14 @@ impl Gossip {
     }
 
     /// Returns the live nodes that store a topic.
-    pub(super) fn members(&self, topic: &GossipedTopic) -> Members {
-        let keepers = self.keepers(topic).into_iter();
-        let up = keepers.filter(|id| self.node.is_up(*id));
+    pub(super) fn members(&self, topic: &GossipTopic) -> Members {
+        let nodes = self.storing_nodes(topic).into_iter();
+        let up = nodes.filter(|id| self.node.is_up(*id));
         up.map(Peer::from).collect()
     }
 
     /// Reports a topic's members to the state machine, and on the first call also the end offsets of its local logs.
-    pub(crate) fn register_topic(&self, topic: &GossipedTopic) {
+    pub(crate) fn register_topic(&self, topic: &GossipTopic) {
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);

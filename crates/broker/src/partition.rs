@@ -111,7 +111,7 @@ impl Partition {
         self.is_led.store(is_led, Ordering::Release);
     }
 
-    pub(crate) fn make(&self, replica: Arc<Replica>, now: Instant) {
+    pub(crate) fn attach_replica(&self, replica: Arc<Replica>, now: Instant) {
         replica.agree(&self.agreed(), now);
         let before = self.replica.write().replace(replica);
         debug_assert!(before.is_none(), "a replica is attached only once");

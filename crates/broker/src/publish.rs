@@ -163,7 +163,7 @@ impl PublishService {
             None => self.topics.topic_to_publish(name, permit).await?,
         };
         // Clone only if a retry is possible: an unshared batch gets its offset in place.
-        let is_held = topic.is_former() || topic.has_copies();
+        let is_held = topic.is_superseded() || topic.has_copies();
         let again = is_held.then(|| batch.clone());
         match (self.append_in(&topic, index, batch, acks).await, again) {
             (Err(PublishError::Superseded), Some(again)) => {

@@ -28,7 +28,7 @@ use crate::revision::RevisionWatcher;
 use crate::topic::duplicates::{Duplicates, duplicates_id};
 use crate::topic::gossiped::GossipState;
 use crate::topic::mode::Kind;
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 use crate::topics::Topics;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::{GROUPS_ID, defaults_of};
@@ -262,7 +262,7 @@ impl Reconciler {
         let topic = known
             .clone()
             .unwrap_or_else(|| self.new_topic(agreed, inventory));
-        if agreed.name.is_predecessor() && !topic.is_former() {
+        if agreed.name.is_predecessor() && !topic.is_superseded() {
             topic.state.superseded.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
@@ -273,8 +273,8 @@ impl Reconciler {
         if known.is_some() {
             self.topics.index_replicas(&topic);
         }
-        let gossiped = topic.gossiped();
-        let mine = match &gossiped {
+        let gossip_topic = topic.as_gossip();
+        let mine = match &gossip_topic {
             Some(topic) => self.unopened_logs(topic, inventory),
             None => missing_replicas(&topic, me),
         };
@@ -286,7 +286,7 @@ impl Reconciler {
         if known.is_none() {
             self.topics.insert(&topic);
             self.topics.index_replicas(&topic);
-            if let Some(topic) = &gossiped {
+            if let Some(topic) = &gossip_topic {
                 self.gossip.register_topic(topic);
             }
             let partitions = self.topics.partitions_of(agreed);
@@ -330,7 +330,7 @@ impl Reconciler {
         ))
     }
 
-    fn unopened_logs(&self, topic: &GossipedTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
+    fn unopened_logs(&self, topic: &GossipTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
         let slots = self.node.catalog().slots();
         let held = inventory.rows.get(&topic.id).map(|row| &row.held);
         let held: Vec<PartitionIndex> = held.into_iter().flatten().copied().collect();
@@ -350,7 +350,7 @@ impl Reconciler {
         if std::mem::replace(&mut inventory.slots, slots) == slots {
             return;
         }
-        for topic in self.topics.gossiped() {
+        for topic in self.topics.gossip_topics() {
             topic.grow(slots);
             if !topic.name.is_internal() {
                 self.groups.coordinators.partitions_changed(&topic, slots);

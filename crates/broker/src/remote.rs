@@ -58,7 +58,6 @@ const REROUTED_RETRIES_MAX: usize = 2;
 /// Decodes the bytes as a request and as a response, and encodes each again. For fuzzing: anything that decodes must
 /// round-trip exactly.
 #[doc(hidden)]
-#[must_use]
 pub fn reread(bytes: &Bytes) -> [Option<Bytes>; 2] {
     let request = Request::decode(bytes.clone());
     let response = Response::decode(bytes.clone());

@@ -276,7 +276,7 @@ impl Services {
                 }
             }
             RequestKind::Logs { topic } => {
-                let topic = self.topics.gossiped_by_id(topic);
+                let topic = self.topics.gossip_by_id(topic);
                 let logs = topic.map(|topic| self.gossip.local_logs(&topic));
                 Response::Logs(logs.unwrap_or_default()).into()
             }

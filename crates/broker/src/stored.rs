@@ -43,7 +43,6 @@ pub fn stored_topics(data: &Path) -> Result<Vec<StoredTopic>, OpenError> {
 }
 
 impl StoredTopic {
-    #[must_use]
     pub const fn name(&self) -> &TopicName {
         &self.0.name
     }

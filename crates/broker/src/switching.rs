@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::publish::PublishService;
 use crate::replica::Replica;
 use crate::revision::RevisionWatcher;
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 use crate::topics::Topics;
 
 /// Interval between attempts to close a local partition.
@@ -70,7 +70,11 @@ impl Switching {
             .successions()
             .filter(|(_, after)| !after.is_complete())
         {
-            let Some(topic) = self.topics.any_by_id(id).filter(|topic| topic.is_former()) else {
+            let Some(topic) = self
+                .topics
+                .any_by_id(id)
+                .filter(|topic| topic.is_superseded())
+            else {
                 awaited = WaitingFor::ThisNode;
                 continue;
             };
@@ -85,7 +89,7 @@ impl Switching {
 
     /// Proposes a partition's final offset, if this node is responsible for it and the offset is known.
     async fn close_partition(&self, topic: &Arc<Topic>, index: PartitionIndex) -> WaitingFor {
-        let found = match topic.gossiped() {
+        let found = match topic.as_gossip() {
             Some(topic) => self.end_of_log(&topic, index).await,
             None => match topic.led(index) {
                 Some(led) if led.is_drained() => Ok((led.leader_epoch(), led.end())),
@@ -115,7 +119,7 @@ impl Switching {
     /// controller uses the surviving replicas.
     async fn end_of_log(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         index: PartitionIndex,
     ) -> Result<(LeaderEpoch, Offset), WaitingFor> {
         let epoch = LeaderEpoch(0);
@@ -159,7 +163,7 @@ impl Switching {
     /// Republishes the records that a log accepted after the change to the successor topic.
     async fn move_late_messages(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         log: &Arc<Replica>,
     ) -> Result<(), WaitingFor> {
         let moved = Box::pin(self.move_late(topic, log)).await;

@@ -8,19 +8,16 @@ use crate::gossip::interest;
 use crate::replica::producers::ProducerTable;
 use crate::topic::duplicates::Duplicates;
 
-#[must_use]
 pub fn reread_subscriptions(bytes: &[u8]) -> Option<Bytes> {
     interest::reread(bytes)
 }
 
-#[must_use]
 pub fn reread_producers(bytes: &[u8]) -> Option<Bytes> {
     let table = ProducerTable::decode(bytes)?;
     Some(table.encode(Offset::MAX).into())
 }
 
 /// Decodes a duplicates table from `hark.db`, and encodes it again without its log ends.
-#[must_use]
 pub fn reread_duplicates(bytes: &[u8]) -> Option<Bytes> {
     let duplicates = Duplicates::decode(bytes)?;
     Some(duplicates.encode(std::iter::empty()).into())

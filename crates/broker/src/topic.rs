@@ -15,7 +15,7 @@ use model::{Instant, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, To
 use parking_lot::RwLock;
 use wire::Spread;
 
-pub(crate) use self::gossiped::GossipedTopic;
+pub(crate) use self::gossiped::GossipTopic;
 use self::mode::Kind;
 use crate::api::settings::effective;
 use crate::api::{EffectiveSettings, TopicDescription, TopicSettings};
@@ -184,11 +184,11 @@ impl Topic {
 
     /// Returns true if clients can find the topic by its name.
     pub(crate) fn is_listed(&self) -> bool {
-        !self.name.is_internal() && !self.is_former()
+        !self.name.is_internal() && !self.is_superseded()
     }
 
     /// Returns true if a successor has taken over the topic's name.
-    pub(crate) fn is_former(&self) -> bool {
+    pub(crate) fn is_superseded(&self) -> bool {
         self.state.superseded.load(Ordering::SeqCst)
     }
 

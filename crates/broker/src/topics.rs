@@ -30,7 +30,7 @@ use crate::metadata::rows::SavedAges;
 use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::Replica;
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 
 /// The timeout for refreshing the catalog when a topic is not known locally.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,7 +54,7 @@ struct Maps {
     by_name: BTreeMap<TopicName, Arc<Topic>>,
     by_id: BTreeMap<TopicId, Arc<Topic>>,
     /// Topics in which this node holds a replica of a replicated partition.
-    copied: BTreeMap<TopicId, Arc<Topic>>,
+    replicated: BTreeMap<TopicId, Arc<Topic>>,
     /// The subset of those in which this node leads such a partition.
     led: BTreeMap<TopicId, Arc<Topic>>,
 }
@@ -110,18 +110,18 @@ impl Topics {
     }
 
     /// Returns a gossip topic by id, including internal topics.
-    pub(crate) fn gossiped_by_id(&self, id: TopicId) -> Option<GossipedTopic> {
-        self.any_by_id(id)?.gossiped()
+    pub(crate) fn gossip_by_id(&self, id: TopicId) -> Option<GossipTopic> {
+        self.any_by_id(id)?.as_gossip()
     }
 
-    pub(crate) fn gossiped_by_name(&self, name: &TopicName) -> Option<GossipedTopic> {
-        self.by_name(name)?.gossiped()
+    pub(crate) fn gossip_by_name(&self, name: &TopicName) -> Option<GossipTopic> {
+        self.by_name(name)?.as_gossip()
     }
 
     /// Returns all gossip topics, including internal and superseded ones.
-    pub(crate) fn gossiped(&self) -> Vec<GossipedTopic> {
+    pub(crate) fn gossip_topics(&self) -> Vec<GossipTopic> {
         let topics = self.with_internal();
-        topics.iter().filter_map(Topic::gossiped).collect()
+        topics.iter().filter_map(Topic::as_gossip).collect()
     }
 
     pub(crate) fn replica(&self, id: PartitionId) -> Option<Arc<Replica>> {
@@ -133,8 +133,8 @@ impl Topics {
         self.maps.read().by_id.values().cloned().collect()
     }
 
-    pub(crate) fn copied(&self) -> Vec<Arc<Topic>> {
-        self.maps.read().copied.values().cloned().collect()
+    pub(crate) fn replicated(&self) -> Vec<Arc<Topic>> {
+        self.maps.read().replicated.values().cloned().collect()
     }
 
     /// Returns the topics in which this node leads a replicated partition. Indexed, because it is called many times a
@@ -146,9 +146,11 @@ impl Topics {
     /// Updates the replication indexes after a topic's assignment has changed.
     pub(crate) fn index_replicas(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
-        let Maps { copied, led, .. } = &mut *maps;
+        let Maps {
+            replicated, led, ..
+        } = &mut *maps;
         for (topics, is_one) in [
-            (copied, topic.is_replicated()),
+            (replicated, topic.is_replicated()),
             (led, topic.leads_followers()),
         ] {
             if is_one {
@@ -162,7 +164,7 @@ impl Topics {
     pub(crate) fn insert(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
         maps.by_id.insert(topic.id, Arc::clone(topic));
-        if !topic.is_former() {
+        if !topic.is_superseded() {
             maps.by_name.insert(topic.name.clone(), Arc::clone(topic));
         }
     }
@@ -175,7 +177,7 @@ impl Topics {
     pub(crate) fn remove(&self, topic: &Topic) {
         let mut maps = self.maps.write();
         maps.by_id.remove(&topic.id);
-        maps.copied.remove(&topic.id);
+        maps.replicated.remove(&topic.id);
         maps.led.remove(&topic.id);
         maps.forget_name(topic);
     }
@@ -232,7 +234,7 @@ impl Topics {
         described.is_compacted = self.node.catalog().is_compacted(topic.id);
         if !topic.needs_leaders() {
             described.is_signed = self.node.catalog().is_signed(topic.id);
-            described.homes = self.homes(topic).len();
+            described.homes = self.assigned_replicas(topic).len();
         }
         described
     }

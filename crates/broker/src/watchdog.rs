@@ -142,7 +142,7 @@ impl Watchdog {
 
     async fn report_health(&self, mine: NodeHealth) {
         let reports = stream::iter(self.nodes_to_notify(mine)).map(async |node| {
-            match self.remote.tell_health(node, mine).await {
+            match self.remote.exchange_health(node, mine).await {
                 Ok(health) => self.note_health(node, health, mine),
                 Err(why) => tracing::debug!(%node, why, "could not send a health report"),
             }

@@ -42,7 +42,6 @@ impl Principal {
     pub(crate) const OWNER: Self = Self(Identity::Owner);
 
     /// Returns the user name, or `None` for anonymous clients and the owner.
-    #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.session().map(|session| session.user.name.as_str())
     }

@@ -12,7 +12,7 @@ use crate::api::{Condition, Lag, PartitionDescription, Predecessor, TopicDescrip
 use crate::directory::NodeNames;
 use crate::error::TopicError;
 use crate::partition::Partition;
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
 const CONCURRENT_PREDECESSORS_MAX: usize = 4;
@@ -71,7 +71,7 @@ impl Admin {
 
     /// Returns the partitions with their offset ranges, using one request per leader.
     async fn describe_partitions(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
-        if let Some(topic) = topic.gossiped() {
+        if let Some(topic) = topic.as_gossip() {
             return self.describe_logs(&topic).await;
         }
         let mut partitions: Vec<_> = topic.known_partitions().map(Partition::describe).collect();
@@ -89,13 +89,13 @@ impl Admin {
     }
 
     /// Describes origin logs as partitions: the origin node is the leader, and live replicas count as in sync.
-    async fn describe_logs(&self, topic: &GossipedTopic) -> Vec<PartitionDescription> {
+    async fn describe_logs(&self, topic: &GossipTopic) -> Vec<PartitionDescription> {
         let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
-        let keepers = self.gossip.keepers(topic);
+        let nodes = self.gossip.storing_nodes(topic);
         let described = logs.into_iter().map(|log| {
             let origin = catalog.nodes().find(|node| node.slot.0 == log.index.0);
             let leader = origin.map(|node| node.id);
-            let replicas = keepers.iter().copied();
+            let replicas = nodes.iter().copied();
             let replicas: BTreeSet<NodeId> = replicas.chain(leader).collect();
             let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));
             let offsets = log.extent.start..log.extent.end;

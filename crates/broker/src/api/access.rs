@@ -25,7 +25,6 @@ pub enum LoginMode {
 }
 
 impl LoginMode {
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",

@@ -37,7 +37,6 @@ impl From<&Health> for Condition {
 }
 
 impl Condition {
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",

@@ -167,7 +167,6 @@ pub struct Unavailable {
 
 impl ReadRequest {
     /// Creates a read from the leaders, with the largest limits, that returns as soon as any record is available.
-    #[must_use]
     pub fn new(topic: TopicName, positions: Positions, wait: Duration) -> Self {
         Self {
             topic,

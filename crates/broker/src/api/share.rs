@@ -32,7 +32,6 @@ impl Drop for ReadGuard {
 }
 
 impl Share {
-    #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self(Arc::new(Sizes {
             bytes: bytes.min(FETCH_BYTES_MAX),
@@ -42,7 +41,6 @@ impl Share {
     }
 
     /// Creates a limit that is a fair share of the pool.
-    #[must_use]
     pub fn of(answers: Pool) -> Self {
         Self(Arc::new(Sizes {
             bytes: FETCH_BYTES_MAX,
@@ -52,7 +50,6 @@ impl Share {
     }
 
     /// Returns the current limit, which shrinks with the number of concurrent reads.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         let readers = self.0.readers.load(Ordering::Relaxed).max(1);
         let mut fair = READ_AT_ONCE_BYTES / readers;

@@ -26,7 +26,6 @@ pub struct Totals {
 }
 
 impl Predecessor {
-    #[must_use]
     pub fn totals(&self) -> Totals {
         sum(self.partitions.iter())
     }
@@ -34,7 +33,6 @@ impl Predecessor {
 
 impl TopicDescription {
     /// Returns the sum over the topic's partitions and those of its predecessors.
-    #[must_use]
     pub fn totals(&self) -> Totals {
         sum(self.all_partitions())
     }
@@ -44,7 +42,6 @@ impl TopicDescription {
         self.partitions.iter().chain(earlier)
     }
 
-    #[must_use]
     pub fn leaders(&self) -> Vec<NodeId> {
         let leaders: BTreeSet<NodeId> = self.partitions.iter().filter_map(|it| it.leader).collect();
         leaders.into_iter().collect()

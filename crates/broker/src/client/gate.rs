@@ -46,8 +46,7 @@ pub enum Obstacle<'a> {
 }
 
 impl Readiness {
-    /// Returns the reason why the node is not ready, if any. A full disk is none, because the node still serves reads.
-    #[must_use]
+    /// Returns the reason why the node is not ready, if any. A node with a full disk is ready, because it still serves reads.
     pub fn obstacle(&self) -> Option<Obstacle<'_>> {
         match (&self.health, &self.waits_for) {
             (Health::Failed(why), _) => Some(Obstacle::StoreFailed(why)),

@@ -31,7 +31,6 @@ impl NodeNames {
         Self { catalog, names }
     }
 
-    #[must_use]
     pub fn of(&self, node: NodeId) -> Option<&str> {
         self.names.get(&node).map(String::as_str)
     }
@@ -45,7 +44,6 @@ impl NodeNames {
     }
 
     /// Returns the names that can be shown instead of ids: unique names that do not parse as another node's id.
-    #[must_use]
     pub fn unambiguous(&self) -> BTreeMap<NodeId, String> {
         let mut uses = BTreeMap::<&str, usize>::new();
         for name in self.names.values() {

@@ -91,7 +91,6 @@ pub enum CallError {
 }
 
 impl CallError {
-    #[must_use]
     pub const fn may_have_arrived(&self) -> bool {
         !matches!(self, Self::Unreachable(_))
     }
@@ -144,7 +143,6 @@ pub enum Liveness {
 }
 
 impl Liveness {
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Alive => "alive",
@@ -163,7 +161,6 @@ pub enum Role {
 }
 
 impl Role {
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Voter => "voter",

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Gossip;
 use crate::error::{InvalidSetting, Outage, PublishError, TopicError, TopicRef};
 use crate::remote::Response;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 
 /// Maximum wait at shutdown for other nodes to store this node's records.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,19 +29,15 @@ pub(crate) enum RequiredDisks {
 }
 
 impl Gossip {
-    pub(crate) fn check_disks(
-        &self,
-        topic: &GossipedTopic,
-        wanted: u16,
-    ) -> Result<(), PublishError> {
-        let mut keepers = self.keepers(topic);
-        keepers.insert(self.node.id());
-        match usize::from(wanted) > keepers.len() {
+    pub(crate) fn check_disks(&self, topic: &GossipTopic, wanted: u16) -> Result<(), PublishError> {
+        let mut nodes = self.storing_nodes(topic);
+        nodes.insert(self.node.id());
+        match usize::from(wanted) > nodes.len() {
             true => {
                 let why = InvalidSetting::CopiesAboveNodes {
                     topic: Box::new(topic.name.clone()),
                     wanted,
-                    nodes: keepers.len() as u16,
+                    nodes: nodes.len() as u16,
                 };
                 Err(TopicError::Setting(why).into())
             }
@@ -60,7 +56,7 @@ impl Gossip {
         let mut others = match disks {
             RequiredDisks::Own => return Ok(1),
             RequiredDisks::AtLeast(_) | RequiredDisks::All => {
-                match self.topics.gossiped_by_id(log.topic) {
+                match self.topics.gossip_by_id(log.topic) {
                     Some(topic) => self.others_nearest_first(&topic),
                     None => return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into()),
                 }
@@ -99,8 +95,8 @@ impl Gossip {
             return;
         }
         let until = Instant::now() + HANDOFF_TIMEOUT;
-        let topics = self.topics.gossiped();
-        let own = topics.iter().filter_map(GossipedTopic::own_log);
+        let topics = self.topics.gossip_topics();
+        let own = topics.iter().filter_map(GossipTopic::own_log);
         let handed_off = own.map(|log| {
             let another = RequiredDisks::AtLeast(2);
             self.until_on_disks(log.id, log.synced_end(), another, until)
@@ -109,7 +105,7 @@ impl Gossip {
         for outcome in join_all(handed_off).await {
             if let Err(why) = outcome {
                 is_all = false;
-                tracing::warn!(%why, "the last records of a gossiped topic are on this node only");
+                tracing::warn!(%why, "the last records of a gossip topic are on this node only");
             }
         }
         if is_all && let Some((log, end)) = self.write_handoff_marker().await {
@@ -120,7 +116,7 @@ impl Gossip {
     }
 
     /// Returns the other live nodes that store a topic, beginning with this node's direct push targets.
-    pub(crate) fn others_nearest_first(&self, topic: &GossipedTopic) -> VecDeque<NodeId> {
+    pub(crate) fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
         let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
         let children = levels.filter_map(|level| members.subcube(me, level).next());

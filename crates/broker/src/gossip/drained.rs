@@ -14,7 +14,7 @@ use super::Gossip;
 use crate::error::NodeError;
 use crate::remote::version::VERSION_OF_DRAINING;
 use crate::replica::Replica;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
@@ -43,7 +43,7 @@ impl Gossip {
     }
 
     /// Returns the other active, live nodes, beginning with those that store the topic.
-    pub(crate) fn active_peers(&self, topic: &GossipedTopic) -> Vec<NodeId> {
+    pub(crate) fn active_peers(&self, topic: &GossipTopic) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let mut nodes: Vec<NodeId> = self.others_nearest_first(topic).into();
         let rest = active_nodes(&catalog).filter(|id| !nodes.contains(id));
@@ -57,7 +57,7 @@ impl Gossip {
 
     /// Returns whether every gossip log on this node is fully stored on an active node.
     pub(crate) async fn is_fully_replicated(&self) -> bool {
-        let mut topics = self.topics.gossiped();
+        let mut topics = self.topics.gossip_topics();
         // A removed node's subscriptions need not survive it.
         topics.retain(|topic| topic.id != SUBSCRIPTIONS_ID);
         let mut logs = Vec::new();
@@ -103,7 +103,7 @@ impl Gossip {
         let until = Instant::now() + REMOVAL_TIMEOUT;
         loop {
             let catalog = self.node.catalog();
-            let is_gossiped = |topic: &catalog::Topic| {
+            let is_gossip = |topic: &catalog::Topic| {
                 let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic.id);
                 topic.mode == Mode::Gossip && !is_internal
             };
@@ -112,7 +112,7 @@ impl Gossip {
             };
             let is_drained = node.state == NodeState::Draining;
             let is_handed_off = self.interests.has_handoff_marker(node);
-            if !catalog.topics().any(|topic| is_gossiped(topic)) || is_drained && is_handed_off {
+            if !catalog.topics().any(|topic| is_gossip(topic)) || is_drained && is_handed_off {
                 return Ok(());
             }
             let is_up = self.node.is_up(id);

@@ -3,10 +3,10 @@
 use super::Gossip;
 use crate::partition::extent;
 use crate::remote::message::origin::LogExtent;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 
 impl Gossip {
-    pub(crate) fn local_logs(&self, topic: &GossipedTopic) -> Vec<LogExtent> {
+    pub(crate) fn local_logs(&self, topic: &GossipTopic) -> Vec<LogExtent> {
         let logs = topic.replicas().map(|log| LogExtent {
             index: log.id.index,
             extent: extent(&log),
@@ -16,9 +16,9 @@ impl Gossip {
     }
 
     /// Returns the offset ranges of all the topic's logs, sorted by index.
-    pub(crate) async fn logs_anywhere(&self, topic: &GossipedTopic) -> Vec<LogExtent> {
+    pub(crate) async fn logs_anywhere(&self, topic: &GossipTopic) -> Vec<LogExtent> {
         let local = self.local_logs(topic);
-        if self.keepers(topic).contains(&self.node.id()) {
+        if self.storing_nodes(topic).contains(&self.node.id()) {
             return local;
         }
         for node in self.others_nearest_first(topic) {

@@ -28,7 +28,7 @@ use self::record::{Reason, Subscriptions};
 use super::Gossip;
 use crate::error::{Outage, TopicError};
 use crate::revision::RevisionWatcher;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 use crate::topic::lookup::last_of;
 use crate::topics::internal::SUBSCRIPTIONS_ID;
 
@@ -103,26 +103,26 @@ impl Gossip {
     }
 
     /// Returns the nodes that store a gossip topic: its assigned replicas and its subscribers.
-    pub(crate) fn keepers(&self, topic: &GossipedTopic) -> BTreeSet<NodeId> {
+    pub(crate) fn storing_nodes(&self, topic: &GossipTopic) -> BTreeSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
         // Every node stores a provisional topic, because its assigned replicas may all be unreachable.
         if topic.name.is_internal() || self.topics.is_provisional(topic.id) {
             return nodes().map(|node| node.id).collect();
         }
-        let mut keepers: BTreeSet<NodeId> = self.topics.homes(topic).into_iter().collect();
+        let mut storing = BTreeSet::from_iter(self.topics.assigned_replicas(topic));
         let announced = self.interests.announced.lock();
         let subscribed = nodes().filter(|node| has_subscribed(&announced, node, topic.id));
-        keepers.extend(subscribed.map(|node| node.id));
+        storing.extend(subscribed.map(|node| node.id));
         drop(announced);
         if self.is_subscribed(topic) {
-            keepers.insert(me);
+            storing.insert(me);
         }
-        keepers
+        storing
     }
 
     /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.
-    fn is_subscribed(&self, topic: &GossipedTopic) -> bool {
+    fn is_subscribed(&self, topic: &GossipTopic) -> bool {
         // Keep the existing replicas until the subscriptions are restored.
         let is_restored = self.interests.is_restored.load(Ordering::SeqCst);
         self.has_subscription(&topic.name)
@@ -131,7 +131,7 @@ impl Gossip {
     }
 
     async fn sync_subscriptions(&self) {
-        let Some(log) = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID) else {
+        let Some(log) = self.topics.gossip_by_id(SUBSCRIPTIONS_ID) else {
             return;
         };
         if !self.restore_subscriptions(&log).await {
@@ -149,7 +149,7 @@ impl Gossip {
 
     /// Restores this node's subscriptions from before the restart, and returns whether that succeeded. Recovers the
     /// origin log first, because other nodes may have more of it than the local disk.
-    async fn restore_subscriptions(&self, log: &GossipedTopic) -> bool {
+    async fn restore_subscriptions(&self, log: &GossipTopic) -> bool {
         let _lock = self.interests.announce_lock.lock().await;
         if self.interests.is_restored.load(Ordering::SeqCst) {
             return true;
@@ -165,7 +165,7 @@ impl Gossip {
         let before = self.interests.announced.lock().get(&own).cloned();
         let mut explicit = Vec::new();
         for (id, why) in before.unwrap_or_default().subscriptions {
-            match (why, self.topics.gossiped_by_id(id)) {
+            match (why, self.topics.gossip_by_id(id)) {
                 (Reason::Explicit, Some(topic)) => explicit.push((topic.name.clone(), Some(id))),
                 // Its consumers may be about to reconnect.
                 (Reason::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
@@ -186,7 +186,7 @@ impl Gossip {
     }
 
     /// Reads the last record of each `__subscriptions` log that has grown.
-    async fn read_announcements(&self, topic: &GossipedTopic) {
+    async fn read_announcements(&self, topic: &GossipTopic) {
         for log in topic.replicas() {
             let (index, end) = (log.id.index, log.end());
             let known = self
@@ -218,7 +218,7 @@ impl Gossip {
     /// Appends this node's subscriptions to its origin log, if they have changed.
     async fn announce_subscriptions(
         &self,
-        log: &GossipedTopic,
+        log: &GossipTopic,
         is_handed_off: bool,
     ) -> Result<(), TopicError> {
         let _lock = self.interests.announce_lock.lock().await;
@@ -251,7 +251,7 @@ impl Gossip {
 
     /// Writes the handoff marker at shutdown. Returns the log and the offset after the marker.
     pub(crate) async fn write_handoff_marker(&self) -> Option<(PartitionId, Offset)> {
-        let topic = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID)?;
+        let topic = self.topics.gossip_by_id(SUBSCRIPTIONS_ID)?;
         let log = topic.own_log()?;
         let mut subscriptions = self.subscriptions();
         subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
@@ -265,8 +265,8 @@ impl Gossip {
     }
 
     /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.
-    fn subscribed(&self) -> impl Iterator<Item = (GossipedTopic, Reason)> {
-        let (topics, now) = (self.topics.gossiped().into_iter(), self.node.now());
+    fn subscribed(&self) -> impl Iterator<Item = (GossipTopic, Reason)> {
+        let (topics, now) = (self.topics.gossip_topics().into_iter(), self.node.now());
         topics
             .filter(|topic| topic.name.holds_user_records())
             .filter_map(move |topic| {

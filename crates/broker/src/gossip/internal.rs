@@ -11,7 +11,7 @@ use super::Gossip;
 use crate::api::Acks;
 use crate::error::{Outage, PublishError};
 use crate::replica::Replica;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -19,7 +19,7 @@ impl Gossip {
     /// Appends a record to this node's log of an internal topic, and returns the offset after it.
     pub(crate) async fn append_internal(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         record: &Record,
     ) -> Result<Offset, PublishError> {
         let own = self.begin_own_log(topic).await?;

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::Gossip;
 use crate::error::{PublishError, StoreFailure, TopicError, TopicRef};
 use crate::replica::Replica;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -19,7 +19,7 @@ const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 impl Gossip {
     pub(crate) async fn open_log(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         index: PartitionIndex,
     ) -> Result<Arc<Replica>, TopicError> {
         let local = || topic.replica(index);
@@ -44,12 +44,12 @@ impl Gossip {
     /// Opens this node's origin log for writing if necessary, and returns its index.
     pub(crate) async fn begin_own_log(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
     ) -> Result<PartitionIndex, PublishError> {
         if let Some(own) = topic.gossip.own() {
             return Ok(own);
         }
-        if topic.is_former() {
+        if topic.is_superseded() {
             return Err(PublishError::Superseded);
         }
         self.node.registration.check_not_replaced()?;
@@ -76,11 +76,7 @@ impl Gossip {
 
     /// Pulls back records of this node's origin log that only other nodes have, as after a disk replacement or a
     /// restore from backup. Returns the highest end offset found.
-    pub(crate) async fn recover_own_log(
-        &self,
-        topic: &GossipedTopic,
-        log: &Arc<Replica>,
-    ) -> Offset {
+    pub(crate) async fn recover_own_log(&self, topic: &GossipTopic, log: &Arc<Replica>) -> Offset {
         let others = self
             .node
             .others()

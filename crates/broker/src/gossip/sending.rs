@@ -13,7 +13,7 @@ use wire::Batch;
 use super::Gossip;
 use crate::remote::Pushed;
 use crate::replica::{Replica, bytes_of};
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 
 /// Size limit of the batches in one push or pull.
 const MESSAGE_BYTES: usize = 4 << 20;
@@ -142,7 +142,7 @@ impl Gossip {
     }
 
     async fn pull_for_machine(&self, node: NodeId, id: PartitionId) -> Vec<Input> {
-        let Some(topic) = self.topics.gossiped_by_id(id.topic) else {
+        let Some(topic) = self.topics.gossip_by_id(id.topic) else {
             return vec![Input::Pulled(id)];
         };
         let pulled = match self.open_log(&topic, id.index).await {
@@ -184,7 +184,7 @@ impl Gossip {
     /// Pulls a log from another node up to `end`. Returns false if records are still missing.
     pub(crate) async fn pull_up_to(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         index: PartitionIndex,
         end: Offset,
         from: NodeId,

@@ -42,7 +42,7 @@ impl Gossip {
     }
 
     async fn store_pushed_part(&self, part: Pushed) -> Result<Offset, String> {
-        let topic = self.topics.gossiped_by_id(part.log.topic);
+        let topic = self.topics.gossip_by_id(part.log.topic);
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
         let log = self.open_log(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
@@ -60,7 +60,7 @@ impl Gossip {
     ) -> Result<(), String> {
         let mut batches = self.verified(log.id, batches).await?;
         if self.node.own_slot() != Some(log.id.index)
-            && let Some(topic) = self.topics.gossiped_by_id(log.id.topic)
+            && let Some(topic) = self.topics.gossip_by_id(log.id.topic)
             && let Some(limit) = self.topics.late_limit(&topic)
         {
             // Drop records from after a mode change: their origin node republishes them to the successor topic.
@@ -102,7 +102,7 @@ impl Gossip {
     /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
     /// copy is stored later then finds the earlier one.
     pub(crate) async fn note_duplicates(&self, id: PartitionId, batches: &[BatchHeader]) {
-        let Some(topic) = self.topics.gossiped_by_id(id.topic) else {
+        let Some(topic) = self.topics.gossip_by_id(id.topic) else {
             return;
         };
         let is_new = |batch: &&BatchHeader| {
@@ -137,7 +137,7 @@ impl Gossip {
         heads: &[Head],
         is_all: bool,
     ) -> Response {
-        let known = self.topics.gossiped_by_id(topic);
+        let known = self.topics.gossip_by_id(topic);
         let ahead = known.map(|topic| {
             for (index, end) in heads {
                 topic

@@ -96,8 +96,8 @@ impl Groups {
         let catalog = self.node.catalog();
         let is_any = |(id, offset): &(PartitionId, Offset)| {
             let topic = catalog.topic_by_id(id.topic);
-            let is_gossiped = topic.is_some_and(|topic| topic.mode == Mode::Gossip);
-            *offset > Offset::ZERO || !is_gossiped && catalog.before(id.topic).is_empty()
+            let is_gossip = topic.is_some_and(|topic| topic.mode == Mode::Gossip);
+            *offset > Offset::ZERO || !is_gossip && catalog.before(id.topic).is_empty()
         };
         let commits = coordinator.commits(&group, None).into_iter().filter(is_any);
         let commits = commits.filter_map(|(id, offset)| {
@@ -175,7 +175,7 @@ impl Groups {
             .into_iter()
             .flat_map(|partitions| partitions.iter());
         let topics = topics.filter_map(|id| self.topics.by_id(id.topic));
-        for topic in topics.filter(|topic| topic.is_former()) {
+        for topic in topics.filter(|topic| topic.is_superseded()) {
             if held.iter().all(|(name, _)| *name != topic.name) {
                 held.push((topic.name.clone(), Vec::new()));
             }

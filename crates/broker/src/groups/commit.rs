@@ -174,7 +174,7 @@ impl Coordinator {
         Some(Arc::new(Membership {
             member: member.member,
             generation,
-            // The caller reads only who the member is, so its timeout does not matter.
+            // The caller needs only the member's identity, so its timeout does not matter.
             session_timeout: std::time::Duration::ZERO,
             topics: member.topics,
             partitions: member.assignment.partitions().cloned().unwrap_or_default(),
@@ -211,7 +211,7 @@ impl Groups {
         group: &GroupName,
         positions: Positions,
     ) -> Result<(), GroupError> {
-        let gossiped = self.in_gossiped(&positions);
+        let gossiped = self.in_gossip_topics(&positions);
         let ledger = coordinator.ledgers.of(group);
         let exclusive = ledger.commits.write().await;
         let committed = coordinator.commit(group, None, positions).await;
@@ -247,7 +247,7 @@ impl Groups {
         if positions.is_empty() {
             return Ok(());
         }
-        let gossiped = self.in_gossiped(&positions);
+        let gossiped = self.in_gossip_topics(&positions);
         coordinator.commit_as(slot, membership, positions).await?;
         self.progress.advance(&slot.group, &gossiped);
         self.node.counts.commits.add(1);

@@ -39,17 +39,17 @@ impl Groups {
     }
 
     fn is_about_gossip(&self, request: &GroupRequest) -> bool {
-        let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
+        let is_found = |name: &TopicName| self.topics.gossip_by_name(name).is_some();
         match request {
             GroupRequest::Poll(poll)
             | GroupRequest::PollAfter(poll, _)
             | GroupRequest::PollWith(poll, _) => is_found(&poll.topic),
             GroupRequest::Commit(commit) => {
-                self.topics.gossiped_by_id(commit.cursor.topic()).is_some()
+                self.topics.gossip_by_id(commit.cursor.topic()).is_some()
             }
             GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
             GroupRequest::Unsubscribe { .. } => {
-                self.topics.gossiped().iter().any(|it| it.is_listed())
+                self.topics.gossip_topics().iter().any(|it| it.is_listed())
             }
             GroupRequest::Describe { .. }
             | GroupRequest::Reset { .. }

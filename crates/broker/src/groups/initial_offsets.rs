@@ -40,7 +40,7 @@ impl Groups {
         };
         if !partitions.is_empty() {
             let positions = self.initial_offsets(topic, &partitions, start).await?;
-            let gossiped = self.in_gossiped(&positions);
+            let gossiped = self.in_gossip_topics(&positions);
             coordinator.begin_at(slot, membership, positions).await?;
             self.progress.advance(&slot.group, &gossiped);
         }

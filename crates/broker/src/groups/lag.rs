@@ -63,7 +63,7 @@ impl Groups {
     }
 
     async fn measured(&self, topic: Arc<Topic>) -> TopicExtents {
-        let partitions = if let Some(topic) = topic.gossiped() {
+        let partitions = if let Some(topic) = topic.as_gossip() {
             let logs = self.gossip.logs_anywhere(&topic).await.into_iter();
             logs.map(|log| (log.index, Ok(log))).collect()
         } else {
@@ -112,7 +112,7 @@ impl Groups {
                 None => {}
             }
             committed.extend(place.map(|place| (place, commit.partition)));
-            match topic.topic.is_former() && commit.lag == Some(0) {
+            match topic.topic.is_superseded() && commit.lag == Some(0) {
                 true => finished.push(commit),
                 false => group.commits.push(commit),
             }

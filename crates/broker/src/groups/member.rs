@@ -224,7 +224,7 @@ impl Groups {
         let mut by_topic: BTreeMap<TopicName, Vec<_>> = BTreeMap::new();
         for partition in partitions {
             let topic = self.topics.by_id(partition.topic);
-            if let Some(topic) = topic.filter(|topic| !topic.is_former()) {
+            if let Some(topic) = topic.filter(|topic| !topic.is_superseded()) {
                 by_topic
                     .entry(topic.name.clone())
                     .or_default()

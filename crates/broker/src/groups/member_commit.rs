@@ -119,7 +119,7 @@ impl Groups {
             return Ok(Some(false));
         }
         coordinator.with_deliveries(slot, |it, _| it.overtake(&slot.consumer, &positions));
-        let gossiped = self.in_gossiped(&positions);
+        let gossiped = self.in_gossip_topics(&positions);
         let committed = coordinator.commit_late(&slot.group, positions).await;
         committed.map_err(|error| slot.refused(&error))?;
         self.progress.advance(&slot.group, &gossiped);
@@ -137,7 +137,7 @@ impl Groups {
         result: Result<(), GroupError>,
     ) -> Result<(), GroupError> {
         if let Err(error) = result {
-            let gossiped = self.in_gossiped(positions);
+            let gossiped = self.in_gossip_topics(positions);
             if gossiped.is_empty() || !is_fenced(&error) {
                 return Err(error);
             }

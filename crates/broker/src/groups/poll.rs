@@ -125,7 +125,7 @@ impl Groups {
     ) -> Result<ControlFlow<GroupPolled, TopicId>, GroupError> {
         let after = options.after.as_ref().filter(|it| it.topic() == topic.id);
         coordinator.with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
-        if topic.is_former() {
+        if topic.is_superseded() {
             // Wait only briefly: the group moves to the successor as soon as the other members finish.
             deadline = deadline.min(Instant::now() + PREDECESSOR_WAIT_MAX);
         }

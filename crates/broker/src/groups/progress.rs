@@ -25,7 +25,7 @@ use super::commit::Positions;
 use crate::api::TopicSettings;
 use crate::remote::version::VERSION_OF_COMPACTION;
 use crate::revision::RevisionWatcher;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 use crate::topic::replay::replay;
 use crate::topics::internal::PROGRESS_ID;
 
@@ -196,14 +196,14 @@ impl Groups {
         }
     }
 
-    pub(super) fn in_gossiped(&self, positions: &Positions) -> Positions {
+    pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {
         let mut positions = positions.clone();
-        positions.retain(|(id, _)| self.topics.gossiped_by_id(id.topic).is_some());
+        positions.retain(|(id, _)| self.topics.gossip_by_id(id.topic).is_some());
         positions
     }
 
     async fn read_progress(&self) {
-        let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
+        let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
             return;
         };
         for log in topic.replicas() {
@@ -243,7 +243,7 @@ impl Groups {
     }
 
     async fn write_progress(&self, groups: &BTreeSet<GroupName>) -> Result<(), String> {
-        let topic = match self.topics.gossiped_by_id(PROGRESS_ID) {
+        let topic = match self.topics.gossip_by_id(PROGRESS_ID) {
             Some(topic) => topic,
             None => self.create_progress_topic().await?,
         };
@@ -266,7 +266,7 @@ impl Groups {
         Ok(())
     }
 
-    async fn create_progress_topic(&self) -> Result<GossipedTopic, String> {
+    async fn create_progress_topic(&self) -> Result<GossipTopic, String> {
         let created = self
             .topics
             .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
@@ -289,7 +289,7 @@ impl Groups {
             .applied
             .reached(self.node.catalog().revision())
             .await;
-        let topic = self.topics.gossiped_by_id(PROGRESS_ID);
+        let topic = self.topics.gossip_by_id(PROGRESS_ID);
         topic.ok_or_else(|| "this node has not opened the topic yet".to_owned())
     }
 }

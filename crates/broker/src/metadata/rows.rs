@@ -18,7 +18,7 @@ pub(super) const SELECT_TOPICS: &str = "SELECT id, name, partitions, created_ms,
 pub(crate) struct SavedAges {
     /// An encoded [`Lifetime`](crate::ages::Lifetime); `None` on a new node or after an older release.
     pub(crate) lifetime: Option<Vec<u8>>,
-    /// Encoded [`AgeMarks`](crate::ages::Marks).
+    /// Encoded [`AgeMarks`](crate::ages::AgeMarks).
     pub(crate) logs: BTreeMap<PartitionId, Vec<u8>>,
 }
 

@@ -1,6 +1,6 @@
 //! This node's provisional topics, and the view of the catalog that includes them.
 //!
-//! Services read the catalog through [`Provisional::view`], so they treat a provisional topic like any gossiped topic, and
+//! Services read the catalog through [`Provisional::view`], so they treat a provisional topic like any gossip topic, and
 //! one that has lost its name like a deleted topic. `adoption` resolves them.
 
 use std::collections::BTreeMap;

@@ -13,7 +13,7 @@ use crate::api::Acks;
 use crate::error::{InvalidSetting, PublishError, TopicError};
 use crate::gossip::RequiredDisks;
 use crate::partition::Partition;
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 
 /// The time that other nodes have to report the outcome of a publish or to confirm replication. Shorter than most
 /// client timeouts, because "outcome unknown" is more informative than a timeout.
@@ -37,12 +37,12 @@ pub(super) enum Route {
     Leaders,
     /// This node's origin log, from which gossip replicates to `disks`.
     OwnLog {
-        topic: GossipedTopic,
+        topic: GossipTopic,
         own: PartitionIndex,
         disks: RequiredDisks,
     },
     /// Another node's origin log, because this node is drained.
-    OtherNode(GossipedTopic),
+    OtherNode(GossipTopic),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -65,13 +65,13 @@ impl PublishService {
         topic: &'a Arc<Topic>,
         acks: Acks,
     ) -> Result<CheckedPublish<'a>, PublishError> {
-        let (of_log, route) = match topic.gossiped() {
+        let (of_log, route) = match topic.as_gossip() {
             None => {
                 let of_log = acks_of_leader(acks)?;
                 self.until_open(topic).await;
                 (of_log, Route::Leaders)
             }
-            Some(topic) => self.check_gossiped(topic, acks).await?,
+            Some(topic) => self.check_gossip(topic, acks).await?,
         };
         Ok(CheckedPublish {
             topic,
@@ -82,9 +82,9 @@ impl PublishService {
     }
 
     /// Returns the acknowledgement level for this node's origin log, and the route.
-    async fn check_gossiped(
+    async fn check_gossip(
         &self,
-        topic: GossipedTopic,
+        topic: GossipTopic,
         acks: Acks,
     ) -> Result<(Acks, Route), PublishError> {
         let (of_log, disks) = match acks {

@@ -14,7 +14,7 @@ use crate::error::{Outage, PublishError, TopicRef};
 use crate::remote::replication::CALL_TIMEOUT;
 use crate::remote::version::VERSION_OF_DRAINING;
 use crate::replica::{AppendOutcome, Replica};
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 use crate::topic::duplicates::find;
 
 /// The time that a drained node appends locally after finding that all other nodes run an older release.
@@ -25,7 +25,7 @@ impl PublishService {
     pub(super) async fn append_own(
         &self,
         checked: &CheckedPublish<'_>,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         index: PartitionIndex,
         batch: Batch,
     ) -> Result<Option<Receipt>, PublishError> {
@@ -87,7 +87,7 @@ impl PublishService {
     /// this node's log is about to get the batch.
     async fn find_elsewhere(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         own: PartitionIndex,
         header: BatchHeader,
     ) -> Option<Receipt> {
@@ -109,7 +109,7 @@ impl PublishService {
     /// Forwards a batch of a gossip topic to another node's origin log.
     pub(crate) async fn append_elsewhere(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         batch: Batch,
         acks: Acks,
     ) -> AppendOutcome {
@@ -187,7 +187,7 @@ impl PublishService {
         if self.gossip.forwards_publishes(topic.id) {
             return Err(drained());
         }
-        let topic = topic.gossiped().ok_or(PublishError::Superseded)?;
+        let topic = topic.as_gossip().ok_or(PublishError::Superseded)?;
         let own = self.gossip.begin_own_log(&topic).await?;
         let taken = Box::pin(self.append_in(&topic, own, batch, acks)).await?;
         taken.ok_or_else(PublishError::stopping)

@@ -31,7 +31,7 @@ impl PublishService {
         seed: u64,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
-        let own = match target.gossiped() {
+        let own = match target.as_gossip() {
             Some(target) => Some(self.gossip.begin_own_log(&target).await?),
             None => None,
         };

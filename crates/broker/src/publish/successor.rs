@@ -120,7 +120,7 @@ impl PublishService {
                 .map(drop),
             Err(error) => Err(error),
         };
-        match (appended, topic.gossiped()) {
+        match (appended, topic.as_gossip()) {
             // This batch and later ones were appended before a crash.
             (Err(PublishError::OutOfOrder { .. }), _) => Ok(()),
             (Err(error), Some(topic)) if is_drained(&error) => {

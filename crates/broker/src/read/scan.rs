@@ -161,7 +161,9 @@ impl<O: Output> Scan<O> {
     pub(super) fn has_updates_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
         match (self.local(index), self.fetched.get(&index)) {
             // A follower may lag behind a position that the reader reached on another node.
-            (Some(copy), _) if self.reads_followers => is_unresolved(next) || next < copy.end(),
+            (Some(replica), _) if self.reads_followers => {
+                is_unresolved(next) || next < replica.end()
+            }
             (Some(replica), _) => next != replica.end(),
             (None, part) => part.is_some_and(|part| next != part.end || part.batches.is_err()),
         }

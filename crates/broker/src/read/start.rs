@@ -156,7 +156,7 @@ impl ReadService {
     /// Subscribes this node to a gossip topic that is about to be read, unless the read is passive.
     pub(super) async fn with_subscription(&self, topic: Arc<Topic>, mode: ReadMode) -> Arc<Topic> {
         if mode == ReadMode::Subscribing
-            && let Some(topic) = topic.gossiped()
+            && let Some(topic) = topic.as_gossip()
         {
             self.gossip.prepare_read(&topic).await;
         }
@@ -184,7 +184,7 @@ impl ReadService {
         }
         let position = |index: &PartitionIndex| {
             let position = match (
-                gossiped_end(topic, *index, start),
+                origin_log_end(topic, *index, start),
                 partition_in(topic, *index)?.led(),
             ) {
                 // This origin log has no records yet.
@@ -247,7 +247,8 @@ impl ReadService {
                 }
                 // An origin log that has not reached this node yet.
                 (None, _) if topic.is_local(*index) => {
-                    let end = gossiped_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
+                    let end =
+                        origin_log_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
                     found.extend(end.map(|end| (*index, Ok(end))));
                 }
                 (None, _) => remote.push(*index),
@@ -330,7 +331,7 @@ fn partitions_asked(
         return Ok(topic.indexes().collect());
     };
     let mut partitions = asked.to_vec();
-    if topic.is_former() {
+    if topic.is_superseded() {
         partitions.retain(|index| partition_in(topic, *index).is_ok());
     }
     for index in &partitions {
@@ -350,7 +351,7 @@ fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionInde
 /// Rejects a cursor that belongs to another topic, or that names partitions which this topic never had.
 pub(crate) fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchError> {
     let last = cursor.positions().last();
-    if let (Some((PartitionIndex(last), _)), Some(topic)) = (last, topic.gossiped()) {
+    if let (Some((PartitionIndex(last), _)), Some(topic)) = (last, topic.as_gossip()) {
         // The node that issued the cursor may know more origin logs.
         topic.grow(last + 1);
     }
@@ -363,14 +364,14 @@ pub(crate) fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), Fe
 }
 
 fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Position {
-    match gossiped_end(topic, index, start) {
+    match origin_log_end(topic, index, start) {
         Some(end) => Ok(end),
         None => position_in(&*led_locally(topic, index)?, start),
     }
 }
 
 /// Resolves `Latest` in an origin log, which may be longer on other nodes.
-fn gossiped_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
+fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
     topic.known_end(index).filter(|_| *start == Start::Latest)
 }
 

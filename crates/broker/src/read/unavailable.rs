@@ -61,11 +61,11 @@ impl ReadService {
     ) -> Polled {
         if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {
             let asked = asked.unwrap_or_else(|| topic.indexes().collect());
-            let has_copy = |index: PartitionIndex| {
+            let has_replica = |index: PartitionIndex| {
                 let partition = topic.partition(index);
                 partition.is_some_and(|partition| partition.agreed().isr.contains(&node))
             };
-            let read_elsewhere = asked.into_iter().filter(|index| !has_copy(*index));
+            let read_elsewhere = asked.into_iter().filter(|index| !has_replica(*index));
             polled.unavailable = self.away(&topic, read_elsewhere);
         }
         polled

@@ -108,7 +108,9 @@ pub(crate) enum RequestKind {
         request: GroupRequest,
     },
     /// Lists the groups that the receiver coordinates, sorted by name, starting after `after`.
-    Groups { after: Option<String> },
+    Groups {
+        after: Option<String>,
+    },
     /// A replication fetch, which long-polls for at most `wait`.
     Follow {
         session: Session,
@@ -119,7 +121,10 @@ pub(crate) enum RequestKind {
         wait: Duration,
     },
     /// Reports to the controller that a node's process has exited.
-    Ended { node: NodeId, incarnation: u64 },
+    Ended {
+        node: NodeId,
+        incarnation: u64,
+    },
     /// Reads records from the receiver's replicas.
     Poll(Poll),
     Lags {
@@ -127,7 +132,9 @@ pub(crate) enum RequestKind {
         partitions: Vec<PartitionEpoch>,
     },
     /// Checks that the receiver supports commands and messages of this version.
-    Understands { version: u8 },
+    Understands {
+        version: u8,
+    },
     /// Fetches `from..to` from the receiver's replica, to repair damaged records. The whole range must be committed.
     Batches {
         topic: TopicId,
@@ -136,7 +143,9 @@ pub(crate) enum RequestKind {
         to: Offset,
     },
     /// Pushes the next batches of origin logs.
-    Push { parts: Vec<Pushed> },
+    Push {
+        parts: Vec<Pushed>,
+    },
     /// Reports the caller's end offsets of a topic's origin logs: all of them if `is_all`, otherwise the changed ones.
     Tell {
         topic: TopicId,
@@ -155,8 +164,13 @@ pub(crate) enum RequestKind {
         wait: Duration,
     },
     /// Subscribes the receiver to a gossip topic, or unsubscribes it.
-    Subscribe { topic: TopicId, is_on: bool },
-    Logs { topic: TopicId },
+    Subscribe {
+        topic: TopicId,
+        is_on: bool,
+    },
+    Logs {
+        topic: TopicId,
+    },
     /// Runs one round of the backward search for a key, starting before `before`.
     Seek {
         topic: TopicId,
@@ -171,7 +185,9 @@ pub(crate) enum RequestKind {
         partition: PartitionEpoch,
     },
     /// Lists the consumers of a group that have connected to the receiver.
-    Visits { group: String },
+    Visits {
+        group: String,
+    },
     /// Appends a batch to the receiver's origin log on behalf of a drained caller.
     Take {
         topic: TopicId,
@@ -180,14 +196,23 @@ pub(crate) enum RequestKind {
     },
     Time,
     /// Returns the ages of the records in the receiver's replicas of these logs.
-    Ages { logs: Vec<PartitionId> },
+    Ages {
+        logs: Vec<PartitionId>,
+    },
     /// Lists the clients that published to a topic through the receiver.
-    Publishers { topic: TopicId },
+    Publishers {
+        topic: TopicId,
+    },
     /// Announces a provisional topic, and returns its stage on the receiver.
-    Provisional { topic: TopicId, name: TopicName },
+    Provisional {
+        topic: TopicId,
+        name: TopicName,
+    },
     Health(NodeHealth),
     /// Stores node profiles, unless the receiver has newer ones.
-    Profiles { profiles: Vec<Profile> },
+    Profiles {
+        profiles: Vec<Profile>,
+    },
     /// Changes the receiver's own subscriptions, or those that it holds as pending for another `node`.
     ChangeSubscriptions {
         node: NodeId,

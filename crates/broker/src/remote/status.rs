@@ -18,7 +18,7 @@ const TIME_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Remote {
     /// Exchanges health with a node. Returns `None` if its release does not support the request.
-    pub(crate) async fn tell_health(
+    pub(crate) async fn exchange_health(
         &self,
         node: NodeId,
         health: NodeHealth,

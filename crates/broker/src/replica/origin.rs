@@ -82,7 +82,7 @@ impl Replica {
             self.context.counts.bytes_copied.add(size);
             let copied = self
                 .continues(&batch, log.next)
-                .then(|| self.copy_one(&mut log, store, batch, attempt));
+                .then(|| self.store_replicated(&mut log, store, batch, attempt));
             match copied.flatten() {
                 Some(copied) => last = Some(copied),
                 None => break,

@@ -69,7 +69,10 @@ pub(crate) enum Verdict {
     /// A newer epoch is known.
     Fenced,
     /// The batch leaves a gap, or is older than the remembered batches.
-    OutOfOrder { expected: Sequence, given: Sequence },
+    OutOfOrder {
+        expected: Sequence,
+        given: Sequence,
+    },
 }
 
 impl ProducerTable {

@@ -33,7 +33,7 @@ impl Replica {
         let mut last = None;
         for batch in batches {
             let copied = (batch.header().base_offset == log.next)
-                .then(|| self.copy_one(&mut log, store, batch, attempt));
+                .then(|| self.store_replicated(&mut log, store, batch, attempt));
             match copied.flatten() {
                 Some(copied) => last = Some(copied),
                 None => break,
@@ -43,7 +43,7 @@ impl Replica {
     }
 
     /// Passes a batch from another node to the store. Returns `None` if the store rejects it.
-    pub(super) fn copy_one(
+    pub(super) fn store_replicated(
         self: &Arc<Self>,
         log: &mut Log,
         store: &dyn Store,
@@ -147,7 +147,7 @@ impl Replica {
     pub(crate) fn truncate_before(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
         if end < self.end() {
             let message = format!(
-                "the leader lacks committed records from {end} on, and this copy keeps them"
+                "the leader lacks committed records from {end} on, and this replica keeps them"
             );
             return Err(StoreError::Invalid(message));
         }
@@ -291,7 +291,7 @@ impl Replica {
     }
 
     /// Returns the actual and the required ISR size, if the ISR is too small to commit.
-    pub(crate) fn lacks_copies(&self) -> Option<(usize, usize)> {
+    pub(crate) fn isr_shortfall(&self) -> Option<(usize, usize)> {
         if self.is_replicated() {
             self.outcomes.lock().replica.isr_shortfall()
         } else {

@@ -108,7 +108,7 @@ impl Replication {
         let mut tasks: BTreeMap<(NodeId, Lane), JoinHandle<()>> = BTreeMap::new();
         loop {
             news.mark_seen();
-            let topics = self.topics.copied();
+            let topics = self.topics.replicated();
             let pace = ListingPacer::new(topics.len());
             tasks.retain(|_, task| !task.is_finished());
             for (leader, lane) in self.active_lanes(&topics) {
@@ -192,7 +192,7 @@ impl Replication {
     }
 
     fn replicas_led_by(&self, leader: NodeId, lane: Lane) -> Vec<FollowerReplica> {
-        let (me, topics) = (self.node.id(), self.topics.copied());
+        let (me, topics) = (self.node.id(), self.topics.replicated());
         let replicas = self.partitions_to_follow(&topics).filter_map(|partition| {
             let (_, epoch) = source_of(partition, me).filter(|(it, _)| *it == (leader, lane))?;
             let replica = partition.replica()?;
@@ -242,7 +242,7 @@ impl Replication {
         let mut begins = true;
         loop {
             let extents = self.extents_of(replicas, &changed).await?;
-            let said = if begins {
+            let listing = if begins {
                 (listed(replicas, &extents), Vec::new())
             } else {
                 (Vec::new(), moved(&extents))
@@ -251,7 +251,7 @@ impl Replication {
             let asked = Instant::now();
             let answer = self
                 .remote
-                .follow(leader, session, said, RESPONSE_BYTES, WAIT);
+                .follow(leader, session, listing, RESPONSE_BYTES, WAIT);
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
@@ -403,7 +403,7 @@ impl Replication {
         match part.next {
             NextStep::Batches(batches) => {
                 let catches_up = lane == Lane::CatchUp;
-                self.learn_before_copying((leader, epoch), &replica, &batches, catches_up)
+                self.learn_before_replicating((leader, epoch), &replica, &batches, catches_up)
                     .await?;
                 if let Some(batch) = batches.iter().find(|b| b.header().producer.is_some()) {
                     // Advance the high watermark first, because a restart replays producer state from there.

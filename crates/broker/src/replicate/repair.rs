@@ -50,7 +50,7 @@ impl Replication {
         match self.repair_from(&others, id, at).await {
             Ok(None) => true,
             Ok(Some(Range { start, end })) => {
-                tracing::warn!(%id, %start, %end, "damaged records were put back from another copy");
+                tracing::warn!(%id, %start, %end, "repaired damaged records from another replica");
                 true
             }
             Err(why) => {
@@ -126,8 +126,8 @@ impl Replication {
         wanted: Range<Offset>,
     ) -> Result<ReservedResponse, Response> {
         let found = self.topics.any_by_id(topic);
-        let copy = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
-        let (replica, topic) = copy.ok_or_else(|| not_leader(&self.node, None))?;
+        let found = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
+        let (replica, topic) = found.ok_or_else(|| not_leader(&self.node, None))?;
         if wanted.end > replica.end() {
             let why = "some of it is not known to be committed here";
             return Err(Response::Refused(why.to_owned()));

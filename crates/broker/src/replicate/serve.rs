@@ -181,16 +181,16 @@ impl Replication {
     ) -> Vec<ReplicaUpdate> {
         let (mut parts, mut to_read, mut left) = (Vec::new(), Vec::new(), max_bytes);
         for place in updates {
-            let Some(copy) = copies.all.get_mut(place) else {
+            let Some(entry) = copies.all.get_mut(place) else {
                 continue;
             };
-            match copy.kept_in_memory(left) {
-                Some(batches) if batches.is_empty() && !copy.has_new_start() => {}
+            match entry.kept_in_memory(left) {
+                Some(batches) if batches.is_empty() && !entry.has_new_start() => {}
                 Some(batches) => {
                     left = left.saturating_sub(bytes_of(&batches));
-                    parts.extend(copy.part(place, NextStep::Batches(batches)));
+                    parts.extend(entry.part(place, NextStep::Batches(batches)));
                 }
-                None => to_read.extend(copy.reading(place)),
+                None => to_read.extend(entry.reading(place)),
             }
         }
         if to_read.is_empty() || left == 0 {
@@ -213,13 +213,13 @@ impl Replication {
         });
         let (now, found) = (self.node.now(), read.await.unwrap_or_default());
         for (place, read) in found {
-            let asked = copies.all.get(place).map(|copy| copy.asked);
+            let asked = copies.all.get(place).map(|entry| entry.asked);
             if let (Some(asked), Err(ReadError::Damaged { at, .. })) = (asked, &read) {
                 // A later fetch reads the repaired records.
                 self.repair_soon(asked.id(), *at);
             }
-            if let Some(copy) = copies.all.get_mut(place) {
-                parts.extend(copy.found(place, node, read, now));
+            if let Some(entry) = copies.all.get_mut(place) {
+                parts.extend(entry.found(place, node, read, now));
             }
         }
         parts
@@ -250,29 +250,31 @@ impl SessionReplicas {
         self.turn = self.turn.wrapping_add(1);
         self.all
             .iter_mut()
-            .for_each(|copy| copy.is_unreadable = false);
+            .for_each(|entry| entry.is_unreadable = false);
         for ChangedReplica { place, extent } in moved {
             let place = usize::try_from(*place).ok();
-            if let Some(copy) = place.and_then(|place| self.all.get_mut(place)) {
-                copy.asked.extent = *extent;
-                copy.acknowledge(node, now);
+            if let Some(entry) = place.and_then(|place| self.all.get_mut(place)) {
+                entry.asked.extent = *extent;
+                entry.acknowledge(node, now);
             }
         }
         let is_due = |last: Instant| now.since(last) >= REFRESH_INTERVAL;
         if self.refreshed.is_none_or(is_due) {
             self.refreshed = Some(now);
-            self.all.iter().for_each(|copy| copy.acknowledge(node, now));
+            self.all
+                .iter()
+                .for_each(|entry| entry.acknowledge(node, now));
         }
     }
 
     /// Resolves each entry to the local replica that this node now leads, if any.
     fn find(&mut self, led_for: impl Fn(&FollowedReplica) -> Option<Arc<Replica>>) {
-        for copy in &mut self.all {
-            let epoch = copy.asked.partition.epoch;
-            let known = copy.replica.as_ref();
+        for entry in &mut self.all {
+            let epoch = entry.asked.partition.epoch;
+            let known = entry.replica.as_ref();
             if known.is_none_or(|partition| partition.leader_epoch() != epoch) {
-                copy.replica = led_for(&copy.asked);
-                copy.fits = false;
+                entry.replica = led_for(&entry.asked);
+                entry.fits = false;
             }
         }
     }
@@ -280,7 +282,7 @@ impl SessionReplicas {
     /// Returns the session indexes of the replicas that have updates, rotated for fairness.
     fn with_updates(&self) -> Vec<usize> {
         let updates = self.all.iter().enumerate();
-        let updates = updates.filter(|(_, copy)| copy.has_update());
+        let updates = updates.filter(|(_, entry)| entry.has_update());
         let mut updates: Vec<usize> = updates.map(|(place, _)| place).collect();
         let turn = self.turn % updates.len().max(1);
         updates.rotate_left(turn);
@@ -290,10 +292,10 @@ impl SessionReplicas {
     /// Returns an update for each replica whose high watermark advanced since the last response.
     fn commits(&mut self) -> Vec<ReplicaUpdate> {
         let copies = self.all.iter_mut().enumerate();
-        let parts = copies.filter_map(|(place, copy)| {
-            let committed = copy.replica.as_ref()?.end();
-            let has_advanced = copy.fits && committed > copy.last_sent.1;
-            has_advanced.then(|| copy.part(place, NextStep::Batches(Vec::new())))?
+        let parts = copies.filter_map(|(place, entry)| {
+            let committed = entry.replica.as_ref()?.end();
+            let has_advanced = entry.fits && committed > entry.last_sent.1;
+            has_advanced.then(|| entry.part(place, NextStep::Batches(Vec::new())))?
         });
         parts.collect()
     }

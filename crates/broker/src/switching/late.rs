@@ -13,7 +13,7 @@ use overlay::spread::Input;
 use super::Switching;
 use crate::error::PublishError;
 use crate::replica::Replica;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 
 /// The boundary between an origin log's regular and late messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Switching {
     /// Republishes a log's late messages, if any, and truncates them from the log.
     pub(super) async fn move_late(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         log: &Arc<Replica>,
     ) -> Result<(), PublishError> {
         let limit = self.topics.late_limit(topic);
@@ -63,8 +63,8 @@ impl Switching {
 
     /// Truncates late messages from replicas of other nodes' logs, once their origin has republished them.
     pub(super) async fn truncate_late_replicas(&self) {
-        let mut topics = self.topics.gossiped();
-        topics.retain(|topic| topic.is_former());
+        let mut topics = self.topics.gossip_topics();
+        topics.retain(|topic| topic.is_superseded());
         for topic in topics {
             let (Some(after), Some(limit)) = (
                 self.topics.succession(&topic),
@@ -85,7 +85,7 @@ impl Switching {
 
     async fn take_back(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         log: &Arc<Replica>,
         end: Offset,
     ) -> Result<(), PublishError> {

@@ -20,9 +20,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum tolerated clock skew between nodes.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(1);
 
-/// A topic that is statically known to be in gossip mode. Created by [`Topic::gossiped`].
+/// A topic that is statically known to be in gossip mode. Created by [`Topic::as_gossip`].
 #[derive(Debug, Clone)]
-pub(crate) struct GossipedTopic {
+pub(crate) struct GossipTopic {
     topic: Arc<Topic>,
     pub(crate) gossip: Arc<GossipState>,
 }
@@ -90,7 +90,7 @@ impl GossipState {
     }
 }
 
-impl Deref for GossipedTopic {
+impl Deref for GossipTopic {
     type Target = Arc<Topic>;
 
     fn deref(&self) -> &Arc<Topic> {
@@ -98,7 +98,7 @@ impl Deref for GossipedTopic {
     }
 }
 
-impl GossipedTopic {
+impl GossipTopic {
     pub(super) const fn new(topic: Arc<Topic>, gossip: Arc<GossipState>) -> Self {
         Self { topic, gossip }
     }

@@ -1,6 +1,6 @@
 //! The behaviour that depends on a topic's mode, which is fixed when the topic is opened.
 //!
-//! Services either call one of these predicates, or get a [`GossipedTopic`] for gossip-only work.
+//! Services either call one of these predicates, or get a [`GossipTopic`] for gossip-only work.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use wire::batch::SIGNATURE_BYTES;
 
 use super::Topic;
 use super::duplicates::Duplicates;
-use super::gossiped::{GossipState, GossipedTopic};
+use super::gossiped::{GossipState, GossipTopic};
 use crate::partition::Partition;
 
 #[derive(Debug)]
@@ -18,14 +18,14 @@ pub(crate) enum Kind {
     /// A fixed number of partitions, each with a leader.
     Led,
     /// One origin log per publishing node. Every node reads its local replicas.
-    Gossiped(Arc<GossipState>),
+    Gossip(Arc<GossipState>),
 }
 
 impl Kind {
     pub(crate) fn new(mode: Mode, gossip: impl FnOnce() -> GossipState) -> Self {
         match mode {
             Mode::Leader => Self::Led,
-            Mode::Gossip => Self::Gossiped(Arc::new(gossip())),
+            Mode::Gossip => Self::Gossip(Arc::new(gossip())),
         }
     }
 }
@@ -34,13 +34,13 @@ impl Topic {
     pub(crate) const fn mode(&self) -> Mode {
         match self.kind {
             Kind::Led => Mode::Leader,
-            Kind::Gossiped(_) => Mode::Gossip,
+            Kind::Gossip(_) => Mode::Gossip,
         }
     }
 
-    pub(crate) fn gossiped(self: &Arc<Self>) -> Option<GossipedTopic> {
+    pub(crate) fn as_gossip(self: &Arc<Self>) -> Option<GossipTopic> {
         let state = Arc::clone(self.gossip_state()?);
-        Some(GossipedTopic::new(Arc::clone(self), state))
+        Some(GossipTopic::new(Arc::clone(self), state))
     }
 
     /// Returns true if partitions are read from their leader, and are unavailable without one.
@@ -50,7 +50,7 @@ impl Topic {
 
     /// Returns true if partitions can be added to this topic. Readers read an added partition from its start.
     pub(crate) const fn gains_partitions(&self) -> bool {
-        matches!(self.kind, Kind::Gossiped(_))
+        matches!(self.kind, Kind::Gossip(_))
     }
 
     /// Returns true if a key determines its partition. Otherwise its records may be in any log.
@@ -78,7 +78,7 @@ impl Topic {
     pub(crate) fn led_count(&self) -> usize {
         match &self.kind {
             Kind::Led => self.partitions.iter().filter_map(Partition::led).count(),
-            Kind::Gossiped(state) => usize::from(state.own().is_some()),
+            Kind::Gossip(state) => usize::from(state.own().is_some()),
         }
     }
 
@@ -112,7 +112,7 @@ impl Topic {
     const fn gossip_state(&self) -> Option<&Arc<GossipState>> {
         match &self.kind {
             Kind::Led => None,
-            Kind::Gossiped(state) => Some(state),
+            Kind::Gossip(state) => Some(state),
         }
     }
 }

@@ -83,8 +83,8 @@ impl Topics {
         };
         let topic = &topic.name;
         match dropped.await {
-            Ok(()) => tracing::info!(%topic, partitions, "dropped copies that other nodes keep"),
-            Err(error) => tracing::warn!(%topic, %error, "could not drop unneeded copies"),
+            Ok(()) => tracing::info!(%topic, partitions, "dropped reassigned replicas"),
+            Err(error) => tracing::warn!(%topic, %error, "could not drop unneeded replicas"),
         }
     }
 }

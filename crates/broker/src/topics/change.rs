@@ -51,8 +51,8 @@ impl Topics {
         name: &TopicName,
         permit: Permit<'_>,
     ) -> Result<(Arc<Topic>, bool), TopicError> {
-        if self.would_create_gossiped(name) {
-            return self.find_or_create_gossiped(name, permit).await;
+        if self.would_create_gossip(name) {
+            return self.find_or_create_gossip(name, permit).await;
         }
         self.node.registration.check()?;
         if !self.would_create(name) {
@@ -90,7 +90,7 @@ impl Topics {
         let places = match new.mode {
             Mode::Gossip => {
                 self.remote.require_version(VERSION_OF_GOSSIP).await?;
-                copies.map_or(Ok(()), |copies| self.check_copies(copies))?;
+                copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
                 self.create_subscriptions_topic().await?;
                 Some(Vec::new())
             }
@@ -158,7 +158,7 @@ impl Topics {
             return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
         }
         if let Some(Some(copies)) = changes.copies {
-            self.check_copies(copies)?;
+            self.check_replication_factor(copies)?;
         }
         if let Some(Some(min)) = changes.in_sync_min {
             let copies = changes.copies.unwrap_or_else(|| topic.copies().copies);
@@ -285,7 +285,7 @@ pub(crate) fn creation(
     new: NewTopic,
     (partitions, places): (u32, Option<Vec<Vec<NodeId>>>),
     created: Timestamp,
-    home: Option<NodeId>,
+    preferred_leader: Option<NodeId>,
 ) -> Command {
     match places {
         Some(places) => Command::PlaceTopic {
@@ -305,7 +305,7 @@ pub(crate) fn creation(
             mode: new.mode,
             settings: new.settings,
             created,
-            preferred_leader: home,
+            preferred_leader,
         },
     }
 }

@@ -89,7 +89,7 @@ impl Topics {
         &self,
         name: &TopicName,
     ) -> Result<Option<Arc<Topic>>, FetchError> {
-        let needs_no_majority = self.would_create_gossiped(name);
+        let needs_no_majority = self.would_create_gossip(name);
         if needs_no_majority && !self.node.cluster.has_majority() {
             return Ok(self.by_name(name));
         }

@@ -36,13 +36,13 @@ impl Topics {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                is_done = self.place_copies() => seen = is_done.then_some(revision),
+                is_done = self.place_replicas() => seen = is_done.then_some(revision),
             }
         }
     }
 
     /// Proposes the next reassignments. Returns true if there was nothing to do.
-    async fn place_copies(&self) -> bool {
+    async fn place_replicas(&self) -> bool {
         let changes = plan::next_changes(&self.node.catalog(), self.default_copies());
         if changes.is_empty() {
             return true;
@@ -59,8 +59,8 @@ impl Topics {
             let (changes, count) = (changes.to_vec(), changes.len());
             let command = Command::ChangePartitions { changes };
             match self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
-                Ok(()) => tracing::debug!(partitions = count, "reassigned copies"),
-                Err(error) => tracing::debug!(%error, "could not reassign copies yet"),
+                Ok(()) => tracing::debug!(partitions = count, "reassigned replicas"),
+                Err(error) => tracing::debug!(%error, "could not reassign replicas yet"),
             }
         }
         false
@@ -92,7 +92,7 @@ impl Topics {
         let there = available_nodes(&catalog);
         let wanted = match copies {
             Some(copies) => {
-                self.check_copies(copies)?;
+                self.check_replication_factor(copies)?;
                 copies
             }
             None => self
@@ -121,7 +121,7 @@ impl Topics {
         })
     }
 
-    pub(crate) fn check_copies(&self, copies: u16) -> Result<(), TopicError> {
+    pub(crate) fn check_replication_factor(&self, copies: u16) -> Result<(), TopicError> {
         let there = available_nodes(&self.node.catalog());
         match usize::from(copies) > there.max(1) {
             true => Err(TopicError::Replication(copies)),
@@ -148,7 +148,7 @@ impl Topics {
     }
 
     /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.
-    pub(crate) fn homes(&self, topic: &Topic) -> Vec<NodeId> {
+    pub(crate) fn assigned_replicas(&self, topic: &Topic) -> Vec<NodeId> {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().filter(|node| !node.awaits_disk);
         let (active, others): (Vec<_>, Vec<_>) =

@@ -27,7 +27,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Topics {
     /// Returns true if a first publish creates this topic even without a majority.
-    pub(crate) fn would_create_gossiped(&self, name: &TopicName) -> bool {
+    pub(crate) fn would_create_gossip(&self, name: &TopicName) -> bool {
         self.would_create(name)
             && self.node.options.default_mode == Mode::Gossip
             && !redact::contains_credential(name.as_str())
@@ -41,7 +41,7 @@ impl Topics {
     }
 
     /// Returns the topic of this name, and whether this call created it.
-    pub(crate) async fn find_or_create_gossiped(
+    pub(crate) async fn find_or_create_gossip(
         &self,
         name: &TopicName,
         permit: Permit<'_>,
@@ -104,7 +104,7 @@ impl Topics {
             created: self.node.time(),
         };
         self.set_stage(topic, Stage::Open).await?;
-        tracing::info!(topic = %name, %id, "created a gossiped topic without a majority; it is provisional until the cluster adopts it");
+        tracing::info!(topic = %name, %id, "created a gossip topic without a majority; it is provisional until the cluster adopts it");
         Ok(true)
     }
 

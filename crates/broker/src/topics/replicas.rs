@@ -205,7 +205,7 @@ impl Topics {
         }
         replica.require(topic.in_sync_min());
         if let Some(partition) = topic.partition(id.index) {
-            partition.make(replica, self.node.now());
+            partition.attach_replica(replica, self.node.now());
         }
     }
 }

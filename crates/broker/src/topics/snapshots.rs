@@ -122,7 +122,7 @@ impl Topics {
     }
 
     fn changed_duplicates(&self) -> Vec<SavedProducers> {
-        let changed = self.gossiped().into_iter().filter_map(|topic| {
+        let changed = self.gossip_topics().into_iter().filter_map(|topic| {
             // Read the ends before encoding, so that a concurrent append is replayed rather than missed.
             let ends: Vec<_> = topic
                 .replicas()

@@ -14,7 +14,7 @@ use crate::access::Permit;
 use crate::api::{Start, TopicDescription, is_unresolved};
 use crate::error::{InvalidSetting, Outage, PublishError, TopicError};
 use crate::remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 
 /// The time that this node has to learn of a topic's successor.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -101,14 +101,14 @@ impl Topics {
     }
 
     pub(crate) fn succession(&self, topic: &Topic) -> Option<Arc<Succession>> {
-        if !topic.is_former() {
+        if !topic.is_superseded() {
             return None;
         }
         self.node.catalog().succession(topic.id).cloned()
     }
 
     /// Returns the offset from which a superseded gossip topic's logs hold records written after the change of mode.
-    pub(crate) fn late_limit(&self, topic: &GossipedTopic) -> Option<Offset> {
+    pub(crate) fn late_limit(&self, topic: &GossipTopic) -> Option<Offset> {
         let after = self.succession(topic)?;
         Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
     }

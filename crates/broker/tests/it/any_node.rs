@@ -12,13 +12,15 @@ mod waiting;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, Delivered, NewTopic, Poll, Polled, Publish, Receipt, Start};
+use broker::{Acks, Broker, Delivered, Poll, Polled, Publish, Receipt, Start};
 use model::{NodeId, PartitionIndex, Record, TopicName};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use wire::BatchBuilder;
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
+use crate::reconcile::new_topic;
 
 /// A timeout longer than any operation in these tests, including a call to a dead node.
 const LONG: Duration = Duration::from_secs(20);
@@ -26,10 +28,7 @@ const LONG: Duration = Duration::from_secs(20);
 /// Creates a topic in which every node leads a partition, and waits until all nodes know it.
 pub(crate) async fn spread(nodes: &[ClusterNode], name: &str, partitions: u32) -> TopicName {
     let name = topic(name);
-    let new = NewTopic {
-        partitions: Some(partitions),
-        ..NewTopic::named(name.clone())
-    };
+    let new = new_topic(name.as_str(), partitions);
     nodes[0].broker.create_topic(new).await.unwrap();
     for node in nodes {
         eventually("all know the topic", || node.broker.topic(&name).is_ok()).await;
@@ -48,6 +47,11 @@ pub(crate) fn led_by(broker: &Broker, name: &TopicName, node: NodeId) -> Vec<u32
 pub(crate) async fn send(broker: &Broker, name: &TopicName, partition: u32, text: &str) -> Receipt {
     let publish = Publish::new(name, vec![record(text)]).to(PartitionIndex(partition));
     broker.publish(publish, Acks::Usual).await.unwrap()[0]
+}
+
+fn spawn_poll(node: &ClusterNode, poll: Poll) -> JoinHandle<Result<Polled, broker::FetchError>> {
+    let broker = node.broker.clone();
+    tokio::spawn(async move { broker.poll(poll).await })
 }
 
 fn peek(name: &TopicName, start: Start) -> Poll {

@@ -377,6 +377,17 @@ impl Hub {
         self.state.lock().calls
     }
 
+    /// Fences or unfences a node's current incarnation, as the controller would.
+    pub(crate) fn fence(&self, id: NodeId, fenced: bool) {
+        let incarnation = self.catalog().node(id).unwrap().incarnation;
+        let fence = Command::Fence {
+            id,
+            incarnation,
+            fenced,
+        };
+        self.agree(&fence).unwrap();
+    }
+
     pub(crate) fn agree(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let mut state = self.state.lock();
         let mut catalog = Catalog::clone(&state.catalog);

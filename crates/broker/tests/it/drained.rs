@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use broker::{Acks, Broker, NodeChange, NodeState, Publish, PublishError};
-use catalog::Command;
-use model::{Incarnation, NodeId, PartitionIndex, Sequence, Timestamp, TopicName};
+use model::{NodeId, PartitionIndex, Sequence, Timestamp, TopicName};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use wire::BatchBuilder;
@@ -136,12 +135,7 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
     // The isolated node still accepts messages.
     hub.cut(NodeId(0), true);
     send(&nodes[0].broker, &name, &numbered_texts(0, 3..6)).await;
-    let fence = |fenced| Command::Fence {
-        id: NodeId(0),
-        incarnation: Incarnation(1),
-        fenced,
-    };
-    hub.agree(&fence(true)).unwrap();
+    hub.fence(NodeId(0), true);
     let forget = NodeChange::ForgetDisk {
         lose_partitions: false,
     };
@@ -151,7 +145,7 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
     }
     // Reconnected and drained, the node hands off its records.
     hub.cut(NodeId(0), false);
-    hub.agree(&fence(false)).unwrap();
+    hub.fence(NodeId(0), false);
     change(NodeChange::State(NodeState::Draining))
         .await
         .unwrap();

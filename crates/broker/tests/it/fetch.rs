@@ -33,7 +33,7 @@ pub(crate) fn by_time(poll: Poll) -> ReadRequest {
     }
 }
 
-pub(crate) fn from_copy(node: NodeId, poll: Poll) -> ReadRequest {
+pub(crate) fn from_replica(node: NodeId, poll: Poll) -> ReadRequest {
     ReadRequest {
         copy: Some(node),
         ..poll.into()

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use broker::{Acks, Broker, Publish, ReadMode, ReadRequest, Start, TopicSubscribers};
 use model::{NodeId, TopicName};
 
-use crate::fetch::from_copy;
+use crate::fetch::from_replica;
 use crate::gossip::{Reader, cluster_with, numbered_texts, send};
 use crate::node::{poll, record, topic};
 
@@ -48,14 +48,14 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     send(there, &name, &texts).await;
     // The node is neither an assigned replica nor subscribed.
     assert_eq!(logs(local, &name), 0);
-    // A quiet read does not subscribe a node, whether it is served locally or remotely.
+    // A passive read does not subscribe a node, whether it is served locally or remotely.
     assert!(!local.can_read_passively(&name).unwrap() && there.can_read_passively(&name).unwrap());
     for node in [NodeId(other), homes[0]] {
         let mut peek = poll(&name, Start::Earliest);
         peek.wait = Duration::ZERO;
         let read = local.poll(ReadRequest {
             mode: ReadMode::Passive,
-            ..from_copy(node, peek)
+            ..from_replica(node, peek)
         });
         assert!(read.await.is_ok());
     }

@@ -271,16 +271,16 @@ async fn the_last_record_of_a_key(engine: Engine) {
         })
     };
     assert_eq!(last("a").await, None);
-    let home = wire::partition_for_key(b"a", 3).0;
+    let hashed = wire::partition_for_key(b"a", 3).0;
     send(None, vec!["a".to_owned(); 3]).await;
     // Bury the key under other records, in batches of many sizes.
     for count in [1, 70, 1_000, 3, 300] {
         let others = (0..count).map(|number| format!("b{number}"));
-        send(Some(home), others.collect()).await;
+        send(Some(hashed), others.collect()).await;
     }
-    assert_eq!(last("a").await, Some((home, "2".to_owned())));
-    assert_eq!(last("b299").await, Some((home, "299".to_owned())));
-    assert_eq!(last("b999").await, Some((home, "999".to_owned())));
+    assert_eq!(last("a").await, Some((hashed, "2".to_owned())));
+    assert_eq!(last("b299").await, Some((hashed, "299".to_owned())));
+    assert_eq!(last("b999").await, Some((hashed, "999".to_owned())));
     assert_eq!(last("").await, None);
     // Publish the key to a partition that it does not hash to.
     let elsewhere = (wire::partition_for_key(b"c", 3).0 + 1) % 3;
@@ -288,12 +288,12 @@ async fn the_last_record_of_a_key(engine: Engine) {
     assert_eq!(last("c").await, Some((elsewhere, "0".to_owned())));
     // A deleted record is not found, although its batch is still stored.
     let before = offset(2);
-    let partition = PartitionIndex(home);
+    let partition = PartitionIndex(hashed);
     node.broker
         .delete_records(&name, partition, before)
         .await
         .unwrap();
-    assert_eq!(last("a").await, Some((home, "2".to_owned())));
+    assert_eq!(last("a").await, Some((hashed, "2".to_owned())));
     node.broker
         .delete_records(&name, partition, offset(3))
         .await

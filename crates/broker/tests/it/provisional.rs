@@ -33,13 +33,7 @@ fn gossiping() -> BrokerOptions {
 
 fn fence_minority(hub: &Hub, fenced: bool) {
     for node in hub.catalog().nodes().filter(|node| node.id >= NodeId(3)) {
-        let (id, incarnation) = (node.id, node.incarnation);
-        let fence = Command::Fence {
-            id,
-            incarnation,
-            fenced,
-        };
-        hub.agree(&fence).unwrap();
+        hub.fence(node.id, fenced);
     }
 }
 

@@ -4,8 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use broker::{Acks, Broker, NewTopic, Publish, PublishError, Receipt, Start};
-use catalog::Command;
+use broker::{Acks, Broker, Publish, PublishError, Receipt, Start};
 use futures_util::future::join_all;
 use model::limits::{APPEND_BYTES_IN_FLIGHT_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
 use model::{LeaderEpoch, Mode, NodeId, PartitionIndex, Record, TopicName};
@@ -15,6 +14,7 @@ use wire::BatchBuilder;
 use crate::cluster::{ClusterNode, Hub};
 use crate::idempotence::batch;
 use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
+use crate::reconcile::new_topic;
 
 /// Two nodes and a topic, with a partition that node 1 leads.
 struct Pair {
@@ -28,10 +28,7 @@ impl Pair {
     async fn new() -> Self {
         let (hub, nodes) = Hub::of(2).await;
         let name = topic("t");
-        let new = NewTopic {
-            partitions: Some(4),
-            ..NewTopic::named(name.clone())
-        };
+        let new = new_topic(name.as_str(), 4);
         let created = nodes[0].broker.create_topic(new).await.unwrap();
         let mut partitions = created.partitions.iter();
         let theirs = partitions.find(|p| p.leader == Some(NodeId(1))).unwrap();
@@ -176,19 +173,13 @@ async fn publishes_to_a_hung_leader_time_out() {
 #[tokio::test]
 async fn a_fenced_leader_is_not_called() {
     let pair = Pair::new().await;
-    let incarnation = pair.hub.catalog().node(NodeId(1)).unwrap().incarnation;
-    let fence = |fenced| Command::Fence {
-        id: NodeId(1),
-        incarnation,
-        fenced,
-    };
-    pair.hub.agree(&fence(true)).unwrap();
+    pair.hub.fence(NodeId(1), true);
     let calls = pair.hub.calls();
     let refused = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert!(refused.to_string().contains("node 1 is down"), "{refused}");
     assert_eq!(pair.hub.calls(), calls);
-    pair.hub.agree(&fence(false)).unwrap();
+    pair.hub.fence(NodeId(1), false);
     pair.send(&["b"]).await.unwrap();
     assert_eq!(pair.written().await, ["b"]);
 }

@@ -17,6 +17,11 @@ pub(crate) fn new_topic(name: &str, partitions: u32) -> NewTopic {
     }
 }
 
+pub(crate) fn first_led_by(topic: &broker::TopicDescription, node: NodeId) -> PartitionIndex {
+    let led = topic.partitions.iter().find(|it| it.leader == Some(node));
+    led.unwrap().index
+}
+
 /// Returns the partitions of a topic that are in a node's store.
 pub(crate) fn held(node: &ClusterNode, id: TopicId) -> Vec<u32> {
     let held = node.store.partitions().into_iter();
@@ -223,11 +228,7 @@ async fn a_full_node_creates_its_partitions_once_it_has_room() {
         .await
         .unwrap();
     knows(&nodes[1], &topic("t")).await;
-    let theirs = created
-        .partitions
-        .iter()
-        .find(|p| p.leader == Some(NodeId(1)));
-    let theirs = theirs.unwrap().index;
+    let theirs = first_led_by(&created, NodeId(1));
     let publish = || send(&nodes[1].broker, "t", theirs, "x");
     assert_eq!(publish().await.unwrap_err().code().as_str(), "disk_full");
     // A publish through another node fails at once, with the leader's reason.
@@ -253,11 +254,7 @@ async fn a_slow_topic_creation_delays_no_other_topic() {
     let [old, new] = ["old", "new"].map(|name| new_topic(name, 4));
     let created = nodes[0].broker.create_topic(old).await.unwrap();
     knows(&nodes[1], &topic("old")).await;
-    let theirs = created
-        .partitions
-        .iter()
-        .find(|p| p.leader == Some(NodeId(1)));
-    let theirs = theirs.unwrap().index;
+    let theirs = first_led_by(&created, NodeId(1));
     nodes[1].store.hold_creation(true);
     nodes[0].broker.create_topic(new).await.unwrap();
     let begun = Instant::now();

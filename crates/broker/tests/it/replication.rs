@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Acks, BrokerOptions, NewTopic, Publish, PublishError, Receipt, Start};
-use catalog::{Command, PartitionState};
+use catalog::PartitionState;
 use futures_util::future::{join, join_all};
-use model::{Incarnation, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicName};
 use seglog::{Bounds, Reader as _, Store};
 use tokio::time::timeout;
 use wire::Batch;
@@ -39,7 +39,7 @@ struct Replicas {
 }
 
 impl Replicas {
-    async fn new(nodes: u16, copies: Option<u16>, options: BrokerOptions) -> Self {
+    async fn new(nodes: u16, replication_factor: Option<u16>, options: BrokerOptions) -> Self {
         let hub = Hub::new(1);
         (0..nodes).for_each(|id| hub.register(NodeId(id)));
         let mut started = Vec::new();
@@ -49,7 +49,7 @@ impl Replicas {
         let name = topic("t");
         let new = NewTopic {
             partitions: Some(1),
-            replication_factor: copies,
+            replication_factor,
             ..NewTopic::named(name.clone())
         };
         let created = started[0].broker.create_topic(new).await.unwrap();
@@ -65,9 +65,20 @@ impl Replicas {
         }
     }
 
+    fn node(&self, id: NodeId) -> &ClusterNode {
+        &self.nodes[usize::from(id.0)]
+    }
+
+    /// Returns the partition of `__groups` that stores the group "g".
+    fn group_partition(&self) -> PartitionId {
+        PartitionId {
+            topic: self.hub.catalog().topic(&topic("__groups")).unwrap().id,
+            index: wire::partition_for_key(b"g", 32),
+        }
+    }
+
     fn leader(&self) -> NodeId {
-        let catalog = self.hub.catalog();
-        catalog.partition(self.id).unwrap().leader.unwrap()
+        self.state().leader.unwrap()
     }
 
     fn other_than(&self, node: NodeId) -> NodeId {
@@ -85,7 +96,7 @@ impl Replicas {
 
     async fn send(&self, through: NodeId, text: &str) -> Result<Receipt, PublishError> {
         let publish = Publish::new(&self.name, vec![record(text)]);
-        let node = &self.nodes[usize::from(through.0)];
+        let node = self.node(through);
         Ok(node.broker.publish(publish, Acks::Usual).await?[0])
     }
 
@@ -107,19 +118,19 @@ impl Replicas {
 
     async fn read(&self, through: NodeId) -> Vec<String> {
         let poll = poll(&self.name, Start::Earliest);
-        let node = &self.nodes[usize::from(through.0)];
+        let node = self.node(through);
         texts(&node.broker.poll(poll).await.unwrap().records)
     }
 
     fn start(&self, on: NodeId) -> Offset {
-        let store = &self.nodes[usize::from(on.0)].store;
+        let store = &self.node(on).store;
         store
             .bounds(self.id)
             .map_or(Offset::ZERO, |bounds| bounds.start)
     }
 
     fn stored(&self, on: NodeId) -> Vec<Batch> {
-        let store = &self.nodes[usize::from(on.0)].store;
+        let store = &self.node(on).store;
         let read = |bounds: Bounds| store.read(self.id, bounds.start, usize::MAX);
         store.bounds(self.id).and_then(read).unwrap_or_default()
     }
@@ -147,7 +158,6 @@ impl Replicas {
         let (dir, store) = node.crash();
         let three = BrokerOptions {
             default_copies: 3,
-            default_mode: Mode::Leader,
             ..options()
         };
         let again = hub.start_on(NodeId(0), dir, store, three.clone()).await;
@@ -165,7 +175,7 @@ impl Replicas {
     }
 
     async fn delete_before(&self, through: NodeId, before: u64) {
-        let node = &self.nodes[usize::from(through.0)];
+        let node = self.node(through);
         let before = Offset::new(before).unwrap();
         let deleted = node
             .broker
@@ -176,77 +186,70 @@ impl Replicas {
     /// Isolates and fences a node, or reconnects and unfences it.
     fn set_down(&self, id: NodeId, is_lost: bool) {
         self.hub.cut(id, is_lost);
-        self.fence(id, is_lost);
-    }
-
-    fn fence(&self, id: NodeId, fenced: bool) {
-        let incarnation = Incarnation(1);
-        let fence = Command::Fence {
-            id,
-            incarnation,
-            fenced,
-        };
-        self.hub.agree(&fence).unwrap();
+        self.hub.fence(id, is_lost);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acknowledged_record_is_on_every_disk() {
-    let copies = Replicas::new(3, Some(3), options()).await;
+    let cluster = Replicas::new(3, Some(3), options()).await;
     for (node, text) in [(0, "a"), (1, "b"), (2, "c")] {
-        let receipt = copies.send(NodeId(node), text).await.unwrap();
+        let receipt = cluster.send(NodeId(node), text).await.unwrap();
         assert_eq!(receipt.copies, 3);
-        for node in &copies.nodes {
-            let last = copies.stored(node.id).pop().unwrap().header().last_offset;
+        for node in &cluster.nodes {
+            let last = cluster.stored(node.id).pop().unwrap().header().last_offset;
             assert_eq!(last, receipt.offset);
         }
     }
-    assert_eq!(copies.read(NodeId(2)).await, ["a", "b", "c"]);
+    assert_eq!(cluster.read(NodeId(2)).await, ["a", "b", "c"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_node_leads_when_the_leader_is_down() {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    let first = copies.leader();
-    let other = copies.other_than(first);
-    copies.send(other, "a").await.unwrap();
-    copies.set_down(first, true);
-    let receipt = copies.send_retrying(other, "b").await;
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let first = cluster.leader();
+    let other = cluster.other_than(first);
+    cluster.send(other, "a").await.unwrap();
+    cluster.set_down(first, true);
+    let receipt = cluster.send_retrying(other, "b").await;
     assert_eq!((receipt.offset.get(), receipt.copies), (1, 2));
     assert!(receipt.leader_epoch.0 > 0);
-    assert_eq!(copies.read(other).await, ["a", "b"]);
-    copies.set_down(first, false);
-    copies.until_converged().await;
-    assert_eq!(copies.send_retrying(first, "c").await.copies, 3);
+    assert_eq!(cluster.read(other).await, ["a", "b"]);
+    cluster.set_down(first, false);
+    cluster.until_converged().await;
+    assert_eq!(cluster.send_retrying(first, "c").await.copies, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_leader_resolves_its_accepted_publishes() {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    let first = copies.leader();
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let first = cluster.leader();
     let others = [0, 1, 2].map(NodeId).into_iter().filter(|id| *id != first);
     let others: Vec<NodeId> = others.collect();
-    copies.send(first, "a").await.unwrap();
+    cluster.send(first, "a").await.unwrap();
     let writing = async {
-        let all = (0..20).map(|_| copies.send(others[0], "b"));
+        let all = (0..20).map(|_| cluster.send(others[0], "b"));
         join_all(all).await
     };
     let stopping = async {
-        copies.nodes[usize::from(first.0)].broker.close().await;
-        copies.fence(first, true);
+        cluster.node(first).broker.close().await;
+        cluster.hub.fence(first, true);
     };
     let (written, ()) = timeout(TIMEOUT, join(writing, stopping)).await.unwrap();
     // Either the old or the new leader accepts each publish.
     assert!(written.iter().all(Result::is_ok), "{written:?}");
 
     // Isolate the followers, so that the next record cannot be replicated.
-    let second = copies.leader();
-    others.iter().for_each(|id| copies.hub.cut(*id, true));
-    let before = copies.stored(second).len();
-    let alone = copies.send(second, "c");
+    let second = cluster.leader();
+    others.iter().for_each(|id| cluster.hub.cut(*id, true));
+    let before = cluster.stored(second).len();
+    let alone = cluster.send(second, "c");
     let stopping = async {
-        eventually("it is on one disk", || copies.stored(second).len() > before).await;
-        copies.nodes[usize::from(second.0)].broker.close().await;
+        eventually("it is on one disk", || {
+            cluster.stored(second).len() > before
+        })
+        .await;
+        cluster.node(second).broker.close().await;
     };
     let (alone, ()) = timeout(TIMEOUT, join(alone, stopping)).await.unwrap();
     assert!(
@@ -257,67 +260,67 @@ async fn a_stopping_leader_resolves_its_accepted_publishes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_leaders_uncommitted_records_are_truncated() {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    let first = copies.leader();
-    let other = copies.other_than(first);
-    copies.send(first, "a").await.unwrap();
-    copies.hub.cut(first, true);
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let first = cluster.leader();
+    let other = cluster.other_than(first);
+    cluster.send(first, "a").await.unwrap();
+    cluster.hub.cut(first, true);
     // The leader does not know that it is isolated, so the record waits for the followers.
-    let alone = timeout(Duration::from_millis(300), copies.send(first, "lost"));
+    let alone = timeout(Duration::from_millis(300), cluster.send(first, "lost"));
     assert!(alone.await.is_err(), "it is not acknowledged");
-    assert_eq!(copies.stored(first).len(), 2);
-    copies.fence(first, true);
-    copies.send_retrying(other, "b").await;
-    copies.set_down(first, false);
-    copies.until_converged().await;
-    assert_eq!(copies.read(first).await, ["a", "b"]);
+    assert_eq!(cluster.stored(first).len(), 2);
+    cluster.hub.fence(first, true);
+    cluster.send_retrying(other, "b").await;
+    cluster.set_down(first, false);
+    cluster.until_converged().await;
+    assert_eq!(cluster.read(first).await, ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_replicas_are_added() {
-    let copies = Replicas::new(1, None, options()).await;
+    let cluster = Replicas::new(1, None, options()).await;
     for text in ["a", "b", "c"] {
-        copies.send(NodeId(0), text).await.unwrap();
+        cluster.send(NodeId(0), text).await.unwrap();
     }
-    let copies = copies.add_two_nodes().await;
-    copies.until_converged().await;
-    assert_eq!(copies.send_retrying(NodeId(1), "d").await.copies, 3);
-    assert_eq!(copies.read(NodeId(2)).await, ["a", "b", "c", "d"]);
+    let cluster = cluster.add_two_nodes().await;
+    cluster.until_converged().await;
+    assert_eq!(cluster.send_retrying(NodeId(1), "d").await.copies, 3);
+    assert_eq!(cluster.read(NodeId(2)).await, ["a", "b", "c", "d"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_replica_starts_at_the_log_start() {
-    let copies = Replicas::new(1, None, options()).await;
-    let together = Publish::new(&copies.name, ["a", "b", "c"].map(record).to_vec());
-    copies.nodes[0]
+    let cluster = Replicas::new(1, None, options()).await;
+    let together = Publish::new(&cluster.name, ["a", "b", "c"].map(record).to_vec());
+    cluster.nodes[0]
         .broker
         .publish(together, Acks::Usual)
         .await
         .unwrap();
-    copies.send(NodeId(0), "d").await.unwrap();
+    cluster.send(NodeId(0), "d").await.unwrap();
     // The new start offset is inside a batch.
-    copies.delete_before(NodeId(0), 1).await;
-    let copies = copies.add_two_nodes().await;
-    copies.until_converged().await;
-    assert_eq!(copies.read(NodeId(2)).await, ["b", "c", "d"]);
+    cluster.delete_before(NodeId(0), 1).await;
+    let cluster = cluster.add_two_nodes().await;
+    cluster.until_converged().await;
+    assert_eq!(cluster.read(NodeId(2)).await, ["b", "c", "d"]);
 
     // Delete everything, so that the next leader has no record by which to compare logs.
-    copies.delete_before(NodeId(1), 4).await;
-    copies.until_converged().await;
-    copies.set_down(NodeId(0), true);
-    copies.set_down(NodeId(0), false);
-    copies.until_converged().await;
-    assert_eq!(copies.send_retrying(NodeId(0), "e").await.copies, 3);
-    assert_eq!(copies.read(NodeId(1)).await, ["e"]);
+    cluster.delete_before(NodeId(1), 4).await;
+    cluster.until_converged().await;
+    cluster.set_down(NodeId(0), true);
+    cluster.set_down(NodeId(0), false);
+    cluster.until_converged().await;
+    assert_eq!(cluster.send_retrying(NodeId(0), "e").await.copies, 3);
+    assert_eq!(cluster.read(NodeId(1)).await, ["e"]);
 }
 
 #[tokio::test]
 async fn more_replicas_than_nodes_are_refused() {
-    let copies = Replicas::new(2, None, options()).await;
+    let cluster = Replicas::new(2, None, options()).await;
     let new = NewTopic {
         replication_factor: Some(3),
         ..NewTopic::named(topic("u"))
     };
-    let refused = copies.nodes[0].broker.create_topic(new).await.unwrap_err();
+    let refused = cluster.nodes[0].broker.create_topic(new).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "invalid_replication_factor");
 }

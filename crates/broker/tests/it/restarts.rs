@@ -9,7 +9,7 @@ use broker::{Gap, GapReason, NodeChange, OpenError, Start, TopicSettings};
 use crate::cluster::Hub;
 use crate::memory::MemoryStore;
 use crate::node::{Engine, after, eventually, offset, open_store, options, poll, texts, topic};
-use crate::reconcile::{held, knows, new_topic, read_all, send};
+use crate::reconcile::{first_led_by, held, knows, new_topic, read_all, send};
 
 /// A restart keeps a node's records, even if its catalog is older than its topics.
 #[tokio::test]
@@ -115,11 +115,7 @@ async fn partitions_of_a_removed_node_restart_empty_on_another() {
         .create_topic(new_topic("t", 4))
         .await
         .unwrap();
-    let theirs = created
-        .partitions
-        .iter()
-        .find(|p| p.leader == Some(NodeId(1)));
-    let theirs = theirs.unwrap().index;
+    let theirs = first_led_by(&created, NodeId(1));
     let publish = || send(&nodes[0].broker, "t", theirs, "x");
     assert_eq!(publish().await.unwrap()[0].leader_epoch.0, 0);
     let name = topic("t");

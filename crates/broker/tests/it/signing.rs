@@ -103,7 +103,7 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
 }
 
 #[tokio::test]
-async fn only_gossiped_topics_are_signed() {
+async fn only_gossip_topics_are_signed() {
     let (hub, nodes) = Hub::of(3).await;
     let refused = nodes[0].broker.create_topic(new(Mode::Leader)).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");

@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use broker::environment::{Clock as _, SystemClock};
 use broker::{Acks, Broker, Delivered, NewTopic, Publish, Start};
 use bytes::Bytes;
-use catalog::Command;
-use model::{Incarnation, Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
+use model::{Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
 use wire::cursor::Cursor;
 
 use crate::cluster::{ClusterNode, Hub};
@@ -357,13 +356,8 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     let (first, away) = (&nodes[0].broker, NodeId(2));
     first.create_topic(new).await.unwrap();
     send(first, &name, &["0:0", "0:1"]).await;
-    let fence = |fenced| Command::Fence {
-        id: away,
-        incarnation: Incarnation(1),
-        fenced,
-    };
     hub.cut(away, true);
-    hub.agree(&fence(true)).unwrap();
+    hub.fence(away, true);
     let switched = first.switch_mode(&name, Mode::Leader, Some(3)).await;
     let changed = switched.unwrap().created;
     let now = || SystemClock::new().wall();
@@ -373,7 +367,7 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
         send(&nodes[2].broker, &name, &[text]).await;
     }
     send(first, &name, &["1:0", "1:1", "1:2"]).await;
-    hub.agree(&fence(false)).unwrap();
+    hub.fence(away, false);
     hub.cut(away, false);
     send(first, &name, &["1:3", "1:4"]).await;
     for node in &nodes {

@@ -15,6 +15,7 @@ use crate::memory::MemoryStore;
 use crate::node::{
     Engine, Node, error_code, eventually, on_both_engines, options, texts, time, topic,
 };
+use crate::reconcile::new_topic;
 
 on_both_engines!(
     topics_outlive_a_restart,
@@ -305,10 +306,7 @@ async fn a_cancelled_creation_leaves_no_partial_topic() {
     let node = Node::new(Engine::Log).await;
     for number in 0..20 {
         let name = topic(&format!("t{number}"));
-        let new = NewTopic {
-            partitions: Some(2),
-            ..NewTopic::named(name.clone())
-        };
+        let new = new_topic(name.as_str(), 2);
         let broker = node.broker.clone();
         let making = tokio::spawn(async move { broker.create_topic(new).await });
         for _ in 0..number % 4 {
@@ -333,10 +331,7 @@ async fn the_partition_limit_rejects_a_topic_without_harm() {
     let store = LogStore::open(Arc::new(SimDisk::new(1)), options_of_log, None).unwrap();
     let node = Node::on(Arc::new(store), options()).await;
     let name = node.topic("few", 1).await;
-    let many = NewTopic {
-        partitions: Some(101),
-        ..NewTopic::named(topic("many"))
-    };
+    let many = new_topic("many", 101);
     let refused = node.broker.create_topic(many).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "too_many_partitions", "{refused}");
     assert!(refused.to_string().contains("at most 100 partitions"));

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use broker::{Broker, NewTopic, TopicKind, UserChanges};
-use catalog::Command;
-use model::{Incarnation, Mode, NodeId};
+use model::{Mode, NodeId};
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::node::{options, topic};
@@ -70,12 +69,7 @@ async fn with_a_node_down(register: fn(&Hub, NodeId)) -> (Arc<Hub>, Vec<ClusterN
     let hub = Hub::new(1);
     (0..2).for_each(|id| hub.register(NodeId(id)));
     register(&hub, DOWN);
-    let fence = Command::Fence {
-        id: DOWN,
-        incarnation: Incarnation(1),
-        fenced: true,
-    };
-    hub.agree(&fence).unwrap();
+    hub.fence(DOWN, true);
     let mut nodes = Vec::new();
     for id in 0..2 {
         nodes.push(hub.start(NodeId(id), options()).await);

@@ -11,7 +11,9 @@ use crate::topic::Topic;
 
 impl Gossip {
     pub(crate) fn subscribed_topics(&self) -> Vec<TopicName> {
-        let gossiped = self.subscribed().filter(|(topic, _)| !topic.is_former());
+        let gossiped = self
+            .subscribed()
+            .filter(|(topic, _)| !topic.is_superseded());
         let mut topics: BTreeSet<_> = gossiped.map(|(topic, _)| topic.name.clone()).collect();
         let own = self.directory.own();
         let explicit = own
@@ -75,7 +77,7 @@ impl Gossip {
             let topics = entries.filter_map(|(id, _)| self.topics.by_id(*id));
             all.extend(
                 topics
-                    .filter(|it| !it.is_former())
+                    .filter(|it| !it.is_superseded())
                     .map(|it| (node.id, it.name.clone())),
             );
         }
@@ -85,7 +87,7 @@ impl Gossip {
     /// Returns the nodes that store a topic regardless of subscriptions.
     fn holders(&self, topic: &Topic) -> Vec<NodeId> {
         if !topic.needs_leaders() {
-            return self.topics.homes(topic);
+            return self.topics.assigned_replicas(topic);
         }
         let agreed = topic.agreed();
         let replicas = agreed

@@ -12,7 +12,7 @@ use overlay::spread::Input;
 use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
 use crate::gossip::Gossip;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
@@ -24,12 +24,12 @@ const CONCURRENT_REQUESTS_MAX: usize = 4;
 impl Gossip {
     /// Returns true if this node has the topic's records without subscribing to it first.
     pub(crate) fn can_read_passively(&self, name: &model::TopicName) -> bool {
-        let topic = self.topics.gossiped_by_name(name);
-        topic.is_none_or(|it| self.keepers(&it).contains(&self.node.id()))
+        let topic = self.topics.gossip_by_name(name);
+        topic.is_none_or(|it| self.storing_nodes(&it).contains(&self.node.id()))
     }
 
     /// Records a read of the topic on this node, and catches up first if the local logs may be incomplete.
-    pub(crate) async fn prepare_read(&self, topic: &GossipedTopic) {
+    pub(crate) async fn prepare_read(&self, topic: &GossipTopic) {
         let was_recent = topic.gossip.demand.is_recent(self.node.now());
         topic.gossip.demand.note(self.node.now());
         if !was_recent {
@@ -41,7 +41,7 @@ impl Gossip {
     }
 
     /// Pulls the records that other nodes have. If they do not respond, consumers get only the local records.
-    async fn catch_up(&self, topic: &GossipedTopic) {
+    async fn catch_up(&self, topic: &GossipTopic) {
         let until = Deadline::now() + CATCH_UP_TIMEOUT;
         let Ok(mut last) = timeout_at(until, topic.gossip.demand.asking.lock()).await else {
             return;
@@ -93,7 +93,7 @@ impl Gossip {
     /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.
     async fn fetch_heads(
         &self,
-        topic: &GossipedTopic,
+        topic: &GossipTopic,
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));

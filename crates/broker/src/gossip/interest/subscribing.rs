@@ -118,7 +118,7 @@ impl Gossip {
             // Otherwise the subscription could attach to a topic that was deleted through another node a moment ago.
             let _ = self.topics.refresh().await;
         }
-        let log = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID);
+        let log = self.topics.gossip_by_id(SUBSCRIPTIONS_ID);
         if let Some(log) = &log
             && !self.restore_subscriptions(log).await
         {
@@ -136,7 +136,7 @@ impl Gossip {
         self.interests.changed.notify_one();
         let gossiped = topics
             .iter()
-            .filter_map(|it| self.topics.gossiped_by_name(it));
+            .filter_map(|it| self.topics.gossip_by_name(it));
         for topic in gossiped.filter(|topic| !is_on && topic.waiters.is_empty()) {
             topic.gossip.demand.end();
         }
@@ -198,7 +198,7 @@ impl Gossip {
         }
         let mut undelivered = Vec::new();
         for name in topics {
-            let Some(topic) = self.topics.gossiped_by_name(name) else {
+            let Some(topic) = self.topics.gossip_by_name(name) else {
                 undelivered.push(name.clone());
                 continue;
             };

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::groups::Groups;
 use crate::groups::coordinator::Coordinator;
 use crate::read::{Decoder, Scan};
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 use crate::topics::internal::PROGRESS_ID;
 
 const PULL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ impl Groups {
 
     /// Pulls the progress of all nodes that have become reachable again. Returns false if there are none.
     async fn pull_from_returned_nodes(&self) -> bool {
-        let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
+        let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
             return false;
         };
         let returned = self.returned();
@@ -74,7 +74,7 @@ impl Groups {
         others.difference(&pulled_from).copied().collect()
     }
 
-    async fn pull_progress(&self, node: NodeId, topic: &GossipedTopic) {
+    async fn pull_progress(&self, node: NodeId, topic: &GossipTopic) {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         let revision = topic.agreed().changed;
         let request = self

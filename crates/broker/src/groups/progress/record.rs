@@ -52,7 +52,6 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, GroupOffset>>
     logs.filter(|_| rest.is_empty())
 }
 
-#[must_use]
 pub fn reread_progress(bytes: &[u8]) -> Option<Bytes> {
     decode(bytes).map(|logs| encode(&logs))
 }

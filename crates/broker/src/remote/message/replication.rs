@@ -76,9 +76,14 @@ pub(crate) struct ReplicaUpdate {
 pub(crate) enum NextStep {
     Batches(Vec<Batch>),
     /// The logs diverge at or before `end`, where the leader's preceding record has this epoch.
-    Parts { end: Offset, epoch: LeaderEpoch },
+    Parts {
+        end: Offset,
+        epoch: LeaderEpoch,
+    },
     /// The leader retains nothing that the follower has, so the follower restarts its log at `at`.
-    Begins { at: Offset },
+    Begins {
+        at: Offset,
+    },
 }
 
 impl FollowerLog {

@@ -159,11 +159,7 @@ fn nothing_but_a_snapshot_decodes() {
 
 #[derive(Debug, Clone)]
 enum Step {
-    Send {
-        id: u64,
-        back: usize,
-        count: u32,
-    },
+    Send { id: u64, back: usize, count: u32 },
     Sync,
     Lose,
     Restart,

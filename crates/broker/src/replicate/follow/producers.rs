@@ -12,7 +12,7 @@ use crate::replicate::Replication;
 
 impl Replication {
     /// Fetches the producer table if `batches` may not be enough to rebuild it.
-    pub(super) async fn learn_before_copying(
+    pub(super) async fn learn_before_replicating(
         &self,
         (leader, epoch): (NodeId, LeaderEpoch),
         replica: &Arc<Replica>,

@@ -26,11 +26,11 @@ impl InterimLeaders {
         let mut in_sync: Vec<&Node> = in_sync
             .filter_map(|id| node(id).map(|node| &**node))
             .collect();
-        if let Some(home) = in_sync
+        if let Some(preferred) = in_sync
             .iter()
             .find(|node| Some(node.id) == agreed.preferred_leader())
         {
-            return Some(home.id);
+            return Some(preferred.id);
         }
         // A draining node leads only if no active node can.
         if in_sync.iter().any(|node| node.state == NodeState::Active) {

@@ -38,17 +38,17 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
         return Vec::new();
     }
     // Balance user partitions separately, because internal partitions are numerous and mostly idle.
-    let mut by_copies: BTreeMap<_, Vec<(PartitionId, &Arc<PartitionState>)>> = BTreeMap::new();
+    let mut by_factor: BTreeMap<_, Vec<(PartitionId, &Arc<PartitionState>)>> = BTreeMap::new();
     for topic in catalog.topics() {
         let copies = wanted(catalog, topic, default_copies).min(members.len());
         let states = (0..).map(PartitionIndex).zip(&topic.partitions);
         let (topic, topic_is_of_users) = (topic.id, topic.name.holds_user_records());
         let states = states.map(|(index, state)| (PartitionId { topic, index }, state));
         let key = (topic_is_of_users, copies);
-        by_copies.entry(key).or_default().extend(states);
+        by_factor.entry(key).or_default().extend(states);
     }
     let mut changes = Vec::new();
-    for ((_, copies), partitions) in by_copies {
+    for ((_, copies), partitions) in by_factor {
         let present = partitions.iter();
         let present: Vec<_> = present
             .map(|(id, state)| (*id, state.replicas.clone()))

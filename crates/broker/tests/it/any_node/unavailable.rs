@@ -1,8 +1,7 @@
 //! Responses name the partitions and groups that are missing because their node is down.
 
 use broker::{FetchError, Poll, Start, Unavailable};
-use catalog::Command;
-use model::{Incarnation, NodeId, PartitionIndex};
+use model::{NodeId, PartitionIndex};
 
 use super::groups::{choose_coordinators, group_poll, one_group_per_node, poll_until};
 use super::{led_by, peek, polled, send, sorted, spread};
@@ -93,12 +92,7 @@ async fn group_polls_and_listings_report_unavailable_nodes() {
     assert_eq!(nodes[0].broker.groups().await.silent, []);
     let (broker, gone) = (&nodes[0].broker, NodeId(2));
     hub.cut(gone, true);
-    let fence = Command::Fence {
-        id: gone,
-        incarnation: Incarnation(1),
-        fenced: true,
-    };
-    hub.agree(&fence).unwrap();
+    hub.fence(gone, true);
     let away = led_by(broker, &name, gone);
     let listed = broker.groups().await;
     let names: Vec<_> = listed.groups.iter().map(|group| &group.name).collect();

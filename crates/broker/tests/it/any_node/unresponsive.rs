@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use broker::{GapReason, NewTopic, Poll, Start};
+use broker::{GapReason, Poll, Start};
 use model::{NodeId, PartitionId, PartitionIndex};
 use tokio::time::timeout;
 
-use super::{LONG, led_by, peek, polled, send, sorted, spread, wait};
+use super::{LONG, led_by, peek, polled, send, sorted, spawn_poll, spread, wait};
 use crate::cluster::Hub;
 use crate::node::{after, at, offset, texts, time, topic, until_waiting};
+use crate::reconcile::new_topic;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_leader_affects_only_its_partitions() {
@@ -31,10 +32,7 @@ async fn a_dead_leader_affects_only_its_partitions() {
 
     // A waiting poll still returns the records of live leaders.
     let latest = polled(&nodes[0], peek(&name, Start::Latest)).await;
-    let waiting = {
-        let (broker, poll) = (nodes[0].broker.clone(), wait(&name, after(&latest)));
-        tokio::spawn(async move { broker.poll(poll).await })
-    };
+    let waiting = spawn_poll(&nodes[0], wait(&name, after(&latest)));
     send(&nodes[1].broker, &name, partition_of(1), "second of 1").await;
     let woken = waiting.await.unwrap().unwrap();
     assert_eq!(texts(&woken.records), ["second of 1"]);
@@ -94,10 +92,7 @@ async fn a_hung_leader_delays_polls_only_briefly() {
         start = after(&read);
     }
     // A waiting poll returns new records at once, although its request to the hung node is pending.
-    let waiting = {
-        let (broker, poll) = (nodes[0].broker.clone(), wait(&name, start));
-        tokio::spawn(async move { broker.poll(poll).await })
-    };
+    let waiting = spawn_poll(&nodes[0], wait(&name, start));
     until_waiting(&nodes[1].broker, 1).await;
     let begun = Instant::now();
     send(&nodes[0].broker, &name, partition_of(1), "news").await;
@@ -131,10 +126,7 @@ async fn a_poll_outlasts_a_short_outage() {
         ..wait(&name, Start::Earliest)
     };
     hub.cut(NodeId(1), true);
-    let waiting = {
-        let broker = nodes[0].broker.clone();
-        tokio::spawn(async move { broker.poll(poll).await })
-    };
+    let waiting = spawn_poll(&nodes[0], poll);
     until_waiting(&nodes[0].broker, 1).await;
     hub.cut(NodeId(1), false);
     let read = waiting.await.unwrap().unwrap();
@@ -150,10 +142,7 @@ async fn a_topic_just_created_through_another_node_is_served() {
         hub.set_stale(node.id, true);
     }
     let name = topic("t");
-    let new = NewTopic {
-        partitions: Some(6),
-        ..NewTopic::named(name.clone())
-    };
+    let new = new_topic(name.as_str(), 6);
     nodes[0].broker.create_topic(new).await.unwrap();
     let elsewhere = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     // The leader does not know the topic yet, so the read fails instead of returning nothing.

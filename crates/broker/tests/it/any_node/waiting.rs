@@ -6,7 +6,7 @@ use broker::Start;
 use model::{NodeId, TopicName};
 use tokio::time::timeout;
 
-use super::{LONG, led_by, send, spread, wait};
+use super::{LONG, led_by, send, spawn_poll, spread, wait};
 use crate::cluster::Hub;
 use crate::node::{after, eventually, texts, until_waiting};
 
@@ -17,10 +17,7 @@ async fn a_record_on_any_node_ends_a_wait() {
     let mut start = Start::Earliest;
     for round in 0..12_usize {
         let (reader, writer, owner) = (round % 3, (round / 3) % 3, (round + 1) % 3);
-        let waiting = {
-            let (broker, poll) = (nodes[reader].broker.clone(), wait(&name, start));
-            tokio::spawn(async move { broker.poll(poll).await })
-        };
+        let waiting = spawn_poll(&nodes[reader], wait(&name, start));
         let is_waiting = || {
             nodes
                 .iter()
@@ -44,10 +41,7 @@ async fn a_record_on_any_node_ends_a_wait() {
 async fn a_dropped_poll_is_cancelled_on_all_nodes() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
-    let waiting = {
-        let (broker, poll) = (nodes[0].broker.clone(), wait(&name, Start::Latest));
-        tokio::spawn(async move { broker.poll(poll).await })
-    };
+    let waiting = spawn_poll(&nodes[0], wait(&name, Start::Latest));
     let waiters = || {
         nodes
             .iter()
@@ -63,10 +57,7 @@ async fn a_dropped_poll_is_cancelled_on_all_nodes() {
 async fn a_thousand_idle_readers_are_woken_by_one_record() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
-    let readers = (0..1_000).map(|_| {
-        let (broker, poll) = (nodes[0].broker.clone(), wait(&name, Start::Latest));
-        tokio::spawn(async move { broker.poll(poll).await })
-    });
+    let readers = (0..1_000).map(|_| spawn_poll(&nodes[0], wait(&name, Start::Latest)));
     let readers: Vec<_> = readers.collect();
     let waiting = || nodes[1].broker.monitor().counters().polls_waiting == 1_000;
     eventually("all wait at the other node", waiting).await;
@@ -84,10 +75,7 @@ async fn a_thousand_idle_readers_are_woken_by_one_record() {
 async fn a_waiting_poll_survives_topic_deletion_and_node_shutdown() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = spread(&nodes, "t", 3).await;
-    let begin = |name: &TopicName| {
-        let (broker, poll) = (nodes[0].broker.clone(), wait(name, Start::Latest));
-        tokio::spawn(async move { broker.poll(poll).await })
-    };
+    let begin = |name: &TopicName| spawn_poll(&nodes[0], wait(name, Start::Latest));
     let waiting = begin(&name);
     let waiters = || {
         nodes

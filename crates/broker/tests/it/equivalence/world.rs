@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Commit, Delivered, GroupPoll, GroupPolled, NewTopic, Part, Poll, Polled,
-    ProducerGrant, Publish, ReadRequest, Receipt, Start,
+    Acks, Broker, Commit, Delivered, GroupPoll, GroupPolled, Part, Poll, Polled, ProducerGrant,
+    Publish, ReadRequest, Receipt, Start,
 };
 use model::{PartitionIndex, Record, TopicName};
 use proptest::sample::Index;
@@ -16,6 +16,7 @@ use crate::cluster::{ClusterNode, Hub};
 use crate::fetch::{ReadOne as _, fetch};
 use crate::idempotence::batch;
 use crate::node::{AppendAcked, eventually, offset, record, time, topic};
+use crate::reconcile::new_topic;
 
 /// Formats a result, with an error reduced to its code and message.
 macro_rules! render {
@@ -39,10 +40,7 @@ impl World {
     pub(super) async fn of(count: u16) -> Self {
         let (_hub, nodes) = Hub::of(count).await;
         let name = topic("t");
-        let new = NewTopic {
-            partitions: Some(PARTITIONS),
-            ..NewTopic::named(name.clone())
-        };
+        let new = new_topic(name.as_str(), PARTITIONS);
         let id = nodes[0].broker.create_topic(new).await.unwrap().id;
         for node in &nodes {
             eventually("all know the topic", || node.broker.topic(&name).is_ok()).await;

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use catalog::Command;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::{Reader as _, Store as _};
 
 use super::*;
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::ClusterNode;
 use crate::gossip::{cluster_with, numbered_texts, send};
 
 /// A consumer that commits each response with its next poll.
@@ -87,16 +86,6 @@ fn known_progress(node: &ClusterNode) -> Option<BTreeMap<PartitionIndex, Offset>
     entries.iter().map(entry).collect()
 }
 
-fn fence(hub: &Hub, id: NodeId, fenced: bool) {
-    let incarnation = hub.catalog().node(id).unwrap().incarnation;
-    let fence = Command::Fence {
-        id,
-        incarnation,
-        fenced,
-    };
-    hub.agree(&fence).unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_of_a_partition_keep_consuming() {
     let (hub, nodes, name) = cluster_with(5, 5).await;
@@ -129,7 +118,7 @@ async fn both_sides_of_a_partition_keep_consuming() {
     let minority = [3, 4].map(NodeId);
     hub.part(minority);
     minority.iter().for_each(|id| hub.move_to_minority(*id));
-    minority.iter().for_each(|id| fence(&hub, *id, true));
+    minority.iter().for_each(|id| hub.fence(*id, true));
     send_everywhere(1).await;
     let mut there = BTreeMap::new();
     read_until(&mut members[1..], &mut there, 20).await;
@@ -139,7 +128,7 @@ async fn both_sides_of_a_partition_keep_consuming() {
     assert!(local.values().all(|times| *times == 1), "{local:?}");
 
     hub.part([]);
-    minority.iter().for_each(|id| fence(&hub, *id, false));
+    minority.iter().for_each(|id| hub.fence(*id, false));
     minority.iter().for_each(|id| hub.return_to_majority(*id));
     send_everywhere(2).await;
     let mut after = BTreeMap::new();

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
-use broker::{Poll, Start};
-use model::PartitionIndex;
+use broker::{Poll, Polled, Start};
+use model::{PartitionIndex, TopicName};
+use tokio::task::JoinHandle;
 
 use crate::node::{Engine, Node, at, eventually, on_both_engines, poll, texts, until_waiting};
 
@@ -18,14 +19,17 @@ on_both_engines!(
     nothing_is_skipped_between_two_waits,
 );
 
+async fn start_waiting(node: &Arc<Node>, name: &TopicName) -> JoinHandle<Polled> {
+    let (reader, name) = (Arc::clone(node), name.clone());
+    let waiting = tokio::spawn(async move { reader.poll(&name, Start::Latest).await.unwrap() });
+    until_waiting(&node.broker, 1).await;
+    waiting
+}
+
 async fn a_wait_ends_with_a_record(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 3).await;
-    let waiting = {
-        let (node, name) = (Arc::clone(&node), name.clone());
-        tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
-    };
-    until_waiting(&node.broker, 1).await;
+    let waiting = start_waiting(&node, &name).await;
     node.send_to(&name, 2, &["x"]).await.unwrap();
     assert_eq!(texts(&waiting.await.unwrap().records), ["x"]);
     assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
@@ -84,11 +88,7 @@ async fn nothing_is_skipped_between_two_waits(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 1).await;
     for texts in [["a", "b"], ["c", "d"]] {
-        let waiting = {
-            let (node, name) = (Arc::clone(&node), name.clone());
-            tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
-        };
-        until_waiting(&node.broker, 1).await;
+        let waiting = start_waiting(&node, &name).await;
         node.send(&name, &texts[..1]).await;
         assert_eq!(waiting.await.unwrap().records.len(), 1);
         node.send(&name, &texts[1..]).await;
@@ -100,11 +100,7 @@ async fn nothing_is_skipped_between_two_waits(engine: Engine) {
 async fn shutdown_ends_waiting_polls() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
-    let waiting = {
-        let (node, name) = (Arc::clone(&node), name.clone());
-        tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
-    };
-    until_waiting(&node.broker, 1).await;
+    let waiting = start_waiting(&node, &name).await;
     let started = Instant::now();
     node.broker.close().await;
     assert!(waiting.await.unwrap().records.is_empty());

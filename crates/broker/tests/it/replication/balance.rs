@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use broker::{BrokerOptions, Commit, NewTopic};
-use model::{Mode, NodeId, PartitionIndex, TopicName};
+use broker::{BrokerOptions, Commit};
+use model::{NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
 use wire::cursor::Cursor;
 
 use super::Replicas;
 use crate::node::{eventually, offset, options, topic};
+use crate::reconcile::new_topic;
 
 fn eager_balancing() -> BrokerOptions {
     BrokerOptions {
         default_copies: 3,
-        default_mode: Mode::Leader,
         preferred_leader_delay: Duration::ZERO,
         ..options()
     }
@@ -49,14 +49,10 @@ impl Replicas {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_balanced_per_topic() {
-    let mut copies = Replicas::new(1, None, eager_balancing()).await;
-    let new = |name: &str, partitions| NewTopic {
-        partitions: Some(partitions),
-        ..NewTopic::named(topic(name))
-    };
-    let broker = &copies.nodes[0].broker;
-    let busy = broker.create_topic(new("busy", 12)).await.unwrap();
-    broker.create_topic(new("other", 6)).await.unwrap();
+    let mut cluster = Replicas::new(1, None, eager_balancing()).await;
+    let broker = &cluster.nodes[0].broker;
+    let busy = broker.create_topic(new_topic("busy", 12)).await.unwrap();
+    broker.create_topic(new_topic("other", 6)).await.unwrap();
     // Create the 32 partitions of `__groups`, which must not disturb the balance.
     let committed = broker.commit(Commit {
         group: "g".to_owned(),
@@ -66,36 +62,36 @@ async fn leadership_is_balanced_per_topic() {
     committed.await.unwrap();
 
     for id in [1, 2].map(NodeId) {
-        copies.hub.register(id);
-        copies
+        cluster.hub.register(id);
+        cluster
             .nodes
-            .push(copies.hub.start(id, eager_balancing()).await);
+            .push(cluster.hub.start(id, eager_balancing()).await);
     }
     let (busy, other) = (topic("busy"), topic("other"));
-    copies
+    cluster
         .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
         .await;
-    copies
+    cluster
         .until_balanced(&other, &[(0, 2), (1, 2), (2, 2)])
         .await;
 
     eventually("all replicas are in sync", || {
-        let catalog = copies.hub.catalog();
+        let catalog = cluster.hub.catalog();
         let topics = [&busy, &other].map(|name| catalog.topic(name).unwrap());
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
         partitions.all(|partition| partition.isr.len() == 3)
     })
     .await;
-    copies
+    cluster
         .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
         .await;
 
     // The partitions of a failed node are spread evenly over the other nodes.
-    copies.set_down(NodeId(1), true);
-    copies.until_balanced(&busy, &[(0, 6), (2, 6)]).await;
-    copies.until_balanced(&other, &[(0, 3), (2, 3)]).await;
-    copies.set_down(NodeId(1), false);
-    copies
+    cluster.set_down(NodeId(1), true);
+    cluster.until_balanced(&busy, &[(0, 6), (2, 6)]).await;
+    cluster.until_balanced(&other, &[(0, 3), (2, 3)]).await;
+    cluster.set_down(NodeId(1), false);
+    cluster
         .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
         .await;
 }

@@ -9,29 +9,32 @@ use crate::node::{AppendAcked, options, poll};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leader_returns_retriable_errors() {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    let first = copies.leader();
-    let other = copies.other_than(first);
-    let [old, new] = [first, other].map(|id| &copies.nodes[usize::from(id.0)].broker);
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let first = cluster.leader();
+    let other = cluster.other_than(first);
+    let [old, new] = [first, other].map(|id| &cluster.node(id).broker);
     let grant = new.new_producer().await.unwrap();
     let append = |base| (PartitionIndex(0), batch(grant, 0, base, &["a"]));
     let (partition, one) = append(0);
-    new.append_acked(&copies.name, partition, one)
+    new.append_acked(&cluster.name, partition, one)
         .await
         .unwrap();
-    copies.set_down(first, true);
-    copies.send_retrying(other, "b").await;
+    cluster.set_down(first, true);
+    cluster.send_retrying(other, "b").await;
     let (partition, two) = append(1);
-    new.append_acked(&copies.name, partition, two)
+    new.append_acked(&cluster.name, partition, two)
         .await
         .unwrap();
-    let read = new.poll(poll(&copies.name, Start::Earliest)).await.unwrap();
+    let read = new
+        .poll(poll(&cluster.name, Start::Earliest))
+        .await
+        .unwrap();
     assert_eq!(read.records.len(), 3);
 
     let (partition, three) = append(2);
-    let refused = old.append_acked(&copies.name, partition, three).await;
+    let refused = old.append_acked(&cluster.name, partition, three).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "leader_unavailable");
-    let refused = old.poll(poll(&copies.name, Start::Cursor(read.cursor)));
+    let refused = old.poll(poll(&cluster.name, Start::Cursor(read.cursor)));
     assert_eq!(
         refused.await.unwrap_err().code().as_str(),
         "leader_unavailable"

@@ -9,12 +9,12 @@ use crate::node::{eventually, options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_known_to_all_nodes() {
-    let copies = Replicas::new(3, Some(3), options()).await;
+    let cluster = Replicas::new(3, Some(3), options()).await;
     let disk = |node: NodeId| DiskSpace {
         used_bytes: 1_000,
         free_bytes: u64::from(node.0),
     };
-    for node in &copies.nodes {
+    for node in &cluster.nodes {
         node.store.set_space(disk(node.id));
     }
     let all_say = async |about: NodeId, condition| {
@@ -22,7 +22,7 @@ async fn a_full_disk_is_known_to_all_nodes() {
             condition,
             disk: Some(disk(about)),
         });
-        let mut nodes = copies.nodes.iter();
+        let mut nodes = cluster.nodes.iter();
         eventually("all nodes know the health report", || {
             nodes
                 .clone()
@@ -32,21 +32,21 @@ async fn a_full_disk_is_known_to_all_nodes() {
         assert!(nodes.next().is_some());
     };
     let notes = async |through: NodeId| {
-        let broker = &copies.nodes[usize::from(through.0)].broker;
-        let topic = broker.topic_detailed(&copies.name).await.unwrap();
+        let broker = &cluster.node(through).broker;
+        let topic = broker.topic_detailed(&cluster.name).await.unwrap();
         topic.partitions[0].note.clone().unwrap_or_default()
     };
     for node in [0, 1, 2].map(NodeId) {
         all_say(node, Condition::Ok).await;
     }
-    let leader = copies.leader();
-    let full = copies.other_than(leader);
-    let store = &copies.nodes[usize::from(full.0)].store;
+    let leader = cluster.leader();
+    let full = cluster.other_than(leader);
+    let store = &cluster.node(full).store;
     store.fill(true);
     store.fail_with(Some(AppendError::Full));
-    copies.send_retrying(leader, "a").await;
+    cluster.send_retrying(leader, "a").await;
     all_say(full, Condition::DiskFull).await;
-    eventually("it falls behind", || !copies.in_sync().contains(&full)).await;
+    eventually("it falls behind", || !cluster.in_sync().contains(&full)).await;
     assert_eq!(
         notes(leader).await,
         format!("the disk of node {full} is full")

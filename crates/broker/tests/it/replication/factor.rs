@@ -16,7 +16,7 @@ impl Replicas {
     }
 
     async fn change(&self, changes: ReplicationChanges) -> Result<(), &'static str> {
-        let leader = &self.nodes[usize::from(self.leader().0)];
+        let leader = self.node(self.leader());
         let changed = leader.broker.configure_copies(&self.name, changes);
         changed
             .await
@@ -25,7 +25,7 @@ impl Replicas {
     }
 
     fn known_in_sync(&self, node: NodeId) -> usize {
-        let broker = &self.nodes[usize::from(node.0)].broker;
+        let broker = &self.node(node).broker;
         broker.topic(&self.name).unwrap().partitions[0].isr.len()
     }
 
@@ -40,34 +40,34 @@ impl Replicas {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_are_added_and_removed() {
-    let copies = Replicas::new(3, Some(1), options()).await;
-    copies.send(NodeId(0), "a").await.unwrap();
+    let cluster = Replicas::new(3, Some(1), options()).await;
+    cluster.send(NodeId(0), "a").await.unwrap();
     assert_eq!(
-        copies.set(Some(4), None).await,
+        cluster.set(Some(4), None).await,
         Err("invalid_replication_factor")
     );
-    copies.set(Some(3), None).await.unwrap();
-    copies.has(3).await;
-    assert_eq!(copies.send_retrying(NodeId(1), "b").await.copies, 3);
-    copies.set(Some(2), None).await.unwrap();
-    copies.has(2).await;
-    assert_eq!(copies.send_retrying(NodeId(2), "c").await.copies, 2);
-    assert_eq!(copies.read(NodeId(0)).await, ["a", "b", "c"]);
+    cluster.set(Some(3), None).await.unwrap();
+    cluster.has(3).await;
+    assert_eq!(cluster.send_retrying(NodeId(1), "b").await.copies, 3);
+    cluster.set(Some(2), None).await.unwrap();
+    cluster.has(2).await;
+    assert_eq!(cluster.send_retrying(NodeId(2), "c").await.copies, 2);
+    assert_eq!(cluster.read(NodeId(0)).await, ["a", "b", "c"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_is_refused_below_the_in_sync_minimum() {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    copies.set(Some(3), Some(3)).await.unwrap();
-    copies.send(NodeId(0), "a").await.unwrap();
-    let leader = copies.leader();
-    let other = copies.other_than(leader);
-    copies.set_down(other, true);
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    cluster.set(Some(3), Some(3)).await.unwrap();
+    cluster.send(NodeId(0), "a").await.unwrap();
+    let leader = cluster.leader();
+    let other = cluster.other_than(leader);
+    cluster.set_down(other, true);
     eventually("the leader knows that one is missing", || {
-        copies.known_in_sync(leader) == 2
+        cluster.known_in_sync(leader) == 2
     })
     .await;
-    let refused = copies.send(leader, "b").await.unwrap_err().to_string();
+    let refused = cluster.send(leader, "b").await.unwrap_err().to_string();
     assert!(
         refused.contains("only 2 copies are in sync, and 3 are needed"),
         "{refused}"
@@ -76,15 +76,15 @@ async fn a_publish_is_refused_below_the_in_sync_minimum() {
         copies: None,
         in_sync_min: Some(None),
     };
-    copies.change(changes).await.unwrap();
-    assert_eq!(copies.send_retrying(leader, "c").await.copies, 2);
-    assert_eq!(copies.read(leader).await, ["a", "c"]);
+    cluster.change(changes).await.unwrap();
+    assert_eq!(cluster.send_retrying(leader, "c").await.copies, 2);
+    assert_eq!(cluster.read(leader).await, ["a", "c"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_in_sync_minimum_above_the_replica_count_is_refused() {
-    let copies = Replicas::new(2, None, options()).await;
-    assert_eq!(copies.set(None, Some(3)).await, Err("invalid_setting"));
-    assert_eq!(copies.set(Some(1), Some(2)).await, Err("invalid_setting"));
-    copies.set(Some(2), Some(2)).await.unwrap();
+    let cluster = Replicas::new(2, None, options()).await;
+    assert_eq!(cluster.set(None, Some(3)).await, Err("invalid_setting"));
+    assert_eq!(cluster.set(Some(1), Some(2)).await, Err("invalid_setting"));
+    cluster.set(Some(2), Some(2)).await.unwrap();
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker::{BrokerOptions, GroupPoll, Poll, Start};
 use catalog::{Command, TopicSettings};
 use futures_util::future::join;
-use model::{Mode, NodeId, PartitionId, Timestamp, TopicId};
+use model::{Mode, NodeId, Timestamp, TopicId};
 use tokio::time::timeout;
 
 use super::{Replicas, TIMEOUT};
@@ -30,36 +30,36 @@ fn bystander(node: NodeId) -> NodeId {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
-    let copies = three_nodes().await;
-    let (leader, through) = (copies.leader(), bystander(copies.leader()));
-    let broker = &copies.nodes[usize::from(through.0)].broker;
+    let cluster = three_nodes().await;
+    let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
+    let broker = &cluster.node(through).broker;
     // Allocate producer ids, so that this node can forward publishes idempotently.
     broker.new_producer().await.unwrap();
-    copies.hub.reroute_answers(leader, 2);
-    let receipt = copies.send(through, "once").await.unwrap();
+    cluster.hub.reroute_answers(leader, 2);
+    let receipt = cluster.send(through, "once").await.unwrap();
     assert_eq!((receipt.offset.get(), receipt.duplicate), (0, false));
-    copies.hub.reroute_answers(leader, 2);
-    let last = broker.last(&copies.name).await.unwrap();
+    cluster.hub.reroute_answers(leader, 2);
+    let last = broker.last(&cluster.name).await.unwrap();
     assert_eq!(texts(last.as_slice()), ["once"]);
-    assert_eq!(copies.read(leader).await, ["once"]);
+    assert_eq!(cluster.read(leader).await, ["once"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
-    let copies = three_nodes().await;
-    let (leader, through) = (copies.leader(), bystander(copies.leader()));
+    let cluster = three_nodes().await;
+    let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
     let waiting = Poll {
         wait: LONG_POLL,
-        ..poll(&copies.name, Start::Earliest)
+        ..poll(&cluster.name, Start::Earliest)
     };
-    let broker = &copies.nodes[usize::from(through.0)].broker;
+    let broker = &cluster.node(through).broker;
     let fail_over = async {
         // The read has sent its fetch by then; if not, it succeeds without a failover.
         tokio::time::sleep(Duration::from_millis(300)).await;
-        copies.hub.pause(leader);
-        copies.fence(leader, true);
-        assert_ne!(copies.leader(), through);
-        copies.send_retrying(copies.leader(), "after").await;
+        cluster.hub.pause(leader);
+        cluster.hub.fence(leader, true);
+        assert_ne!(cluster.leader(), through);
+        cluster.send_retrying(cluster.leader(), "after").await;
     };
     let read = timeout(TIMEOUT, join(broker.poll(waiting), fail_over)).await;
     assert_eq!(texts(&read.unwrap().0.unwrap().records), ["after"]);
@@ -67,22 +67,19 @@ async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
-    let copies = three_nodes().await;
-    let first = group_poll(&copies.name, "one");
-    copies.nodes[0]
+    let cluster = three_nodes().await;
+    let first = group_poll(&cluster.name, "one");
+    cluster.nodes[0]
         .broker
         .group_poll(first.clone(), None)
         .await
         .unwrap();
-    let partition = PartitionId {
-        topic: copies.hub.catalog().topic(&topic("__groups")).unwrap().id,
-        index: wire::partition_for_key(b"g", 32),
-    };
-    let state = || copies.hub.catalog().partition(partition).unwrap().clone();
+    let partition = cluster.group_partition();
+    let state = || cluster.hub.catalog().partition(partition).unwrap().clone();
     eventually("the group has three replicas", || state().isr.len() == 3).await;
     let coordinator = state().leader.unwrap();
     let through = bystander(coordinator);
-    let broker = &copies.nodes[usize::from(through.0)].broker;
+    let broker = &cluster.node(through).broker;
     let member = async {
         loop {
             let waiting = GroupPoll {
@@ -102,9 +99,9 @@ async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
     };
     let fail_over = async {
         tokio::time::sleep(Duration::from_millis(300)).await;
-        copies.hub.pause(coordinator);
-        copies.fence(coordinator, true);
-        copies.send_retrying(through, "after").await;
+        cluster.hub.pause(coordinator);
+        cluster.hub.fence(coordinator, true);
+        cluster.send_retrying(through, "after").await;
     };
     let read = timeout(TIMEOUT, join(member, fail_over)).await;
     assert_eq!(read.unwrap().0, ["after"]);
@@ -112,8 +109,8 @@ async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_that_was_placed_on_a_node_just_before_its_fence_fails_over() {
-    let copies = three_nodes().await;
-    copies.set_down(NodeId(2), true);
+    let cluster = three_nodes().await;
+    cluster.set_down(NodeId(2), true);
     let id = TopicId::from_bytes([7; 16]);
     let places = [[2, 0, 1], [0, 2, 1]].map(|nodes| nodes.map(NodeId).to_vec());
     let create = Command::PlaceTopic {
@@ -125,9 +122,9 @@ async fn a_topic_that_was_placed_on_a_node_just_before_its_fence_fails_over() {
         settings: TopicSettings::default(),
         created: Timestamp::default(),
     };
-    copies.hub.agree(&create).unwrap();
+    cluster.hub.agree(&create).unwrap();
     eventually("the fenced node is in no ISR", || {
-        let catalog = copies.hub.catalog();
+        let catalog = cluster.hub.catalog();
         let mut states = catalog.topic_by_id(id).unwrap().partitions.iter();
         states.all(|state| state.leader.is_some() && !state.isr.contains(&NodeId(2)))
     })

@@ -6,61 +6,61 @@ use broker::{GroupPoll, MemberOptions, Start};
 use model::NodeId;
 
 use super::Replicas;
-use crate::fetch::from_copy;
+use crate::fetch::from_replica;
 use crate::groups::group_poll;
 use crate::node::{options, poll, texts};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_that_prefers_a_node_reads_its_replicas() {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    let leader = copies.leader();
-    let near = copies.other_than(leader);
-    let broker = &copies.nodes[usize::from(near.0)].broker;
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let leader = cluster.leader();
+    let near = cluster.other_than(leader);
+    let broker = &cluster.node(near).broker;
     for text in ["a", "b"] {
-        copies.send(leader, text).await.unwrap();
+        cluster.send(leader, text).await.unwrap();
     }
     // A follower learns the high watermark slightly later than the leader.
     let started = std::time::Instant::now();
     let mut read = Vec::new();
     while read.len() < 2 {
-        let polled = broker.poll(from_copy(near, poll(&copies.name, Start::Earliest)));
+        let polled = broker.poll(from_replica(near, poll(&cluster.name, Start::Earliest)));
         read = texts(&polled.await.unwrap().records);
         assert!(started.elapsed() < Duration::from_secs(20), "{read:?}");
     }
     assert_eq!(read, ["a", "b"]);
 
     // The follower serves reads even while the leader is unreachable.
-    copies.hub.cut(leader, true);
-    let polled = broker.poll(from_copy(near, poll(&copies.name, Start::Earliest)));
+    cluster.hub.cut(leader, true);
+    let polled = broker.poll(from_replica(near, poll(&cluster.name, Start::Earliest)));
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
 
     // If the preferred node does not exist, the read falls back to the leader.
-    copies.hub.cut(leader, false);
+    cluster.hub.cut(leader, false);
     let gone = NodeId(9);
-    let polled = broker.poll(from_copy(gone, poll(&copies.name, Start::Earliest)));
+    let polled = broker.poll(from_replica(gone, poll(&cluster.name, Start::Earliest)));
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_prefers_a_node_reads_its_replicas() {
-    let copies = Replicas::new(3, Some(3), options()).await;
+    let cluster = Replicas::new(3, Some(3), options()).await;
     let delivered = || {
-        let nodes = copies.nodes.iter();
+        let nodes = cluster.nodes.iter();
         Vec::from_iter(nodes.map(|node| node.broker.monitor().counters().delivered.records))
     };
     let mut poll = GroupPoll {
         wait: Duration::from_secs(20),
-        ..group_poll(&copies.name, "one")
+        ..group_poll(&cluster.name, "one")
     };
     // Prefer each of the three nodes, and then one that does not exist.
     for node in [0_u16, 1, 2, 9] {
         let (text, before) = (node.to_string(), delivered());
-        copies.send(copies.leader(), &text).await.unwrap();
+        cluster.send(cluster.leader(), &text).await.unwrap();
         let options = MemberOptions {
             prefer: Some(NodeId(node)),
             ..MemberOptions::default()
         };
-        let answer = copies.nodes[0].broker.group_poll(poll.clone(), options);
+        let answer = cluster.nodes[0].broker.group_poll(poll.clone(), options);
         let polled = answer.await.unwrap().polled;
         assert_eq!(texts(&polled.records), [text]);
         poll.done = Some(polled.cursor);

@@ -7,10 +7,10 @@ use crate::node::{eventually, options};
 
 /// Publishes `texts` concurrently through a follower, and kills the leader before it acknowledges the first.
 async fn every_message_is_written_once(texts: &[&str], is_through_the_next_leader: bool) {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    let first = copies.leader();
-    copies.send(first, "a").await.unwrap();
-    let others = || copies.nodes.iter().filter(|node| node.id != first);
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let first = cluster.leader();
+    cluster.send(first, "a").await.unwrap();
+    let others = || cluster.nodes.iter().filter(|node| node.id != first);
     let next = others().map(|node| node.id).max().unwrap();
     let through = others().find(|node| (node.id == next) == is_through_the_next_leader);
     let through = through.unwrap();
@@ -24,19 +24,19 @@ async fn every_message_is_written_once(texts: &[&str], is_through_the_next_leade
             others().all(|node| node.store.queued() > 0)
         })
         .await;
-        copies.set_down(first, true);
+        cluster.set_down(first, true);
         others().for_each(|node| node.store.release());
     };
-    let sending = join_all(texts.iter().map(|text| copies.send(through, text)));
+    let sending = join_all(texts.iter().map(|text| cluster.send(through, text)));
     let (sent, ()) = join(sending, dying).await;
-    assert_eq!(copies.leader(), next);
+    assert_eq!(cluster.leader(), next);
     let mut expected = vec!["a".to_owned(); texts.len() + 1];
     for (text, receipt) in texts.iter().zip(sent) {
         let receipt = receipt.unwrap();
         assert!(!receipt.duplicate, "{text}: {receipt:?}");
         expected[receipt.offset.get() as usize] = (*text).to_owned();
     }
-    assert_eq!(copies.read(through).await, expected);
+    assert_eq!(cluster.read(through).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ use wire::cursor::Cursor;
 use super::Replicas;
 use crate::groups::group_poll;
 use crate::memory::MemoryStore;
-use crate::node::{Node, eventually, offset, options, topic};
+use crate::node::{Node, eventually, offset, options};
 
 fn commit(group: &str, topic: TopicId, at: u64) -> Commit {
     Commit {
@@ -27,38 +27,31 @@ fn commit(group: &str, topic: TopicId, at: u64) -> Commit {
 async fn a_group_outlives_its_coordinator() {
     let three = BrokerOptions {
         default_copies: 3,
-        default_mode: model::Mode::Leader,
         ..options()
     };
-    let copies = Replicas::new(3, Some(3), three).await;
+    let cluster = Replicas::new(3, Some(3), three).await;
     for text in ["a", "b", "c"] {
-        copies.send(NodeId(0), text).await.unwrap();
+        cluster.send(NodeId(0), text).await.unwrap();
     }
-    let committed = copies.nodes[0]
+    let committed = cluster.nodes[0]
         .broker
-        .commit(commit("g", copies.id.topic, 1));
+        .commit(commit("g", cluster.id.topic, 1));
     committed.await.unwrap();
-    let partition = PartitionId {
-        topic: copies.hub.catalog().topic(&topic("__groups")).unwrap().id,
-        index: wire::partition_for_key(b"g", 32),
-    };
-    let state = || {
-        let catalog = copies.hub.catalog();
-        catalog.partition(partition).unwrap().clone()
-    };
+    let partition = cluster.group_partition();
+    let state = || cluster.hub.catalog().partition(partition).unwrap().clone();
     eventually("the group has three replicas", || state().isr.len() == 3).await;
     let first = state().leader.unwrap();
-    copies.set_down(first, true);
-    let other = &copies.nodes[usize::from(copies.other_than(first).0)];
+    cluster.set_down(first, true);
+    let other = cluster.node(cluster.other_than(first));
     let known = other.broker.group("g").await.unwrap().commits;
     assert_eq!(
         known.iter().map(|it| it.offset.get()).collect::<Vec<_>>(),
         [1]
     );
-    let committed = other.broker.commit(commit("g", copies.id.topic, 2));
+    let committed = other.broker.commit(commit("g", cluster.id.topic, 2));
     committed.await.unwrap();
-    copies.set_down(first, false);
-    let back = &copies.nodes[usize::from(first.0)].broker;
+    cluster.set_down(first, false);
+    let back = &cluster.node(first).broker;
     let known = back.group("g").await.unwrap().commits;
     assert_eq!(
         known.iter().map(|it| it.offset.get()).collect::<Vec<_>>(),
@@ -74,23 +67,17 @@ async fn polls_continue_while_a_coordinator_moves() {
         preferred_leader_delay: Duration::from_millis(300),
         ..options()
     };
-    let copies = Replicas::new(3, Some(3), three).await;
-    let other = copies.other_than(copies.leader());
-    let broker = copies.nodes[usize::from(other.0)].broker.clone();
-    let mut polling = group_poll(&copies.name, "one");
+    let cluster = Replicas::new(3, Some(3), three).await;
+    let other = cluster.other_than(cluster.leader());
+    let broker = cluster.node(other).broker.clone();
+    let mut polling = group_poll(&cluster.name, "one");
     polling.wait = Duration::from_millis(50);
     broker.group_poll(polling.clone(), None).await.unwrap();
-    let partition = PartitionId {
-        topic: copies.hub.catalog().topic(&topic("__groups")).unwrap().id,
-        index: wire::partition_for_key(b"g", 32),
-    };
-    let state = || {
-        let catalog = copies.hub.catalog();
-        catalog.partition(partition).unwrap().clone()
-    };
+    let partition = cluster.group_partition();
+    let state = || cluster.hub.catalog().partition(partition).unwrap().clone();
     eventually("the group has three replicas", || state().isr.len() == 3).await;
     let preferred = state().leader.unwrap();
-    let next = copies.other_than(preferred);
+    let next = cluster.other_than(preferred);
     let moved = PartitionChange {
         partition,
         expected_epoch: state().epoch,
@@ -99,7 +86,7 @@ async fn polls_continue_while_a_coordinator_moves() {
         leader: Some(next),
     };
     let changes = vec![moved];
-    copies
+    cluster
         .hub
         .agree(&Command::ChangePartitions { changes })
         .unwrap();

@@ -10,24 +10,24 @@ use crate::node::{eventually, options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_that_cannot_commit_fails_fast() {
-    let copies = Replicas::new(2, Some(2), options()).await;
-    let leader = copies.leader();
-    let other = copies.other_than(leader);
-    copies.send_retrying(leader, "a").await;
-    eventually("both are in sync", || copies.in_sync().len() == 2).await;
-    copies.hub.move_to_minority(leader);
-    copies.hub.cut(other, true);
+    let cluster = Replicas::new(2, Some(2), options()).await;
+    let leader = cluster.leader();
+    let other = cluster.other_than(leader);
+    cluster.send_retrying(leader, "a").await;
+    eventually("both are in sync", || cluster.in_sync().len() == 2).await;
+    cluster.hub.move_to_minority(leader);
+    cluster.hub.cut(other, true);
     let begun = Instant::now();
-    let error = copies.send(leader, "b").await.unwrap_err();
+    let error = cluster.send(leader, "b").await.unwrap_err();
     assert!(
         matches!(error, PublishError::LeaderUnavailable(_)),
         "{error}"
     );
     assert!(error.to_string().contains("majority"), "{error}");
     assert!(begun.elapsed() < Duration::from_secs(2));
-    assert_eq!(copies.read(leader).await, ["a"]);
-    copies.hub.cut(other, false);
-    copies.hub.return_to_majority(leader);
-    copies.send_retrying(leader, "c").await;
-    assert_eq!(copies.read(leader).await, ["a", "c"]);
+    assert_eq!(cluster.read(leader).await, ["a"]);
+    cluster.hub.cut(other, false);
+    cluster.hub.return_to_majority(leader);
+    cluster.send_retrying(leader, "c").await;
+    assert_eq!(cluster.read(leader).await, ["a", "c"]);
 }

@@ -7,28 +7,28 @@ use crate::node::{eventually, options, record};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leaders_pending_write_is_truncated() {
-    let copies = Replicas::new(3, Some(3), options()).await;
-    let first = copies.leader();
-    let other = copies.other_than(first);
-    copies.send(first, "a").await.unwrap();
-    copies.hub.cut(first, true);
-    let node = &copies.nodes[usize::from(first.0)];
+    let cluster = Replicas::new(3, Some(3), options()).await;
+    let first = cluster.leader();
+    let other = cluster.other_than(first);
+    cluster.send(first, "a").await.unwrap();
+    cluster.hub.cut(first, true);
+    let node = cluster.node(first);
     node.store.hold();
-    let lost = Publish::new(&copies.name, vec![record("lost")]);
+    let lost = Publish::new(&cluster.name, vec![record("lost")]);
     let broker = node.broker.clone();
     let alone = tokio::spawn(async move { broker.publish(lost, Acks::Usual).await });
     eventually("it waits for the disk", || node.store.queued() == 1).await;
 
-    copies.fence(first, true);
-    copies.send_retrying(other, "b").await;
-    copies.set_down(first, false);
+    cluster.hub.fence(first, true);
+    cluster.send_retrying(other, "b").await;
+    cluster.set_down(first, false);
     // The old leader is now a follower, and cannot append these until its pending write completes.
     for text in ["c", "d", "e"] {
-        copies.send_retrying(other, text).await;
+        cluster.send_retrying(other, text).await;
     }
     node.store.release();
-    copies.until_converged().await;
-    assert_eq!(copies.read(first).await, ["a", "b", "c", "d", "e"]);
+    cluster.until_converged().await;
+    assert_eq!(cluster.read(first).await, ["a", "b", "c", "d", "e"]);
     let refused = alone.await.unwrap().unwrap_err();
     assert_eq!(refused.code().as_str(), "outcome_unknown");
 }

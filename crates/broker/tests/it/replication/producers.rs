@@ -8,41 +8,41 @@ use crate::node::AppendAcked;
 
 /// Deletes a producer's two batches from the only replica, adds two replicas, and fails over to one of them.
 async fn lead_without_records(is_restarted: bool) {
-    let copies = Replicas::new(1, None, options()).await;
-    let first = &copies.nodes[0].broker;
+    let cluster = Replicas::new(1, None, options()).await;
+    let first = &cluster.nodes[0].broker;
     let grant = first.new_producer().await.unwrap();
     for base in 0..2 {
         let batch = batch(grant, 0, base, &["a"]);
         first
-            .append_acked(&copies.name, copies.id.index, batch)
+            .append_acked(&cluster.name, cluster.id.index, batch)
             .await
             .unwrap();
     }
-    copies.delete_before(NodeId(0), 2).await;
-    let mut copies = copies.add_two_nodes().await;
-    copies.until_converged().await;
+    cluster.delete_before(NodeId(0), 2).await;
+    let mut cluster = cluster.add_two_nodes().await;
+    cluster.until_converged().await;
     if is_restarted {
         for place in [1, 2] {
-            let node = copies.nodes.remove(place);
+            let node = cluster.nodes.remove(place);
             let id = node.id;
             let (dir, store) = node.crash();
-            let node = copies.hub.start_on(id, dir, store, options());
-            copies.nodes.insert(place, node.await.unwrap());
+            let node = cluster.hub.start_on(id, dir, store, options());
+            cluster.nodes.insert(place, node.await.unwrap());
         }
-        eventually("all are in sync", || copies.in_sync().len() == 3).await;
+        eventually("all are in sync", || cluster.in_sync().len() == 3).await;
     }
-    copies.set_down(NodeId(0), true);
+    cluster.set_down(NodeId(0), true);
 
     let again = batch(grant, 0, 1, &["a"]);
     let next = batch(grant, 0, 2, &["b"]);
-    let broker = &copies.nodes[1].broker;
+    let broker = &cluster.nodes[1].broker;
     let again = broker
-        .append_acked(&copies.name, copies.id.index, again)
+        .append_acked(&cluster.name, cluster.id.index, again)
         .await
         .unwrap();
     assert_eq!((again.offset.get(), again.duplicate), (1, true));
     let next = broker
-        .append_acked(&copies.name, copies.id.index, next)
+        .append_acked(&cluster.name, cluster.id.index, next)
         .await
         .unwrap();
     assert_eq!((next.offset.get(), next.duplicate), (2, false));
