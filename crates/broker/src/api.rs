@@ -29,12 +29,9 @@ pub use self::share::Share;
 pub use self::totals::{Predecessor, Totals};
 use crate::error::{InvalidSetting, PublishError, TopicError};
 
-/// The startup configuration of a broker.
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
-    /// The name under which the cluster lists this node.
     pub node_name: Option<String>,
-    /// Creates an unknown topic on the first publish to it.
     pub auto_create_topics: bool,
     pub default_partitions: u32,
     /// The default replication factor, capped by the number of nodes.
@@ -50,7 +47,6 @@ pub struct BrokerOptions {
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
     /// out of a default retention, a topic sets a very long one.
     pub topic_defaults: TopicSettings,
-    /// The memory budgets of the broker's components.
     pub memory: Plan,
 }
 
@@ -66,7 +62,6 @@ pub struct EffectiveSettings {
     pub max_message_bytes: usize,
 }
 
-/// A request to create a topic.
 #[derive(Debug, Clone)]
 pub struct NewTopic {
     pub name: TopicName,
@@ -113,7 +108,6 @@ impl TopicKind {
 }
 
 impl NewTopic {
-    /// Returns a plain topic in leader mode, with the node's defaults.
     pub fn named(name: TopicName) -> Self {
         Self {
             name,
@@ -136,7 +130,6 @@ pub struct TopicDescription {
     pub created: Timestamp,
     /// The explicitly configured settings.
     pub settings: TopicSettings,
-    /// The settings with defaults applied.
     pub effective: EffectiveSettings,
     /// The explicitly configured replication settings.
     pub copies: ReplicationSettings,
@@ -155,7 +148,6 @@ pub struct TopicDescription {
 
 impl TopicDescription {
     /// Returns the replication factor. Some partitions may not have all their replicas yet.
-    #[must_use]
     pub fn replication_factor(&self) -> u16 {
         let placed = self.partitions.iter().map(|it| it.replicas.len()).max();
         let copies = match self.mode {
@@ -166,7 +158,6 @@ impl TopicDescription {
     }
 
     /// Returns the minimum ISR size. `None` for a gossip topic, where each publisher chooses its durability.
-    #[must_use]
     pub fn effective_in_sync_min(&self) -> Option<u16> {
         let half = || self.replication_factor().div_ceil(2);
         (self.mode == Mode::Leader).then(|| self.copies.in_sync_min.unwrap_or_else(half))
@@ -195,8 +186,6 @@ pub struct PartitionDescription {
 }
 
 impl PartitionDescription {
-    /// Returns the number of records, if the bounds are known.
-    #[must_use]
     pub fn records(&self) -> Option<u64> {
         let held = self.held?;
         Some(held.end.since(held.start).saturating_sub(self.skipped))
@@ -224,7 +213,6 @@ pub struct Publish {
 }
 
 impl Publish {
-    /// Creates a publish whose partitions the broker chooses.
     pub fn new(topic: &TopicName, records: Vec<Record>) -> Self {
         Self {
             topic: topic.clone(),
@@ -233,7 +221,6 @@ impl Publish {
         }
     }
 
-    /// Sends all records to one partition.
     #[must_use]
     pub const fn to(mut self, partition: PartitionIndex) -> Self {
         self.partition = Some(partition);
@@ -290,7 +277,6 @@ pub struct Receipt {
     pub duplicate: bool,
 }
 
-/// The outcome of each record of a [`Publish`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
     /// In the order of the records; empty with [`Acks::None`].
@@ -299,7 +285,6 @@ pub struct Published {
     pub refusal: Option<PublishError>,
 }
 
-/// An idempotent producer's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerGrant {
     /// Unique in the cluster, and never reused.
@@ -316,7 +301,6 @@ pub struct NodeStatus {
     pub store: StoreStatus,
     pub started: Timestamp,
     pub uptime: Duration,
-    /// The number of user topics in the cluster.
     pub topics: usize,
     pub partitions: PartitionCounts,
     /// The number of groups that this node coordinates.
@@ -335,9 +319,7 @@ pub struct NodeStatus {
 pub struct Publisher {
     /// The client's IP address.
     pub client: String,
-    /// The client's user agent.
     pub agent: Option<String>,
-    /// The client's most recent producer id.
     pub producer: Option<u64>,
     /// The time since the client's last message.
     pub silent: Duration,
@@ -345,7 +327,6 @@ pub struct Publisher {
     pub records: u64,
 }
 
-/// A topic and its subscribed nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSubscribers {
     pub topic: TopicName,
@@ -372,7 +353,6 @@ pub struct PartitionCounts {
     pub all: usize,
     /// Partitions that this node leads.
     pub led: usize,
-    /// Under-replicated partitions.
     pub lacking: usize,
     /// Partitions that cannot be read or written, because their leader is down.
     pub unavailable: usize,
@@ -385,7 +365,6 @@ pub struct Counters {
     pub published: Traffic,
     /// Appends refused or failed.
     pub publishes_failed: u64,
-    /// Records delivered to readers.
     pub delivered: Traffic,
     /// A gauge of reads that are waiting for records.
     pub polls_waiting: u64,
@@ -413,6 +392,5 @@ pub struct Calls {
     pub sent: u64,
     /// Sent calls that got no response.
     pub failed: u64,
-    /// Calls from other nodes that this node served.
     pub answered: u64,
 }

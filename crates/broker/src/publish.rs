@@ -43,7 +43,6 @@ use crate::topics::Topics;
 /// The polling interval while a new leader gets ready to serve.
 const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The service that accepts publishes from clients and other nodes.
 #[derive(Debug)]
 pub(crate) struct PublishService {
     node: Arc<Node>,
@@ -54,7 +53,6 @@ pub(crate) struct PublishService {
     pub(crate) publishers: Publishers,
 }
 
-/// An accepted batch whose outcome is pending.
 enum AcceptedBatch<'a> {
     Local(oneshot::Receiver<AppendOutcome>),
     Remote(ForwardedBatch<'a>),
@@ -165,7 +163,7 @@ impl PublishService {
             None => self.topics.topic_to_publish(name, permit).await?,
         };
         // Clone only if a retry is possible: an unshared batch gets its offset in place.
-        let is_held = topic.is_former() || topic.has_copies();
+        let is_held = topic.is_superseded() || topic.has_copies();
         let again = is_held.then(|| batch.clone());
         match (self.append_in(&topic, index, batch, acks).await, again) {
             (Err(PublishError::Superseded), Some(again)) => {
@@ -340,7 +338,6 @@ impl PublishService {
         }
     }
 
-    /// Waits for the outcome of an accepted batch.
     async fn outcome(
         &self,
         topic: &Topic,

@@ -28,7 +28,7 @@ use crate::revision::RevisionWatcher;
 use crate::topic::duplicates::{Duplicates, duplicates_id};
 use crate::topic::gossiped::GossipState;
 use crate::topic::mode::Kind;
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 use crate::topics::Topics;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::{GROUPS_ID, defaults_of};
@@ -48,7 +48,6 @@ pub(crate) struct Reconciler {
 }
 
 impl Reconciler {
-    /// Reconciles after every catalog change, until shutdown.
     pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.cluster.changes();
         let mut provisional = self.node.provisional.changes();
@@ -119,7 +118,6 @@ impl Reconciler {
         due
     }
 
-    /// Returns whether this node is a follower of any partition of these topics.
     fn follows_any(&self, topics: &BTreeSet<TopicId>) -> bool {
         let me = self.node.id();
         let is_followed = |topic: Arc<Topic>| {
@@ -234,7 +232,6 @@ impl Reconciler {
             .change_store(move |store| store.drop_partitions(&deleted))
             .await
     }
-    /// Logs an error for each stored topic that the catalog does not know.
     async fn log_unknown_topics(&self, catalog: &Catalog) {
         let inventory = self.topics.applied.inventory.lock().await;
         let stored = self.node.store.partitions().into_iter();
@@ -265,7 +262,7 @@ impl Reconciler {
         let topic = known
             .clone()
             .unwrap_or_else(|| self.new_topic(agreed, inventory));
-        if agreed.name.is_predecessor() && !topic.is_former() {
+        if agreed.name.is_predecessor() && !topic.is_superseded() {
             topic.state.superseded.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
@@ -276,8 +273,8 @@ impl Reconciler {
         if known.is_some() {
             self.topics.index_replicas(&topic);
         }
-        let gossiped = topic.gossiped();
-        let mine = match &gossiped {
+        let gossip_topic = topic.as_gossip();
+        let mine = match &gossip_topic {
             Some(topic) => self.unopened_logs(topic, inventory),
             None => missing_replicas(&topic, me),
         };
@@ -289,7 +286,7 @@ impl Reconciler {
         if known.is_none() {
             self.topics.insert(&topic);
             self.topics.index_replicas(&topic);
-            if let Some(topic) = &gossiped {
+            if let Some(topic) = &gossip_topic {
                 self.gossip.register_topic(topic);
             }
             let partitions = self.topics.partitions_of(agreed);
@@ -333,8 +330,7 @@ impl Reconciler {
         ))
     }
 
-    /// Returns the origin logs of a topic that are on disk but not open.
-    fn unopened_logs(&self, topic: &GossipedTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
+    fn unopened_logs(&self, topic: &GossipTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
         let slots = self.node.catalog().slots();
         let held = inventory.rows.get(&topic.id).map(|row| &row.held);
         let held: Vec<PartitionIndex> = held.into_iter().flatten().copied().collect();
@@ -354,7 +350,7 @@ impl Reconciler {
         if std::mem::replace(&mut inventory.slots, slots) == slots {
             return;
         }
-        for topic in self.topics.gossiped() {
+        for topic in self.topics.gossip_topics() {
             topic.grow(slots);
             if !topic.name.is_internal() {
                 self.groups.coordinators.partitions_changed(&topic, slots);

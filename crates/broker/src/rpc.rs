@@ -28,7 +28,6 @@ use crate::topic::Topic;
 use crate::topic::lookup::SearchResult;
 use crate::topics::internal::GROUPS_ID;
 
-/// The time that this node has to catch up to a caller's catalog revision.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A response. `Err` holds an early rejection, so that handlers can use `?`.
@@ -277,7 +276,7 @@ impl Services {
                 }
             }
             RequestKind::Logs { topic } => {
-                let topic = self.topics.gossiped_by_id(topic);
+                let topic = self.topics.gossip_by_id(topic);
                 let logs = topic.map(|topic| self.gossip.local_logs(&topic));
                 Response::Logs(logs.unwrap_or_default()).into()
             }

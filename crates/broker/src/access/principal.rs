@@ -17,7 +17,6 @@ pub struct Principal(pub(super) Identity);
 pub(super) enum Identity {
     #[default]
     Anonymous,
-    /// The process itself, or a client that has the token in its data directory.
     Owner,
     User(Arc<Session>),
 }
@@ -43,7 +42,6 @@ impl Principal {
     pub(crate) const OWNER: Self = Self(Identity::Owner);
 
     /// Returns the user name, or `None` for anonymous clients and the owner.
-    #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.session().map(|session| session.user.name.as_str())
     }

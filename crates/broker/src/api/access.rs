@@ -25,8 +25,6 @@ pub enum LoginMode {
 }
 
 impl LoginMode {
-    /// Returns the name used in all APIs.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -36,7 +34,6 @@ impl LoginMode {
     }
 }
 
-/// A user, without its secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserDescription {
     pub name: String,
@@ -46,7 +43,6 @@ pub struct UserDescription {
     pub tokens: Vec<TokenDescription>,
 }
 
-/// A token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenDescription {
     /// Unique among the user's tokens.

@@ -26,7 +26,6 @@ pub struct Totals {
 }
 
 impl Predecessor {
-    #[must_use]
     pub fn totals(&self) -> Totals {
         sum(self.partitions.iter())
     }
@@ -34,19 +33,15 @@ impl Predecessor {
 
 impl TopicDescription {
     /// Returns the sum over the topic's partitions and those of its predecessors.
-    #[must_use]
     pub fn totals(&self) -> Totals {
         sum(self.all_partitions())
     }
 
-    /// Returns the topic's partitions, followed by those of its predecessors.
     pub fn all_partitions(&self) -> impl Iterator<Item = &PartitionDescription> {
         let earlier = self.predecessors.iter().flat_map(|it| &it.partitions);
         self.partitions.iter().chain(earlier)
     }
 
-    /// Returns the nodes that lead at least one partition, in order.
-    #[must_use]
     pub fn leaders(&self) -> Vec<NodeId> {
         let leaders: BTreeSet<NodeId> = self.partitions.iter().filter_map(|it| it.leader).collect();
         leaders.into_iter().collect()

@@ -8,7 +8,6 @@ use model::NodeId;
 
 use crate::error::{NodeError, NodeNameError};
 
-/// Maximum number of input characters that an error message quotes.
 const QUOTED_CHARS_MAX: usize = 64;
 
 /// A snapshot of the names of the cluster's nodes. Names need not be unique, and may look like numbers.
@@ -32,7 +31,6 @@ impl NodeNames {
         Self { catalog, names }
     }
 
-    #[must_use]
     pub fn of(&self, node: NodeId) -> Option<&str> {
         self.names.get(&node).map(String::as_str)
     }
@@ -46,7 +44,6 @@ impl NodeNames {
     }
 
     /// Returns the names that can be shown instead of ids: unique names that do not parse as another node's id.
-    #[must_use]
     pub fn unambiguous(&self) -> BTreeMap<NodeId, String> {
         let mut uses = BTreeMap::<&str, usize>::new();
         for name in self.names.values() {

@@ -101,7 +101,6 @@ impl Coordinator {
         Self::outcome_for(slot, membership, committed)
     }
 
-    /// Converts the result of a commit into the consumer's error type.
     fn outcome_for(
         slot: &ConsumerSlot,
         membership: &Membership,
@@ -164,7 +163,6 @@ impl Coordinator {
         (now.member == before.member && now.generation != before.generation).then_some(now)
     }
 
-    /// Looks up a consumer's membership in the state machine.
     fn described(&self, slot: &ConsumerSlot) -> Option<Arc<Membership>> {
         let described = self.call_now(Request::Describe(slot.group.clone()));
         let Some(Ok(Answer::Description(group))) = described else {
@@ -176,7 +174,7 @@ impl Coordinator {
         Some(Arc::new(Membership {
             member: member.member,
             generation,
-            // The caller reads only who the member is, so its timeout does not matter.
+            // The caller needs only the member's identity, so its timeout does not matter.
             session_timeout: std::time::Duration::ZERO,
             topics: member.topics,
             partitions: member.assignment.partitions().cloned().unwrap_or_default(),
@@ -207,14 +205,13 @@ impl Groups {
         }
     }
 
-    /// Sets the offsets of a group that has no members.
     pub(super) async fn set_positions(
         &self,
         coordinator: &Coordinator,
         group: &GroupName,
         positions: Positions,
     ) -> Result<(), GroupError> {
-        let gossiped = self.in_gossiped(&positions);
+        let gossiped = self.in_gossip_topics(&positions);
         let ledger = coordinator.ledgers.of(group);
         let exclusive = ledger.commits.write().await;
         let committed = coordinator.commit(group, None, positions).await;
@@ -250,7 +247,7 @@ impl Groups {
         if positions.is_empty() {
             return Ok(());
         }
-        let gossiped = self.in_gossiped(&positions);
+        let gossiped = self.in_gossip_topics(&positions);
         coordinator.commit_as(slot, membership, positions).await?;
         self.progress.advance(&slot.group, &gossiped);
         self.node.counts.commits.add(1);

@@ -27,7 +27,6 @@ use crate::topics::internal::GROUPS_ID;
 pub(crate) const FALLBACK_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 /// Interval at which a pending request checks whether it must switch to the fallback coordinator.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which the fallback coordinator checks whether it is still needed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Groups {
@@ -40,17 +39,17 @@ impl Groups {
     }
 
     fn is_about_gossip(&self, request: &GroupRequest) -> bool {
-        let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
+        let is_found = |name: &TopicName| self.topics.gossip_by_name(name).is_some();
         match request {
             GroupRequest::Poll(poll)
             | GroupRequest::PollAfter(poll, _)
             | GroupRequest::PollWith(poll, _) => is_found(&poll.topic),
             GroupRequest::Commit(commit) => {
-                self.topics.gossiped_by_id(commit.cursor.topic()).is_some()
+                self.topics.gossip_by_id(commit.cursor.topic()).is_some()
             }
             GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
             GroupRequest::Unsubscribe { .. } => {
-                self.topics.gossiped().iter().any(|it| it.is_listed())
+                self.topics.gossip_topics().iter().any(|it| it.is_listed())
             }
             GroupRequest::Describe { .. }
             | GroupRequest::Reset { .. }
@@ -78,7 +77,6 @@ impl Groups {
         }
     }
 
-    /// Returns this node's fallback coordinator, starting it if necessary.
     pub(crate) async fn local_fallback(&self, group: &str) -> Result<Arc<Coordinator>, GroupError> {
         if self.node.is_closed() {
             return Err(stopping());

@@ -12,7 +12,6 @@ use crate::partition::extent;
 use crate::remote::message::origin::LogExtent;
 use crate::topic::Topic;
 
-/// Maximum number of topics that are queried concurrently.
 const CONCURRENT_TOPICS_MAX: usize = 16;
 
 /// A topic with the offset range of each partition, or the reason why that is unknown.
@@ -64,7 +63,7 @@ impl Groups {
     }
 
     async fn measured(&self, topic: Arc<Topic>) -> TopicExtents {
-        let partitions = if let Some(topic) = topic.gossiped() {
+        let partitions = if let Some(topic) = topic.as_gossip() {
             let logs = self.gossip.logs_anywhere(&topic).await.into_iter();
             logs.map(|log| (log.index, Ok(log))).collect()
         } else {
@@ -113,7 +112,7 @@ impl Groups {
                 None => {}
             }
             committed.extend(place.map(|place| (place, commit.partition)));
-            match topic.topic.is_former() && commit.lag == Some(0) {
+            match topic.topic.is_superseded() && commit.lag == Some(0) {
                 true => finished.push(commit),
                 false => group.commits.push(commit),
             }
@@ -163,7 +162,6 @@ fn never_committed(
     }
 }
 
-/// Returns the topics in which a group has assignments or commits.
 fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
     let held = group.members.iter().flat_map(|member| &member.partitions);
     let held = held.map(|(topic, _)| topic.clone());

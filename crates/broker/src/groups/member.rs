@@ -217,7 +217,6 @@ impl Groups {
         }
     }
 
-    /// Groups partitions by topic name, sorted.
     pub(super) fn by_topic(
         &self,
         partitions: &[PartitionId],
@@ -225,7 +224,7 @@ impl Groups {
         let mut by_topic: BTreeMap<TopicName, Vec<_>> = BTreeMap::new();
         for partition in partitions {
             let topic = self.topics.by_id(partition.topic);
-            if let Some(topic) = topic.filter(|topic| !topic.is_former()) {
+            if let Some(topic) = topic.filter(|topic| !topic.is_superseded()) {
                 by_topic
                     .entry(topic.name.clone())
                     .or_default()
@@ -265,7 +264,6 @@ pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError>
     }
 }
 
-/// Updates the cached membership from a heartbeat response.
 fn updated(slot: &ConsumerSlot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
     let partitions = alive.partitions.unwrap_or_default();
     if alive.generation == membership.generation && partitions == membership.partitions {

@@ -25,7 +25,7 @@ use super::commit::Positions;
 use crate::api::TopicSettings;
 use crate::remote::version::VERSION_OF_COMPACTION;
 use crate::revision::RevisionWatcher;
-use crate::topic::GossipedTopic;
+use crate::topic::GossipTopic;
 use crate::topic::replay::replay;
 use crate::topics::internal::PROGRESS_ID;
 
@@ -38,7 +38,6 @@ const SETTINGS: TopicSettings = TopicSettings {
 };
 /// The delay during which commits are collected into one write.
 const LINGER: Duration = Duration::from_millis(100);
-/// Interval between retries of failed writes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A group's offset in one origin log. In a conflict, the greater value wins.
@@ -61,7 +60,6 @@ pub(crate) struct Progress {
     read: Mutex<BTreeMap<PartitionIndex, Offset>>,
     /// Nodes whose progress has been pulled since they last became reachable.
     pulled_from: Mutex<BTreeSet<NodeId>>,
-    /// Notified when there is something to read or write.
     changed: Arc<Notify>,
 }
 
@@ -109,7 +107,6 @@ impl Progress {
         });
     }
 
-    /// Sets the group's offsets, which may rewind them.
     pub(super) fn set(&self, group: &GroupName, positions: &Positions) {
         self.change(group, positions, |progress, offset| GroupOffset {
             resets: progress.resets + u32::from(progress.offset > Some(offset)),
@@ -199,15 +196,14 @@ impl Groups {
         }
     }
 
-    /// Returns the positions that belong to gossip topics.
-    pub(super) fn in_gossiped(&self, positions: &Positions) -> Positions {
+    pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {
         let mut positions = positions.clone();
-        positions.retain(|(id, _)| self.topics.gossiped_by_id(id.topic).is_some());
+        positions.retain(|(id, _)| self.topics.gossip_by_id(id.topic).is_some());
         positions
     }
 
     async fn read_progress(&self) {
-        let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
+        let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
             return;
         };
         for log in topic.replicas() {
@@ -247,7 +243,7 @@ impl Groups {
     }
 
     async fn write_progress(&self, groups: &BTreeSet<GroupName>) -> Result<(), String> {
-        let topic = match self.topics.gossiped_by_id(PROGRESS_ID) {
+        let topic = match self.topics.gossip_by_id(PROGRESS_ID) {
             Some(topic) => topic,
             None => self.create_progress_topic().await?,
         };
@@ -270,7 +266,7 @@ impl Groups {
         Ok(())
     }
 
-    async fn create_progress_topic(&self) -> Result<GossipedTopic, String> {
+    async fn create_progress_topic(&self) -> Result<GossipTopic, String> {
         let created = self
             .topics
             .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
@@ -293,7 +289,7 @@ impl Groups {
             .applied
             .reached(self.node.catalog().revision())
             .await;
-        let topic = self.topics.gossiped_by_id(PROGRESS_ID);
+        let topic = self.topics.gossip_by_id(PROGRESS_ID);
         topic.ok_or_else(|| "this node has not opened the topic yet".to_owned())
     }
 }

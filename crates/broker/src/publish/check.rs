@@ -13,7 +13,7 @@ use crate::api::Acks;
 use crate::error::{InvalidSetting, PublishError, TopicError};
 use crate::gossip::RequiredDisks;
 use crate::partition::Partition;
-use crate::topic::{GossipedTopic, Topic};
+use crate::topic::{GossipTopic, Topic};
 
 /// The time that other nodes have to report the outcome of a publish or to confirm replication. Shorter than most
 /// client timeouts, because "outcome unknown" is more informative than a timeout.
@@ -23,32 +23,28 @@ const TRANSACTIONAL_BIT: u16 = 1 << 4;
 const CONTROL_BIT: u16 = 1 << 5;
 const SIGNED_BIT: u16 = 1 << 15;
 
-/// A validated publish.
 #[derive(Debug)]
 pub(super) struct CheckedPublish<'a> {
     pub(super) topic: &'a Topic,
     pub(super) route: Route,
-    /// The acknowledgement level that the publisher requested.
     pub(super) acks: Acks,
     pub(super) options: AppendOptions,
 }
 
-/// The destination of the batches of a publish.
 #[derive(Debug)]
 pub(super) enum Route {
     /// The leader of each partition.
     Leaders,
     /// This node's origin log, from which gossip replicates to `disks`.
     OwnLog {
-        topic: GossipedTopic,
+        topic: GossipTopic,
         own: PartitionIndex,
         disks: RequiredDisks,
     },
     /// Another node's origin log, because this node is drained.
-    OtherNode(GossipedTopic),
+    OtherNode(GossipTopic),
 }
 
-/// The acknowledgement level and deadline of an append to a log.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AppendOptions {
     pub(super) acks: Acks,
@@ -69,13 +65,13 @@ impl PublishService {
         topic: &'a Arc<Topic>,
         acks: Acks,
     ) -> Result<CheckedPublish<'a>, PublishError> {
-        let (of_log, route) = match topic.gossiped() {
+        let (of_log, route) = match topic.as_gossip() {
             None => {
                 let of_log = acks_of_leader(acks)?;
                 self.until_open(topic).await;
                 (of_log, Route::Leaders)
             }
-            Some(topic) => self.check_gossiped(topic, acks).await?,
+            Some(topic) => self.check_gossip(topic, acks).await?,
         };
         Ok(CheckedPublish {
             topic,
@@ -86,9 +82,9 @@ impl PublishService {
     }
 
     /// Returns the acknowledgement level for this node's origin log, and the route.
-    async fn check_gossiped(
+    async fn check_gossip(
         &self,
-        topic: GossipedTopic,
+        topic: GossipTopic,
         acks: Acks,
     ) -> Result<(Acks, Route), PublishError> {
         let (of_log, disks) = match acks {
@@ -125,7 +121,6 @@ const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
 }
 
 impl<'a> CheckedPublish<'a> {
-    /// Returns the timestamp for records that have none.
     pub(super) fn time(&self, now: Timestamp) -> Timestamp {
         match &self.route {
             Route::Leaders => now,

@@ -22,7 +22,6 @@ use crate::topic::Topic;
 use crate::topic::lookup::read_failed;
 use crate::waiters::Waiter;
 
-/// The kind of reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
@@ -72,7 +71,6 @@ pub(crate) struct Span<'a> {
     positions: &'a [(PartitionIndex, Offset)],
 }
 
-/// The reason why reading a partition stopped early.
 enum Stop {
     NeedsStore,
     Damaged(Offset),
@@ -136,7 +134,6 @@ impl<O: Output> Scan<O> {
         Ok(ScanOutcome::All)
     }
 
-    /// Stores a leader's response for the next pass.
     pub(super) fn receive(&mut self, parts: Vec<FetchedPartition>) {
         for part in parts {
             self.output.note_bounds(&part);
@@ -164,7 +161,9 @@ impl<O: Output> Scan<O> {
     pub(super) fn has_updates_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
         match (self.local(index), self.fetched.get(&index)) {
             // A follower may lag behind a position that the reader reached on another node.
-            (Some(copy), _) if self.reads_followers => is_unresolved(next) || next < copy.end(),
+            (Some(replica), _) if self.reads_followers => {
+                is_unresolved(next) || next < replica.end()
+            }
             (Some(replica), _) => next != replica.end(),
             (None, part) => part.is_some_and(|part| next != part.end || part.batches.is_err()),
         }
@@ -299,7 +298,6 @@ impl Span<'_> {
         skips
     }
 
-    /// Advances past this offset.
     pub(super) fn pass(&mut self, last: Offset) {
         self.next = self.next.max(last.saturating_add(1));
     }

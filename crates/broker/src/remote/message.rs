@@ -89,17 +89,14 @@ pub(crate) enum RequestKind {
         partitions: Vec<PartitionEpoch>,
         start: Start,
     },
-    /// Returns the log bounds of the partitions.
     Extents {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
     },
-    /// Returns the newest record across the partitions.
     Last {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
     },
-    /// Deletes the records before an offset.
     DeleteRecords {
         topic: TopicId,
         partition: PartitionEpoch,
@@ -111,7 +108,9 @@ pub(crate) enum RequestKind {
         request: GroupRequest,
     },
     /// Lists the groups that the receiver coordinates, sorted by name, starting after `after`.
-    Groups { after: Option<String> },
+    Groups {
+        after: Option<String>,
+    },
     /// A replication fetch, which long-polls for at most `wait`.
     Follow {
         session: Session,
@@ -122,16 +121,20 @@ pub(crate) enum RequestKind {
         wait: Duration,
     },
     /// Reports to the controller that a node's process has exited.
-    Ended { node: NodeId, incarnation: u64 },
+    Ended {
+        node: NodeId,
+        incarnation: u64,
+    },
     /// Reads records from the receiver's replicas.
     Poll(Poll),
-    /// Returns the follower lags of the partitions.
     Lags {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
     },
     /// Checks that the receiver supports commands and messages of this version.
-    Understands { version: u8 },
+    Understands {
+        version: u8,
+    },
     /// Fetches `from..to` from the receiver's replica, to repair damaged records. The whole range must be committed.
     Batches {
         topic: TopicId,
@@ -140,14 +143,15 @@ pub(crate) enum RequestKind {
         to: Offset,
     },
     /// Pushes the next batches of origin logs.
-    Push { parts: Vec<Pushed> },
+    Push {
+        parts: Vec<Pushed>,
+    },
     /// Reports the caller's end offsets of a topic's origin logs: all of them if `is_all`, otherwise the changed ones.
     Tell {
         topic: TopicId,
         heads: Vec<(PartitionIndex, Offset)>,
         is_all: bool,
     },
-    /// Fetches batches of an origin log.
     Pull {
         log: PartitionId,
         from: Offset,
@@ -160,9 +164,13 @@ pub(crate) enum RequestKind {
         wait: Duration,
     },
     /// Subscribes the receiver to a gossip topic, or unsubscribes it.
-    Subscribe { topic: TopicId, is_on: bool },
-    /// Lists the receiver's origin logs of a gossip topic.
-    Logs { topic: TopicId },
+    Subscribe {
+        topic: TopicId,
+        is_on: bool,
+    },
+    Logs {
+        topic: TopicId,
+    },
     /// Runs one round of the backward search for a key, starting before `before`.
     Seek {
         topic: TopicId,
@@ -177,25 +185,34 @@ pub(crate) enum RequestKind {
         partition: PartitionEpoch,
     },
     /// Lists the consumers of a group that have connected to the receiver.
-    Visits { group: String },
+    Visits {
+        group: String,
+    },
     /// Appends a batch to the receiver's origin log on behalf of a drained caller.
     Take {
         topic: TopicId,
         batch: Batch,
         acks: Acks,
     },
-    /// Returns the receiver's wall-clock time.
     Time,
     /// Returns the ages of the records in the receiver's replicas of these logs.
-    Ages { logs: Vec<PartitionId> },
+    Ages {
+        logs: Vec<PartitionId>,
+    },
     /// Lists the clients that published to a topic through the receiver.
-    Publishers { topic: TopicId },
+    Publishers {
+        topic: TopicId,
+    },
     /// Announces a provisional topic, and returns its stage on the receiver.
-    Provisional { topic: TopicId, name: TopicName },
-    /// Exchanges the health of the caller and the receiver.
+    Provisional {
+        topic: TopicId,
+        name: TopicName,
+    },
     Health(NodeHealth),
     /// Stores node profiles, unless the receiver has newer ones.
-    Profiles { profiles: Vec<Profile> },
+    Profiles {
+        profiles: Vec<Profile>,
+    },
     /// Changes the receiver's own subscriptions, or those that it holds as pending for another `node`.
     ChangeSubscriptions {
         node: NodeId,
@@ -223,7 +240,6 @@ pub(crate) enum Response {
         leader: Option<NodeId>,
         revision: u64,
     },
-    /// The outcome of each batch.
     AppendOutcome(Vec<Result<PeerReceipt, PublishError>>),
     /// One part per requested position, in order.
     Fetched(Vec<FetchedPartition>),
@@ -233,11 +249,9 @@ pub(crate) enum Response {
     Last(Option<Delivered>),
     /// The partition's bounds after the deletion.
     Deleted(Extent),
-    /// The whole read failed.
     FetchFailed(FetchError),
     Group(Box<GroupResponse>),
     GroupFailed(GroupError),
-    /// One page of groups.
     Groups {
         groups: Vec<GroupDescription>,
         more: bool,
@@ -351,7 +365,6 @@ impl RequestKind {
         matches!(self, Self::Extents { .. } | Self::Lags { .. })
     }
 
-    /// Estimates the encoded size.
     fn bytes_guess(&self) -> usize {
         match self {
             Self::Append { batches, .. } | Self::AppendQuickly { batches, .. } => {
@@ -377,7 +390,6 @@ impl Response {
         Reader::shared(&bytes).version(VERSION)?.last()
     }
 
-    /// Estimates the encoded size.
     fn bytes_guess(&self) -> usize {
         match self {
             Self::Fetched(parts) => {

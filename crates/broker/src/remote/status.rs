@@ -18,7 +18,7 @@ const TIME_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Remote {
     /// Exchanges health with a node. Returns `None` if its release does not support the request.
-    pub(crate) async fn tell_health(
+    pub(crate) async fn exchange_health(
         &self,
         node: NodeId,
         health: NodeHealth,
@@ -33,7 +33,6 @@ impl Remote {
         }
     }
 
-    /// Returns a node's wall-clock time, if the node responds.
     pub(crate) async fn time(&self, node: NodeId) -> Option<Timestamp> {
         match self
             .request_raw(node, 0, RequestKind::Time, TIME_TIMEOUT)

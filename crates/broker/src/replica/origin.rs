@@ -18,7 +18,6 @@ use super::{AppendOutcome, Replica, SkippedOffsets};
 use crate::api::{Acks, Receipt};
 use crate::error::{PublishError, StoreFailure};
 
-/// The replica state that only origin logs use.
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) skipped: SkippedOffsets,
@@ -83,7 +82,7 @@ impl Replica {
             self.context.counts.bytes_copied.add(size);
             let copied = self
                 .continues(&batch, log.next)
-                .then(|| self.copy_one(&mut log, store, batch, attempt));
+                .then(|| self.store_replicated(&mut log, store, batch, attempt));
             match copied.flatten() {
                 Some(copied) => last = Some(copied),
                 None => break,

@@ -33,7 +33,7 @@ impl Replica {
         let mut last = None;
         for batch in batches {
             let copied = (batch.header().base_offset == log.next)
-                .then(|| self.copy_one(&mut log, store, batch, attempt));
+                .then(|| self.store_replicated(&mut log, store, batch, attempt));
             match copied.flatten() {
                 Some(copied) => last = Some(copied),
                 None => break,
@@ -43,7 +43,7 @@ impl Replica {
     }
 
     /// Passes a batch from another node to the store. Returns `None` if the store rejects it.
-    pub(super) fn copy_one(
+    pub(super) fn store_replicated(
         self: &Arc<Self>,
         log: &mut Log,
         store: &dyn Store,
@@ -94,7 +94,6 @@ impl Replica {
         }
     }
 
-    /// Returns true if no write is in flight.
     pub(crate) fn is_written(&self) -> bool {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
@@ -148,7 +147,7 @@ impl Replica {
     pub(crate) fn truncate_before(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
         if end < self.end() {
             let message = format!(
-                "the leader lacks committed records from {end} on, and this copy keeps them"
+                "the leader lacks committed records from {end} on, and this replica keeps them"
             );
             return Err(StoreError::Invalid(message));
         }
@@ -207,7 +206,6 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns true if the follower must fetch the leader's producer table before it replicates up to `up_to`.
     pub(crate) fn lacks_producers(&self, up_to: Offset, catches_up: bool) -> bool {
         self.log.lock().producers.is_lacking(up_to, catches_up)
     }
@@ -275,12 +273,10 @@ impl Replica {
         self.update(|machine| machine.next_isr(now, is_fenced))
     }
 
-    /// See [`replica::Replica::isr_request_rejected`].
     pub(crate) fn isr_request_rejected(&self) {
         self.update(replica::Replica::isr_request_rejected);
     }
 
-    /// See [`replica::Replica::isr_request_unanswered`].
     pub(crate) fn isr_request_unanswered(&self) {
         self.update(replica::Replica::isr_request_unanswered);
     }
@@ -295,7 +291,7 @@ impl Replica {
     }
 
     /// Returns the actual and the required ISR size, if the ISR is too small to commit.
-    pub(crate) fn lacks_copies(&self) -> Option<(usize, usize)> {
+    pub(crate) fn isr_shortfall(&self) -> Option<(usize, usize)> {
         if self.is_replicated() {
             self.outcomes.lock().replica.isr_shortfall()
         } else {
@@ -328,7 +324,6 @@ impl<'a> StoredHistory<'a> {
         Ok(log)
     }
 
-    /// Reads the batch that contains this offset.
     fn batch(&self, at: Offset) -> Result<Batch, ReadError> {
         let batches = self.store.read(self.replica.id, at, 1)?;
         let first = batches.into_iter().next();

@@ -27,9 +27,7 @@ use crate::replica::Replica;
 use crate::revision::RevisionWatcher;
 use crate::topic::Topic;
 
-/// The byte limit of one response.
 const RESPONSE_BYTES: u32 = 4 << 20;
-/// The long-poll wait of a fetch.
 const WAIT: Duration = Duration::from_millis(150);
 /// A response that is this much overdue triggers a liveness check of the leader.
 const LATE: Duration = Duration::from_millis(100);
@@ -42,14 +40,12 @@ const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// The longest pause between two large catch-up fetches.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A local follower replica, with the leader epoch that it follows.
 #[derive(Debug)]
 struct FollowerReplica {
     replica: Arc<Replica>,
     epoch: LeaderEpoch,
 }
 
-/// The effect of applying one response.
 #[derive(Debug, Default)]
 struct AppliedResponse {
     /// The session indexes of the replicas that may have changed.
@@ -72,7 +68,6 @@ impl ListingPacer {
         }
     }
 
-    /// Returns the earliest time for the next listing.
     fn next(&self) -> Instant {
         let replicas = u32::try_from(self.replicas).unwrap_or(u32::MAX);
         match LIST_INTERVAL_PER_REPLICA.saturating_mul(replicas) {
@@ -113,7 +108,7 @@ impl Replication {
         let mut tasks: BTreeMap<(NodeId, Lane), JoinHandle<()>> = BTreeMap::new();
         loop {
             news.mark_seen();
-            let topics = self.topics.copied();
+            let topics = self.topics.replicated();
             let pace = ListingPacer::new(topics.len());
             tasks.retain(|_, task| !task.is_finished());
             for (leader, lane) in self.active_lanes(&topics) {
@@ -197,7 +192,7 @@ impl Replication {
     }
 
     fn replicas_led_by(&self, leader: NodeId, lane: Lane) -> Vec<FollowerReplica> {
-        let (me, topics) = (self.node.id(), self.topics.copied());
+        let (me, topics) = (self.node.id(), self.topics.replicated());
         let replicas = self.partitions_to_follow(&topics).filter_map(|partition| {
             let (_, epoch) = source_of(partition, me).filter(|(it, _)| *it == (leader, lane))?;
             let replica = partition.replica()?;
@@ -247,7 +242,7 @@ impl Replication {
         let mut begins = true;
         loop {
             let extents = self.extents_of(replicas, &changed).await?;
-            let said = if begins {
+            let listing = if begins {
                 (listed(replicas, &extents), Vec::new())
             } else {
                 (Vec::new(), moved(&extents))
@@ -256,7 +251,7 @@ impl Replication {
             let asked = Instant::now();
             let answer = self
                 .remote
-                .follow(leader, session, said, RESPONSE_BYTES, WAIT);
+                .follow(leader, session, listing, RESPONSE_BYTES, WAIT);
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
@@ -408,7 +403,7 @@ impl Replication {
         match part.next {
             NextStep::Batches(batches) => {
                 let catches_up = lane == Lane::CatchUp;
-                self.learn_before_copying((leader, epoch), &replica, &batches, catches_up)
+                self.learn_before_replicating((leader, epoch), &replica, &batches, catches_up)
                     .await?;
                 if let Some(batch) = batches.iter().find(|b| b.header().producer.is_some()) {
                     // Advance the high watermark first, because a restart replays producer state from there.
@@ -464,7 +459,6 @@ fn lane_of(isr: &[NodeId], me: NodeId) -> Lane {
     }
 }
 
-/// Returns the full list of replicas that starts a session.
 fn listed(replicas: &[FollowerReplica], extents: &[(usize, FollowerLog)]) -> Vec<FollowedReplica> {
     let following = |(copy, (_, extent)): (&FollowerReplica, &(usize, FollowerLog))| {
         let PartitionId { topic, index } = copy.replica.id;

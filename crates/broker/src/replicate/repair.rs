@@ -23,7 +23,6 @@ use crate::topic::lookup::read_failed;
 /// The time after a failed repair during which the partition is not tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The approximate size of one repair response.
 const REPAIR_BYTES: usize = 4 << 20;
 
 impl Replication {
@@ -51,7 +50,7 @@ impl Replication {
         match self.repair_from(&others, id, at).await {
             Ok(None) => true,
             Ok(Some(Range { start, end })) => {
-                tracing::warn!(%id, %start, %end, "damaged records were put back from another copy");
+                tracing::warn!(%id, %start, %end, "repaired damaged records from another replica");
                 true
             }
             Err(why) => {
@@ -62,7 +61,6 @@ impl Replication {
         }
     }
 
-    /// Returns the other in-sync replicas.
     fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let isr = catalog.partition(id).map(|state| state.isr.as_slice());
@@ -128,8 +126,8 @@ impl Replication {
         wanted: Range<Offset>,
     ) -> Result<ReservedResponse, Response> {
         let found = self.topics.any_by_id(topic);
-        let copy = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
-        let (replica, topic) = copy.ok_or_else(|| not_leader(&self.node, None))?;
+        let found = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
+        let (replica, topic) = found.ok_or_else(|| not_leader(&self.node, None))?;
         if wanted.end > replica.end() {
             let why = "some of it is not known to be committed here";
             return Err(Response::Refused(why.to_owned()));

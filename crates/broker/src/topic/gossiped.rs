@@ -20,14 +20,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum tolerated clock skew between nodes.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(1);
 
-/// A topic that is statically known to be in gossip mode. Created by [`Topic::gossiped`].
+/// A topic that is statically known to be in gossip mode. Created by [`Topic::as_gossip`].
 #[derive(Debug, Clone)]
-pub(crate) struct GossipedTopic {
+pub(crate) struct GossipTopic {
     topic: Arc<Topic>,
     pub(crate) gossip: Arc<GossipState>,
 }
 
-/// The state that only gossip topics have.
 #[derive(Debug, Default)]
 pub(crate) struct GossipState {
     pub(super) is_signed: bool,
@@ -50,7 +49,6 @@ pub(crate) struct Demand {
 }
 
 impl Demand {
-    /// Records a local read.
     pub(crate) fn note(&self, now: Instant) {
         let millis = u64::try_from(now.since(Instant::ZERO).as_millis()).unwrap_or(u64::MAX);
         self.last.store(millis.saturating_add(1), Ordering::Relaxed);
@@ -87,13 +85,12 @@ impl GossipState {
         }
     }
 
-    /// Returns the index of this node's origin log, once its first epoch has started.
     pub(crate) fn own(&self) -> Option<PartitionIndex> {
         self.own.get().copied()
     }
 }
 
-impl Deref for GossipedTopic {
+impl Deref for GossipTopic {
     type Target = Arc<Topic>;
 
     fn deref(&self) -> &Arc<Topic> {
@@ -101,7 +98,7 @@ impl Deref for GossipedTopic {
     }
 }
 
-impl GossipedTopic {
+impl GossipTopic {
     pub(super) const fn new(topic: Arc<Topic>, gossip: Arc<GossipState>) -> Self {
         Self { topic, gossip }
     }
@@ -129,7 +126,6 @@ impl GossipedTopic {
         self.replica(self.gossip.own()?)
     }
 
-    /// Records that this node's origin log is ready for appends.
     pub(crate) fn begin(&self, own: PartitionIndex) {
         self.gossip.own.get_or_init(|| own);
     }

@@ -51,8 +51,8 @@ impl Topics {
         name: &TopicName,
         permit: Permit<'_>,
     ) -> Result<(Arc<Topic>, bool), TopicError> {
-        if self.would_create_gossiped(name) {
-            return self.find_or_create_gossiped(name, permit).await;
+        if self.would_create_gossip(name) {
+            return self.find_or_create_gossip(name, permit).await;
         }
         self.node.registration.check()?;
         if !self.would_create(name) {
@@ -70,7 +70,6 @@ impl Topics {
         self.create_topic_as(self.new_topic_id(), new, permit).await
     }
 
-    /// Creates a topic with the given unused id.
     pub(crate) async fn create_topic_as(
         &self,
         id: TopicId,
@@ -91,7 +90,7 @@ impl Topics {
         let places = match new.mode {
             Mode::Gossip => {
                 self.remote.require_version(VERSION_OF_GOSSIP).await?;
-                copies.map_or(Ok(()), |copies| self.check_copies(copies))?;
+                copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
                 self.create_subscriptions_topic().await?;
                 Some(Vec::new())
             }
@@ -159,7 +158,7 @@ impl Topics {
             return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
         }
         if let Some(Some(copies)) = changes.copies {
-            self.check_copies(copies)?;
+            self.check_replication_factor(copies)?;
         }
         if let Some(Some(min)) = changes.in_sync_min {
             let copies = changes.copies.unwrap_or_else(|| topic.copies().copies);
@@ -217,7 +216,6 @@ impl Topics {
         compacted
     }
 
-    /// Turns compaction on or off.
     pub(crate) async fn set_compaction(
         &self,
         name: &TopicName,
@@ -238,7 +236,6 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    /// Creates a gossip topic whose batches are signed.
     pub(crate) async fn create_signed(
         &self,
         new: NewTopic,
@@ -260,7 +257,6 @@ impl Topics {
     }
 }
 
-/// Converts a failed proposal for the topic `name` into a topic error.
 fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
         ProposeError::Refused(refusal) if refusal.is_topic_limit() => {
@@ -289,7 +285,7 @@ pub(crate) fn creation(
     new: NewTopic,
     (partitions, places): (u32, Option<Vec<Vec<NodeId>>>),
     created: Timestamp,
-    home: Option<NodeId>,
+    preferred_leader: Option<NodeId>,
 ) -> Command {
     match places {
         Some(places) => Command::PlaceTopic {
@@ -309,7 +305,7 @@ pub(crate) fn creation(
             mode: new.mode,
             settings: new.settings,
             created,
-            preferred_leader: home,
+            preferred_leader,
         },
     }
 }

@@ -43,7 +43,6 @@ impl AwaitedTopics {
         }
     }
 
-    /// Wakes the readers of a topic that now exists.
     pub(crate) fn notify(&self, name: &TopicName) {
         if let Some((_, waiters)) = self.0.lock().get(name) {
             waiters.notify_all();
@@ -90,7 +89,7 @@ impl Topics {
         &self,
         name: &TopicName,
     ) -> Result<Option<Arc<Topic>>, FetchError> {
-        let needs_no_majority = self.would_create_gossiped(name);
+        let needs_no_majority = self.would_create_gossip(name);
         if needs_no_majority && !self.node.cluster.has_majority() {
             return Ok(self.by_name(name));
         }

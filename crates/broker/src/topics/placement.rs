@@ -15,9 +15,7 @@ use crate::remote::version::VERSION_OF_REPLICATION;
 use crate::revision::{RevisionWatcher, every};
 use crate::topic::Topic;
 
-/// The interval at which the controller checks the placement.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The timeout for proposing a reassignment.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of partitions in one command or leadership transfer.
@@ -38,13 +36,13 @@ impl Topics {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                is_done = self.place_copies() => seen = is_done.then_some(revision),
+                is_done = self.place_replicas() => seen = is_done.then_some(revision),
             }
         }
     }
 
     /// Proposes the next reassignments. Returns true if there was nothing to do.
-    async fn place_copies(&self) -> bool {
+    async fn place_replicas(&self) -> bool {
         let changes = plan::next_changes(&self.node.catalog(), self.default_copies());
         if changes.is_empty() {
             return true;
@@ -61,8 +59,8 @@ impl Topics {
             let (changes, count) = (changes.to_vec(), changes.len());
             let command = Command::ChangePartitions { changes };
             match self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
-                Ok(()) => tracing::debug!(partitions = count, "reassigned copies"),
-                Err(error) => tracing::debug!(%error, "could not reassign copies yet"),
+                Ok(()) => tracing::debug!(partitions = count, "reassigned replicas"),
+                Err(error) => tracing::debug!(%error, "could not reassign replicas yet"),
             }
         }
         false
@@ -72,7 +70,6 @@ impl Topics {
         usize::from(self.node.options.default_copies)
     }
 
-    /// Returns the target replication factor of a topic.
     pub(crate) fn target_replicas(&self, topic: TopicId) -> usize {
         let catalog = self.node.catalog();
         // No replication while any node runs a release without it.
@@ -95,7 +92,7 @@ impl Topics {
         let there = available_nodes(&catalog);
         let wanted = match copies {
             Some(copies) => {
-                self.check_copies(copies)?;
+                self.check_replication_factor(copies)?;
                 copies
             }
             None => self
@@ -124,8 +121,7 @@ impl Topics {
         })
     }
 
-    /// Checks that there are enough nodes for this replication factor.
-    pub(crate) fn check_copies(&self, copies: u16) -> Result<(), TopicError> {
+    pub(crate) fn check_replication_factor(&self, copies: u16) -> Result<(), TopicError> {
         let there = available_nodes(&self.node.catalog());
         match usize::from(copies) > there.max(1) {
             true => Err(TopicError::Replication(copies)),
@@ -152,7 +148,7 @@ impl Topics {
     }
 
     /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.
-    pub(crate) fn homes(&self, topic: &Topic) -> Vec<NodeId> {
+    pub(crate) fn assigned_replicas(&self, topic: &Topic) -> Vec<NodeId> {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().filter(|node| !node.awaits_disk);
         let (active, others): (Vec<_>, Vec<_>) =

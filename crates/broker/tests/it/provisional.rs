@@ -33,13 +33,7 @@ fn gossiping() -> BrokerOptions {
 
 fn fence_minority(hub: &Hub, fenced: bool) {
     for node in hub.catalog().nodes().filter(|node| node.id >= NodeId(3)) {
-        let (id, incarnation) = (node.id, node.incarnation);
-        let fence = Command::Fence {
-            id,
-            incarnation,
-            fenced,
-        };
-        hub.agree(&fence).unwrap();
+        hub.fence(node.id, fenced);
     }
 }
 
@@ -89,7 +83,6 @@ impl Split {
         self.broker(0).create_topic(new).await.unwrap();
     }
 
-    /// Reads until `count` messages have arrived.
     async fn read(&self, node: usize, mut start: Start, count: usize) -> (Vec<String>, Cursor) {
         let (began, mut read) = (Instant::now(), Vec::new());
         loop {
