@@ -28,12 +28,10 @@ impl Format for RaftFormat {
 pub(crate) type Reader<'a> = wire::codec::Reader<'a, RaftFormat>;
 pub(crate) type Writer = wire::codec::Writer<RaftFormat>;
 
-/// Encodes a value for storage, with a checksum.
 pub(crate) fn sealed(value: &impl Coded<RaftFormat>) -> Vec<u8> {
     seal(Writer::encode(value))
 }
 
-/// Verifies and decodes the output of [`sealed`].
 pub(crate) fn unsealed<T: Coded<RaftFormat>>(bytes: Vec<u8>) -> Result<T, DecodeError> {
     Reader::shared(&unseal(bytes)?).last()
 }

@@ -60,7 +60,6 @@ pub(crate) struct Inner {
     base: Timings,
     pub(crate) deps: ControlDeps,
     pub(crate) scope: Scope,
-    /// The id of this process's boot.
     pub(crate) boot: BootId,
     pub(crate) views: Views,
     pub(crate) gate: LeaderGate,
@@ -83,7 +82,6 @@ pub(crate) struct Inner {
     pub(crate) registration_lock: tokio::sync::Mutex<()>,
 }
 
-/// The running Raft instance of a cluster member.
 #[derive(Clone)]
 pub(crate) struct RaftNode {
     pub(crate) raft: Raft,
@@ -97,44 +95,34 @@ impl Control {
         loaded.start(deps).await
     }
 
-    #[must_use]
     pub fn identity(&self) -> Identity {
         self.inner.identity.lock().clone()
     }
 
-    /// Returns the id of this process's boot.
-    #[must_use]
     pub fn boot(&self) -> BootId {
         self.inner.boot
     }
 
     /// Returns the identity that this process presents in handshakes.
-    #[must_use]
     pub fn claim(&self) -> Claim {
         self.inner.identity.lock().claim(self.inner.boot)
     }
 
     /// Returns the latest catalog that this node has applied. It may be stale; see [`Self::fresh`].
-    #[must_use]
     pub fn view(&self) -> Arc<Catalog> {
         self.inner.views.catalog.borrow().clone()
     }
 
-    /// Subscribes to catalog changes.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<Catalog>> {
         self.inner.views.catalog.subscribe()
     }
 
-    /// Returns this node's Raft status.
-    #[must_use]
     pub fn status(&self) -> Status {
         Status::of(&self.inner)
     }
 
     /// Returns whether this node is the leader or has recently heard from one. Without a leader, the catalog may be
     /// stale and proposals fail.
-    #[must_use]
     pub fn is_led(&self) -> bool {
         self.inner.leader_contact.lock().elapsed()
             < self.inner.timings().quorum_timeout * LEADERLESS_FACTOR
@@ -180,7 +168,6 @@ impl Control {
     /// Returns a switch that freezes this node's tasks, like `SIGSTOP`. Tasks that call into this node are not
     /// affected, and need their own [`Pause`](crate::testing::Pause).
     #[cfg(any(test, feature = "testing"))]
-    #[must_use]
     pub fn pause(&self) -> crate::testing::Pause {
         self.inner.scope.pause()
     }
@@ -212,7 +199,6 @@ impl Control {
 }
 
 impl Inner {
-    /// Records that the cluster has a working leader now.
     pub(crate) fn record_leader_contact(&self) {
         *self.leader_contact.lock() = tokio::time::Instant::now();
     }
@@ -250,7 +236,6 @@ impl Inner {
         self.writer.failure()
     }
 
-    /// Returns random bytes from the injected [`Entropy`].
     pub(crate) fn draw<const N: usize>(&self) -> [u8; N] {
         draw(&*self.deps.entropy)
     }

@@ -19,7 +19,6 @@ use crate::{Control, ProposeError};
 
 enum Event {
     Tick,
-    /// The running actions have all succeeded.
     Done,
     /// An action failed, and the remaining ones were skipped.
     Failed,
@@ -121,7 +120,6 @@ impl Inner {
         facts.collect()
     }
 
-    /// Drops a partly received snapshot whose sender has stopped sending.
     fn forget_stale_snapshot(&self) {
         let timeout = self.timings().call.saturating_mul(INSTALL_TIMEOUT_FACTOR);
         SnapshotReceiver::forget_stale(

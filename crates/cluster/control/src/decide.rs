@@ -34,7 +34,6 @@ pub struct Facts {
     pub me: RaftId,
     /// `Some` only on the leader.
     pub leading: Option<Leading>,
-    /// The nodes registered in the catalog.
     pub nodes: Vec<NodeFacts>,
     /// Each node's liveness according to gossip.
     pub members: BTreeMap<NodeId, Liveliness>,
@@ -55,7 +54,6 @@ pub struct Leading {
     pub term: u64,
     /// The time since a quorum last acknowledged this leader; `None` if none has in this term.
     pub quorum_heard: Option<Duration>,
-    /// The index of the last log entry.
     pub last: u64,
     /// Each node's match index.
     pub matched: BTreeMap<RaftId, u64>,
@@ -63,14 +61,12 @@ pub struct Leading {
     pub heard: BTreeMap<RaftId, Duration>,
 }
 
-/// The catalog's record of a node.
 #[derive(Debug, Clone)]
 pub struct NodeFacts {
     pub id: NodeId,
     pub raft_id: RaftId,
     /// The incarnation of the node's latest registered boot.
     pub incarnation: Incarnation,
-    /// The node's failure domain.
     pub rack: Option<String>,
     pub state: NodeState,
     /// True if the catalog marks the node as down.
@@ -79,7 +75,6 @@ pub struct NodeFacts {
     pub awaits_disk: bool,
 }
 
-/// An action for the controller to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Stop (`true`) or resume sending as the leader. Always the first action.
@@ -92,15 +87,11 @@ pub enum Action {
         incarnation: Incarnation,
         fenced: bool,
     },
-    /// Add these nodes as learners.
     Follow(BTreeSet<RaftId>),
-    /// Remove these learners.
     Forget(BTreeSet<RaftId>),
-    /// Replace the voters with this set.
     Vote(BTreeSet<RaftId>),
     /// Complete a change that stopped in the joint configuration.
     Finish,
-    /// Transfer leadership to this voter.
     Transfer(RaftId),
 }
 

@@ -21,7 +21,6 @@ pub(crate) struct DedupCache {
     bytes: usize,
 }
 
-/// A cached result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum CachedResult {
     /// An outcome with a topic. Only the id is stored, because the catalog has the rest.
@@ -31,7 +30,6 @@ enum CachedResult {
 }
 
 impl DedupCache {
-    /// Returns the cached result of a proposal.
     pub(crate) fn answer(
         &self,
         id: &ProposalId,

@@ -27,7 +27,6 @@ pub enum ControlError {
         arg = .0.argument()
     )]
     Abandoned(NodeId),
-    /// The catalog rejected the command.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The cluster did not respond before the deadline.

@@ -44,7 +44,6 @@ impl fmt::Debug for RaftMembers {
     }
 }
 
-/// The throttling state for the heartbeats to one node.
 #[derive(Debug, Default)]
 pub(crate) struct HeartbeatThrottle {
     /// The last acknowledged heartbeat, and the time at which it was sent.

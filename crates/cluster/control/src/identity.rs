@@ -25,7 +25,6 @@ pub struct Identity {
     pub(crate) tried: Vec<BootId>,
 }
 
-/// A node's cluster and its Raft id there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member {
     pub cluster: ClusterId,
@@ -40,7 +39,6 @@ pub struct Confirmed {
 }
 
 impl Identity {
-    /// Creates the identity of a new data directory.
     pub(crate) const fn new(storage: StorageId) -> Self {
         Self {
             storage,
@@ -51,8 +49,6 @@ impl Identity {
         }
     }
 
-    /// Returns the node id, once the node has joined.
-    #[must_use]
     pub fn node(&self) -> Option<NodeId> {
         self.member.map(|member| member.raft_id.node())
     }
@@ -92,7 +88,6 @@ impl Identity {
         self.tried.push(boot);
     }
 
-    /// Records that the cluster has registered `boot`.
     pub(crate) fn confirm(&mut self, boot: BootId, incarnation: Incarnation) {
         self.confirmed = Some(Confirmed { boot, incarnation });
         self.tried.clear();

@@ -15,11 +15,9 @@ pub(crate) struct SnapshotReceiver {
     /// The header that every chunk must match.
     first: SnapshotChunk,
     bytes: BytesMut,
-    /// The arrival time of the last chunk.
     last_chunk_at: Instant,
 }
 
-/// The state of the transfer after a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ChunkOutcome {
     /// The sender should continue at this offset.
@@ -64,7 +62,6 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Drops the partial snapshot if no chunk has arrived for `timeout`.
     pub(crate) fn forget_stale(partial: &mut Option<Self>, now: Instant, timeout: Duration) {
         let stale = partial.take_if(|partial| now.since(partial.last_chunk_at) >= timeout);
         if let Some(stale) = stale {

@@ -17,13 +17,10 @@ pub struct Newcomer<'a> {
 /// The catalog's verdict on a registration, or the reason why there is none.
 pub type Joined = Result<Result<Outcome, Refusal>, NotJoined>;
 
-/// The reason why a registration got no verdict from the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NotJoined {
-    /// A transient failure. Retry on this or another node.
     #[error("{0}")]
     NotNow(String),
-    /// A permanent failure.
     #[error("{0}")]
     Never(String),
 }

@@ -13,7 +13,6 @@ use crate::control::RaftNode;
 use crate::decide::LAG_MAX;
 use crate::status::{Metrics, answering};
 
-/// The interval for polling whether this node has stepped down.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Control {

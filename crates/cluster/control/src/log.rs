@@ -39,7 +39,6 @@ struct LogCache {
 }
 
 impl LogStore {
-    /// Restores the log from the store's contents.
     pub(crate) fn new(saved: &Saved, writer: Writer) -> Result<Self, StoreError> {
         let cache = LogCache {
             vote: read(saved, Key::Vote)?,
@@ -55,7 +54,6 @@ impl LogStore {
         })
     }
 
-    /// Persists the commit index if it is dirty.
     pub(crate) async fn flush(&self) -> Result<(), StoreError> {
         let changes = Vec::from_iter(self.cache.lock().committed_change());
         if changes.is_empty() {
@@ -64,7 +62,6 @@ impl LogStore {
         self.writer.write(changes).await
     }
 
-    /// Submits the commit index if it is dirty, without waiting for the write.
     pub(crate) fn flush_soon(&self) {
         // Submit under the lock, so that an older index cannot overwrite a newer one.
         let mut cache = self.cache.lock();

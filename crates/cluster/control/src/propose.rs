@@ -61,7 +61,6 @@ impl Control {
         Ok(self.view())
     }
 
-    /// Fetches another node's Raft status.
     pub async fn status_of(&self, node: RaftId) -> Result<Status, ProposeError> {
         let timeout = self.inner.timings().call;
         let answer = self
@@ -161,7 +160,6 @@ impl Inner {
         }
     }
 
-    /// Sends one request to another node.
     pub(crate) async fn send_request(
         &self,
         node: RaftId,

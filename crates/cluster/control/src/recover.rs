@@ -50,11 +50,9 @@ pub struct LastEntry {
     pub term: u64,
     /// The leader that created the entry.
     pub leader: RaftId,
-    /// The log index.
     pub position: u64,
 }
 
-/// The reason why a node cannot be recovered or cannot rejoin.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecoverError {
     #[error(transparent)]
@@ -73,7 +71,6 @@ pub enum RecoverError {
     OtherCluster {
         /// The cluster that the operator named.
         wanted: ClusterId,
-        /// The node's current cluster.
         mine: ClusterId,
     },
 }
@@ -117,13 +114,11 @@ impl Survivor {
         })
     }
 
-    #[must_use]
     pub const fn member(&self) -> Member {
         self.member
     }
 
     /// Returns the id of the last log entry, or `None` if the node has never received one.
-    #[must_use]
     pub fn last_entry(&self) -> Option<LastEntry> {
         self.last.map(|last| LastEntry {
             term: last.leader_id.term,
@@ -133,19 +128,16 @@ impl Survivor {
     }
 
     /// Returns the highest index that this node knows to be committed. Later entries may be committed too.
-    #[must_use]
     pub const fn agreed(&self) -> Option<u64> {
         self.committed
     }
 
     /// Returns the voters at the end of the log. In a joint configuration, that is the union of both sets.
-    #[must_use]
     pub const fn voters(&self) -> &BTreeSet<RaftId> {
         &self.voters
     }
 
     /// Returns the catalog with the whole log applied, which a recovery would start from.
-    #[must_use]
     pub const fn catalog(&self) -> &Arc<Catalog> {
         &self.catalog
     }
@@ -224,7 +216,6 @@ impl Survivor {
     }
 }
 
-/// Returns a Raft membership with `me` as the only voter.
 fn alone(me: RaftId, since: Position) -> Result<StoredMembership, StoreError> {
     let me = BTreeSet::from([me.0]);
     let membership = Membership::new(vec![me.clone()], me);

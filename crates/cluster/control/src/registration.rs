@@ -8,7 +8,6 @@ use model::{ClusterId, NodeId, Site};
 use crate::identity::{Identity, Member};
 use crate::{Change, Control, ControlError, Key, StoreError};
 
-/// The details that a node provides when it registers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Introduction {
     /// The requested node id. A member keeps its id, so requesting another is an error.
@@ -16,7 +15,6 @@ pub struct Introduction {
     /// The site whose id range is used if `id` is `None`.
     pub site: Site,
     pub addresses: Addresses,
-    /// The node's failure domain.
     pub rack: Option<String>,
 }
 

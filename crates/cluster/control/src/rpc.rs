@@ -48,11 +48,9 @@ pub(crate) enum Request {
     PreVote(VoteRequest<TypeConfig>),
     Snapshot(SnapshotChunk),
     Transfer(TransferLeaderRequest<TypeConfig>),
-    /// A proposal forwarded to the leader.
     Propose(Proposal),
     /// Requests the index that a linearizable read must wait for (`ReadIndex`).
     Read,
-    /// Requests the receiver's boot id.
     GetBootId,
     Status,
     /// Asks whether the receiver's catalog has users. Releases before version 10 respond with a failure.

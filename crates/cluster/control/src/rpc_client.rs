@@ -48,7 +48,6 @@ impl LeaderGate {
 /// The timeout for installing the largest snapshot, as a multiple of the call timeout.
 pub(crate) const INSTALL_TIMEOUT_FACTOR: u32 = 15;
 
-/// Creates openraft's client for each node.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientFactory {
     pub(crate) me: RaftId,
@@ -92,7 +91,6 @@ impl RaftNetworkFactory<TypeConfig> for ClientFactory {
     }
 }
 
-/// The Raft RPC client for one node.
 #[derive(Debug)]
 pub(crate) struct RpcClient {
     to: RaftId,
@@ -102,7 +100,6 @@ pub(crate) struct RpcClient {
 }
 
 impl RpcClient {
-    /// Sends a request, and maps failures to openraft's errors.
     async fn send_request(
         &self,
         request: &Request,
@@ -210,7 +207,6 @@ fn install_timeout_factor(length: usize) -> u32 {
     more.saturating_add(1).min(INSTALL_TIMEOUT_FACTOR)
 }
 
-/// Returns the chunk that starts at `offset`.
 fn chunk(contents: &Bytes, offset: u64) -> Bytes {
     let start = usize::try_from(offset).map_or(contents.len(), |at| at.min(contents.len()));
     let end = start.saturating_add(limits::SNAPSHOT_CHUNK_BYTES);

@@ -94,7 +94,6 @@ impl Scope {
         TimeScale::from_bits(self.0.time_scale.load(Ordering::Relaxed))
     }
 
-    /// Sets the time scale, and returns the previous one.
     pub(crate) fn set_time_scale(&self, time_scale: TimeScale) -> TimeScale {
         TimeScale::from_bits(
             self.0
@@ -103,7 +102,6 @@ impl Scope {
         )
     }
 
-    /// Returns the switch that freezes all tasks of the scope.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn pause(&self) -> crate::testing::Pause {
         self.0.pause.clone()
@@ -137,7 +135,6 @@ pub(crate) fn compute<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// A random generator that draws from the caller's scope.
 #[derive(Debug)]
 pub(crate) struct ScopeRng;
 

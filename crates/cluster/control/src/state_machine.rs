@@ -32,7 +32,6 @@ pub(crate) struct StateMachine {
     writer: Writer,
 }
 
-/// Rejects a catalog version that this release does not support.
 fn check_version(version: u8) -> Result<(), StoreError> {
     match version <= NEWEST_VERSION {
         true => Ok(()),
@@ -61,7 +60,6 @@ impl Default for Views {
 }
 
 impl StateMachine {
-    /// Restores the state from the stored snapshot, if there is one.
     pub(crate) fn new(saved: &Saved, views: Views, writer: Writer) -> Result<Self, StoreError> {
         let mut machine = Self {
             catalog: Catalog::default(),

@@ -14,7 +14,6 @@ use crate::raft_types::TypeConfig;
 
 pub(crate) type Metrics = RaftMetrics<TypeConfig>;
 
-/// The Raft status of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     /// The node's Raft id; `None` before it has joined.
@@ -28,9 +27,7 @@ pub struct Status {
     pub learners: BTreeSet<RaftId>,
     /// True if the Raft configuration is committed and not joint.
     pub stable: bool,
-    /// The index of the last log entry.
     pub last: Option<u64>,
-    /// The commit index.
     pub committed: Option<u64>,
     /// The index of the last entry applied to the catalog.
     pub applied: Option<u64>,
@@ -40,7 +37,6 @@ pub struct Status {
     pub purged: Option<u64>,
     /// The time since a quorum last acknowledged this node. Set only on the leader.
     pub quorum_heard: Option<Duration>,
-    /// The catalog's revision.
     pub revision: u64,
     /// The error that stopped Raft on this node, if any.
     pub failure: Option<String>,
@@ -53,7 +49,6 @@ pub enum Role {
     Learner,
     Follower,
     Candidate,
-    /// The Raft leader, which is also the controller.
     Leader,
     /// Raft was shut down or has failed.
     Stopped,
@@ -178,12 +173,10 @@ pub(crate) fn answering(metrics: &Metrics, lately: Duration) -> BTreeSet<RaftId>
     answering.map(|(node, _)| node).collect()
 }
 
-/// Returns whether the Raft configuration is committed and not joint.
 pub(crate) fn is_stable(metrics: &Metrics) -> bool {
     !is_joint(metrics) && metrics.membership_config == metrics.committed_membership_config
 }
 
-/// Returns whether a joint configuration is committed and awaits the final one.
 pub(crate) fn is_half_done(metrics: &Metrics) -> bool {
     is_joint(metrics) && metrics.membership_config == metrics.committed_membership_config
 }
@@ -207,7 +200,6 @@ fn role(metrics: &Metrics) -> Role {
 
 impl Role {
     /// Returns the name used in all APIs.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Outside => "outside",

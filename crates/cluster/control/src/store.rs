@@ -28,7 +28,6 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     }
 }
 
-/// One operation in a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Put(Key, Vec<u8>),
@@ -64,7 +63,6 @@ impl Key {
         Self::Snapshot,
     ];
 
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Identity => "identity",
@@ -75,13 +73,11 @@ impl Key {
         }
     }
 
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|key| key.as_str() == text)
     }
 }
 
-/// The whole contents of a store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Saved {
     pub values: std::collections::BTreeMap<Key, Vec<u8>>,
@@ -118,7 +114,6 @@ pub enum StoreError {
     Full,
     #[error("the control database failed: {0}")]
     Failed(String),
-    /// The stored data is corrupt.
     #[error(
         "the control database is damaged ({0}); this node must not vote with it. Run `hark node replace ID` on another node, empty this data directory, and start the node with --id ID"
     )]

@@ -36,14 +36,11 @@ struct Disk {
 }
 
 impl MemoryDisk {
-    /// Creates an empty disk with instant syncs.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Opens the disk for a new process. Stores opened earlier fail from now on.
-    #[must_use]
     pub fn open(&self) -> Arc<dyn Store> {
         let mut disk = self.0.lock();
         disk.openings += 1;
@@ -70,17 +67,14 @@ impl MemoryDisk {
         }
     }
 
-    /// Makes every later commit fail with the reason `why`.
     pub fn fail(&self, why: &str) {
         self.0.lock().failure = Some(why.to_owned());
     }
 
-    /// Lets `commits` more commits succeed, and fails all later ones.
     pub fn fail_after(&self, commits: u64) {
         self.0.lock().good_commits = Some(commits);
     }
 
-    /// Simulates a full disk, or frees it again.
     pub fn set_full(&self, is_full: bool) {
         self.0.lock().is_full = is_full;
     }
@@ -93,19 +87,15 @@ impl MemoryDisk {
     }
 
     /// Returns the synced contents.
-    #[must_use]
     pub fn saved(&self) -> Saved {
         self.0.lock().synced.clone()
     }
 
-    /// Returns the number of synced transactions.
-    #[must_use]
     pub fn commits(&self) -> u64 {
         self.0.lock().commits
     }
 
     /// Returns an independent disk with the same contents, like a copied data directory.
-    #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::new();
         copy.0.lock().synced = self.saved();
@@ -181,26 +171,20 @@ impl Store for MemoryStore {
 }
 
 /// Decodes and re-encodes a request. Returns `None` if the bytes are invalid.
-#[must_use]
 pub fn reread_request(bytes: Bytes) -> Option<Bytes> {
     Some(Request::decode(bytes).ok()?.encode())
 }
 
-/// Decodes and re-encodes a response.
-#[must_use]
 pub fn reread_response(bytes: Bytes) -> Option<Bytes> {
     Some(Response::decode(bytes).ok()?.encode())
 }
 
-/// Decodes and re-encodes the contents of a snapshot.
-#[must_use]
 pub fn reread_snapshot(contents: Bytes) -> Option<Bytes> {
     let (catalog, dedup) = decode_contents(contents).ok()?;
     Some(encode_contents(&catalog, &dedup))
 }
 
 /// Decodes and re-encodes a stored identity, without its checksum.
-#[must_use]
 pub fn reread_identity(bytes: Bytes) -> Option<Bytes> {
     let identity = Identity::decode(seal(bytes.into())).ok()?;
     unseal(identity.encode()).ok()

@@ -22,7 +22,6 @@ pub(crate) struct TimeScale {
 }
 
 impl TimeScale {
-    /// No scaling.
     pub(crate) const LAN: Self = Self {
         clock: UNIT,
         rpc: UNIT,
@@ -52,12 +51,10 @@ impl TimeScale {
         scale(duration, UNIT, self.clock)
     }
 
-    /// Scales an RPC timeout.
     pub(crate) fn timeout(self, duration: Duration) -> Duration {
         scale(duration, self.rpc, UNIT)
     }
 
-    /// Packs both factors for storage in an atomic.
     pub(crate) const fn to_bits(self) -> u64 {
         (self.clock as u64) << 32 | self.rpc as u64
     }

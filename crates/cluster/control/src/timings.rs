@@ -29,13 +29,11 @@ pub struct Timings {
     pub quorum_timeout: Duration,
     /// The timeout of [`crate::Control::propose`] and [`crate::Control::fresh`], including retries.
     pub propose: Duration,
-    /// The timeout of one RPC.
     pub call: Duration,
 }
 
 impl Timings {
     /// Returns the production timings for a LAN. Nodes scale them automatically to longer round trips.
-    #[must_use]
     pub const fn product() -> Self {
         Self {
             heartbeat: Duration::from_millis(150),

@@ -11,7 +11,6 @@ use thiserror::Error;
 
 pub use futures_util::future::BoxFuture;
 
-/// The network, failure detector, clock and random source of a [`Control`](crate::Control).
 #[derive(Debug, Clone)]
 pub struct ControlDeps {
     pub network: Arc<dyn Network>,
@@ -20,7 +19,6 @@ pub struct ControlDeps {
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// The transport for requests to other nodes.
 pub trait Network: fmt::Debug + Send + Sync + 'static {
     /// Delivers `request` to `Control::handle` on node `to`, and returns the response. Must verify the receiver's full
     /// Raft id, which changes when a node's disk is replaced.
@@ -38,7 +36,6 @@ pub trait Network: fmt::Debug + Send + Sync + 'static {
     }
 }
 
-/// The reason why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NetworkError {
     /// The request did not arrive.

@@ -11,14 +11,12 @@ use tokio::sync::{mpsc, oneshot};
 use crate::runtime::Scope;
 use crate::{Change, Store, StoreError};
 
-/// A handle to the writer task.
 #[derive(Debug, Clone)]
 pub(crate) struct Writer {
     queue: mpsc::UnboundedSender<Job>,
     health: Arc<Health>,
 }
 
-/// The store's failure state, shared with the writer task.
 #[derive(Debug, Default)]
 struct Health {
     failure: Mutex<Option<StoreError>>,
@@ -35,11 +33,9 @@ struct Job {
 
 /// The number of changes at which a batch stops growing.
 const CHANGES_PER_COMMIT: usize = 4096;
-/// The retry interval while the disk is full.
 const FULL_RETRY: Duration = Duration::from_millis(250);
 
 impl Writer {
-    /// Spawns the writer task in `scope`.
     pub(crate) fn start(store: Arc<dyn Store>, scope: &Scope) -> Self {
         // Unbounded, because openraft limits its own writes in flight.
         let (queue, inbox) = mpsc::unbounded_channel();
@@ -76,12 +72,10 @@ impl Writer {
         async move { arrival.await.map_err(|_| ended)? }
     }
 
-    /// Returns the error that stopped all writes, if any.
     pub(crate) fn failure(&self) -> Option<StoreError> {
         self.health.failure.lock().clone()
     }
 
-    /// Returns whether writes are blocked by a full disk.
     pub(crate) fn is_full(&self) -> bool {
         self.health.is_full.load(Ordering::Relaxed)
     }

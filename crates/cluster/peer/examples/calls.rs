@@ -91,7 +91,6 @@ async fn round_trips(client: &Peers, target: &Target) -> Vec<Duration> {
     trips
 }
 
-/// Returns calls per second.
 async fn small_calls(client: &Peers, target: &Target) -> f64 {
     let started = Instant::now();
     at_once(

@@ -46,7 +46,6 @@ impl Activity {
     }
 }
 
-/// See [`Activity::pause`].
 pub(crate) struct Paused<'a>(&'a Activity);
 
 impl Drop for Paused<'_> {

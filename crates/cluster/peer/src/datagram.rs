@@ -33,7 +33,6 @@ use replay::ReplayFilter;
 
 /// Length of a nonce. A nonce must never be reused.
 pub const NONCE_BYTES: usize = 24;
-/// Maximum length of a message in one datagram.
 pub const MESSAGE_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - OVERHEAD_BYTES;
 
 const MAGIC: [u8; 2] = *b"HG";
@@ -49,7 +48,6 @@ const FALLBACK_KEY: [u8; 32] = *b"this key is public, and no guard";
 /// The nonce reserved for deriving key ids.
 const KEY_ID_NONCE: [u8; NONCE_BYTES] = [0xFF; NONCE_BYTES];
 
-/// Encrypts outgoing datagrams and decrypts incoming ones.
 pub struct Sealer {
     keys: Vec<Key>,
     cluster: ClusterId,
@@ -59,14 +57,12 @@ pub struct Sealer {
     counters: DatagramCounters,
 }
 
-/// A decrypted and authenticated datagram.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Opened {
     pub sender: BootId,
     pub message: Vec<u8>,
 }
 
-/// Datagram counts by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DatagramCounters {
     pub sealed: u64,
@@ -92,7 +88,6 @@ struct Key {
 
 impl Sealer {
     /// Creates the sealer for one boot of a node. Uses the fixed public key if `keys` is `None`.
-    #[must_use]
     pub fn new(cluster: ClusterId, boot: BootId, keys: Option<&ClusterKeys>) -> Self {
         Self {
             keys: key_ring(keys),
@@ -164,7 +159,6 @@ impl Sealer {
         Some(Opened { sender, message })
     }
 
-    #[must_use]
     pub const fn counters(&self) -> DatagramCounters {
         self.counters
     }

@@ -11,17 +11,14 @@ use thiserror::Error;
 use crate::SecurityError;
 use crate::numbered::numbered;
 
-/// The reason why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
     #[error("cannot reach {address}: {reason}")]
     Unreachable { address: String, reason: String },
-    /// One of the two nodes rejected the other in the handshake.
     #[error(transparent)]
     Refused(#[from] Rejection),
     #[error("no answer in time")]
     TimedOut { delivery: Delivery },
-    /// The connection broke before the response arrived.
     #[error("the connection was lost: {reason}")]
     Lost { reason: String, delivery: Delivery },
     /// The link failed after the request was sent, and another route works. A retry uses that route.
@@ -46,8 +43,6 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Returns whether the request may have arrived.
-    #[must_use]
     pub const fn delivery(&self) -> Delivery {
         match self {
             Self::TimedOut { delivery } | Self::Lost { delivery, .. } => *delivery,
@@ -62,7 +57,6 @@ impl CallError {
     }
 }
 
-/// The delivery status of a request that got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivery {
     /// The request was never sent, or was rejected unprocessed. It is safe to retry on any node.
@@ -76,8 +70,6 @@ pub enum Delivery {
 pub struct Dispatch(AtomicBool);
 
 impl Dispatch {
-    /// Returns whether the request may have arrived.
-    #[must_use]
     pub fn delivery(&self) -> Delivery {
         match self.0.load(Ordering::Acquire) {
             true => Delivery::Unknown,
@@ -95,13 +87,11 @@ impl Dispatch {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rejection {
     pub code: RejectionCode,
-    /// A human-readable explanation, with the remedy if one is known.
     pub reason: String,
     pub by: Side,
 }
 
 impl Rejection {
-    /// Creates a rejection of the peer by this node.
     pub(crate) fn ours(code: RejectionCode, reason: impl Into<String>) -> Self {
         Self {
             code,
@@ -110,7 +100,6 @@ impl Rejection {
         }
     }
 
-    /// Creates a rejection of this node by the peer.
     pub(crate) const fn theirs(code: RejectionCode, reason: String) -> Self {
         Self {
             code,
@@ -148,7 +137,6 @@ impl From<Refusal> for Rejection {
     }
 }
 
-/// The side of a connection that issued a rejection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     Us,
@@ -158,7 +146,6 @@ pub enum Side {
 numbered! {
     /// The cause of a rejection. The numbers are part of the wire format.
     pub enum RejectionCode {
-        /// The peer violated the protocol.
         Protocol = 1,
         /// The nodes have no protocol version in common.
         Version = 2,
@@ -194,7 +181,6 @@ impl RejectionCode {
     }
 }
 
-/// A failure to start listening for other nodes.
 #[derive(Debug, Error)]
 pub enum StartError {
     #[error(

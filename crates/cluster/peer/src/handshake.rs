@@ -46,7 +46,6 @@ pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Duplex for S {}
 
-/// This node's inputs to a handshake.
 #[derive(Clone, Copy)]
 pub(crate) struct LocalSide<'a> {
     pub(crate) admission: &'a dyn Admission,
@@ -56,14 +55,12 @@ pub(crate) struct LocalSide<'a> {
     pub(crate) binding: [u8; 32],
 }
 
-/// The result of a successful handshake.
 #[derive(Debug)]
 pub(crate) struct Session {
     /// The identity that this node presented.
     pub(crate) we: Claim,
     /// The identity that the peer presented.
     pub(crate) they: Claim,
-    /// The peer's release, if it reports one.
     pub(crate) release: Option<Release>,
     pub(crate) lane: Lane,
 }

@@ -28,7 +28,6 @@ use crate::{Lane, Services};
 /// The delay after `accept` fails, which usually means that the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The state shared by all incoming connections.
 pub(crate) struct Server {
     shared: Arc<PeerContext>,
     services: Arc<dyn Services>,

@@ -11,25 +11,21 @@ use zeroize::Zeroize;
 pub struct ClusterKey([u8; 32]);
 
 impl ClusterKey {
-    /// Generates a key from the operating system's random source.
     pub fn generate() -> Result<Self, KeyError> {
         let mut key = Self([0; 32]);
         getrandom::fill(&mut key.0).map_err(|_| KeyError::NoRandomness)?;
         Ok(key)
     }
 
-    #[must_use]
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
     /// Returns the key in hex. Never log the result.
-    #[must_use]
     pub fn to_text(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
@@ -64,7 +60,6 @@ impl fmt::Debug for ClusterKey {
 pub struct ClusterKeys(Vec<ClusterKey>);
 
 impl ClusterKeys {
-    #[must_use]
     pub fn one(key: ClusterKey) -> Self {
         Self(vec![key])
     }
@@ -91,8 +86,6 @@ impl ClusterKeys {
         Self::new(keys)
     }
 
-    /// Returns the active key.
-    #[must_use]
     #[expect(
         clippy::indexing_slicing,
         reason = "every constructor refuses an empty list"

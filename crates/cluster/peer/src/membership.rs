@@ -32,7 +32,6 @@ pub use profile::Profile;
 pub use swim::{Input, Listed, Output, Swim, SwimCounters};
 pub use view::{Liveness, MemberRow, MemberSeen, MemberView};
 
-/// A node as registered in the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registered {
     pub id: NodeId,

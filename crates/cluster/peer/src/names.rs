@@ -14,9 +14,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-/// The limit on concurrent lookups.
 const THREADS_MAX: usize = 64;
-/// The limit on names whose last addresses are cached.
 const CACHED_NAMES_MAX: usize = 4096;
 /// The time that `connect` waits for a lookup before it falls back to cached addresses.
 const CACHED_LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);

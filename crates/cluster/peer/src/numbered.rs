@@ -18,7 +18,6 @@ macro_rules! numbered {
         impl $name {
             pub const ALL: [Self; [$($number),+].len()] = [$(Self::$one),+];
 
-            #[must_use]
             pub const fn from_number(number: u8) -> Option<Self> {
                 match number {
                     $($number => Some(Self::$one),)+

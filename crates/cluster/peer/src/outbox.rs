@@ -26,7 +26,6 @@ const COPIED_BYTES_MAX: usize = 16 * 1024;
 const CHUNK_BYTES: usize = 256 * 1024;
 /// Responses up to this size are always queued. The limit on calls in flight bounds their memory.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
-/// The memory overhead of one queued frame.
 const ITEM_BYTES: usize = size_of::<Item>();
 
 /// The sending end of the write queue. It never blocks: requests are bounded by their [`Ticket`]s, and responses, whose
@@ -102,7 +101,6 @@ impl Outbox {
     }
 }
 
-/// The receiving end of the write queue.
 #[derive(Debug)]
 pub(crate) struct OutboxReceiver {
     receiver: mpsc::UnboundedReceiver<Item>,
@@ -110,7 +108,6 @@ pub(crate) struct OutboxReceiver {
 }
 
 impl OutboxReceiver {
-    /// Spawns the writer task.
     pub(crate) fn spawn<W>(self, io: W, activity: Arc<Activity>, stall: Duration) -> Writer
     where
         W: AsyncWrite + Unpin + Send + 'static,

@@ -30,8 +30,6 @@ pub struct PeerOptions {
 }
 
 impl PeerOptions {
-    /// Creates options with the default timings.
-    #[must_use]
     pub fn new(security: Security, seed: u64) -> Self {
         Self {
             security,
@@ -41,14 +39,11 @@ impl PeerOptions {
     }
 }
 
-/// Timeouts and intervals of peer connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerTimings {
-    /// The TCP connect timeout.
     pub connect: Duration,
     /// The handshake timeout, including TLS. Capped at [`limits::PEER_HANDSHAKE_TIMEOUT`].
     pub handshake: Duration,
-    /// The interval between keep-alive pings.
     pub ping: Duration,
     /// A connection is considered dead after this long without activity from the peer.
     pub silence: Duration,
@@ -56,7 +51,6 @@ pub struct PeerTimings {
     pub idle: Duration,
     /// The delay after the first failed connection attempt. Doubles with each further failure.
     pub backoff_min: Duration,
-    /// The maximum delay between connection attempts.
     pub backoff_max: Duration,
 }
 
@@ -74,7 +68,6 @@ impl Default for PeerTimings {
     }
 }
 
-/// The destination of a call.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Target {
     /// `host:port`.
@@ -84,8 +77,6 @@ pub struct Target {
 }
 
 impl Target {
-    /// Targets a specific node.
-    #[must_use]
     pub fn node(id: NodeId, address: impl Into<String>) -> Self {
         Self {
             address: address.into(),
@@ -93,8 +84,6 @@ impl Target {
         }
     }
 
-    /// Targets whichever node listens at `address`.
-    #[must_use]
     pub fn anybody(address: impl Into<String>) -> Self {
         Self {
             address: address.into(),
@@ -118,7 +107,6 @@ struct RunningServer {
     task: JoinHandle<()>,
 }
 
-/// The state shared by incoming and outgoing connections.
 pub(crate) struct PeerContext {
     pub(crate) security: Security,
     pub(crate) timings: PeerTimings,
@@ -131,14 +119,12 @@ pub(crate) struct PeerContext {
 }
 
 impl PeerContext {
-    /// Records the local address of an outgoing connection.
     pub(crate) fn record_local_ip(&self, address: IpAddr) {
         if !address.is_loopback() {
             *self.own_ip.lock() = Some(address.to_canonical());
         }
     }
 
-    /// Records the address and release of a node after a successful handshake.
     pub(crate) fn record_handshake(&self, session: &Session, address: IpAddr) {
         let Some(id) = session.they.id else { return };
         self.known_sources.add(Source::of(address));
@@ -152,7 +138,6 @@ impl PeerContext {
 
 impl Peers {
     /// Creates the client side. Call [`Self::serve`] to accept calls too.
-    #[must_use]
     pub fn new(options: PeerOptions, admission: Arc<dyn Admission>) -> Self {
         let handshake = options.timings.handshake;
         let timings = PeerTimings {
@@ -233,19 +218,16 @@ impl Peers {
     }
 
     /// Returns the smoothed round-trip time of each open control connection.
-    #[must_use]
     pub fn round_trips(&self) -> Vec<(Target, Duration)> {
         self.0.outgoing.round_trips()
     }
 
     /// Returns the minimum recent round-trip time to `address`, if a connection is open.
-    #[must_use]
     pub fn distance(&self, address: &str) -> Option<Duration> {
         self.0.outgoing.distance(address)
     }
 
     /// Returns the time since the last activity on any open connection to this address.
-    #[must_use]
     pub fn silence(&self, address: &str) -> Option<Duration> {
         self.0.outgoing.silence(address)
     }
@@ -256,13 +238,11 @@ impl Peers {
     }
 
     /// Returns the local IP address of the latest non-loopback outgoing connection.
-    #[must_use]
     pub fn own_ip(&self) -> Option<IpAddr> {
         *self.0.shared.own_ip.lock()
     }
 
     /// Returns the release that `node` reported in its last handshake.
-    #[must_use]
     pub fn release(&self, node: NodeId) -> Option<Release> {
         self.0.shared.releases.lock().get(&node).cloned()
     }

@@ -45,7 +45,6 @@ const AUTHORITY_NAME: &str = "Hark cluster authority";
 /// The lifetime of the CA, node and user certificates.
 const VALID_YEARS: i32 = 20;
 
-/// The subject of a node certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
     Node(NodeId),
@@ -69,7 +68,6 @@ impl Holder {
     }
 }
 
-/// The result of [`make`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Made {
     /// False if an existing CA signed the certificates.
@@ -164,7 +162,6 @@ fn make_node(
     write(CLUSTER_KEY, keys, FileAccess::Owner)
 }
 
-/// The cluster's certificate authority.
 #[derive(Debug)]
 pub struct Authority {
     certificate: String,
@@ -218,7 +215,6 @@ impl Authority {
     }
 
     /// Returns the CA certificate in PEM.
-    #[must_use]
     pub fn certificate(&self) -> &str {
         &self.certificate
     }

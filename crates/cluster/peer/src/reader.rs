@@ -23,7 +23,6 @@ const PREALLOCATED_BYTES_MAX: usize = 1024 * 1024;
 /// bodies are copied, so that they do not pin the read buffer.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 
-/// A frame with the budget permits that it holds.
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) frame: Frame,
@@ -33,7 +32,6 @@ pub(crate) struct Received {
 /// A request's permits from the per-connection and the shared budget.
 pub(crate) type BudgetPermits = [OwnedSemaphorePermit; 2];
 
-/// The limits on reading requests from one connection.
 pub(crate) struct ReadLimits {
     /// The connection's own byte budget. Acquired first, so that a connection at its limit holds none of the shared
     /// budget while it waits.

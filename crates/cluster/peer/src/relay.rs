@@ -38,7 +38,6 @@ use crate::{Admission, CallError, Caller, Delivery, Dispatch, Lane, Service, Ser
 
 /// A direct call that fails sooner than this was refused by the target's host, so the process has exited.
 const REFUSED_WITHIN: Duration = Duration::from_millis(100);
-/// The most routes that one call tries.
 const ATTEMPTS_MAX: usize = 3;
 
 /// The direct connections to other nodes.
@@ -78,7 +77,6 @@ struct Inner {
     relayed_calls: Semaphore,
 }
 
-/// A request for another node.
 #[derive(Debug, Clone)]
 struct Call {
     to: NodeId,
@@ -160,8 +158,6 @@ impl Routes {
         self.first_answer(direct, to, head_start, timeout).await != Route::Unreachable
     }
 
-    /// Returns the relay for a node that is not reached directly.
-    #[must_use]
     pub fn relay_for(&self, to: NodeId) -> Option<NodeId> {
         self.0.paths.lock().get(&to)?.route().relay()
     }

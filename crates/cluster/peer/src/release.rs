@@ -15,8 +15,6 @@ pub struct Release {
 }
 
 impl Release {
-    /// Returns the release of this binary.
-    #[must_use]
     pub fn own() -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -23,7 +23,6 @@ pub(crate) const NODE_NAME: &str = "peer.hark.internal";
 pub(crate) const ANY_ID_NAME: &str = "node.hark.internal";
 const PROTOCOL: &[u8] = b"hark-peer";
 
-/// The security settings for connections between nodes.
 #[derive(Clone)]
 pub struct Security {
     pub(crate) tls: Option<Tls>,
@@ -46,7 +45,6 @@ pub(crate) struct Tls {
 
 impl Security {
     /// Allows plaintext connections, on loopback addresses only.
-    #[must_use]
     pub const fn loopback() -> Self {
         Self {
             tls: None,
@@ -59,7 +57,6 @@ impl Security {
 
     /// Allows plaintext connections on any address. Anyone who reaches the port can impersonate a node. A cluster key
     /// prevents that, but not eavesdropping or tampering.
-    #[must_use]
     pub const fn plain_anywhere() -> Self {
         Self {
             tls: None,
@@ -117,24 +114,19 @@ impl Security {
     }
 
     /// Returns the cluster keys, which also encrypt gossip datagrams.
-    #[must_use]
     pub const fn keys(&self) -> Option<&ClusterKeys> {
         self.keys.as_ref()
     }
 
-    /// Returns the node id if there is a certificate and it is valid for exactly one id.
-    #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         self.node
     }
 
     /// Returns the expiry dates and defects of the certificates that were loaded from files.
-    #[must_use]
     pub fn report(&self) -> Arc<Report> {
         self.report.clone().unwrap_or_default()
     }
 
-    /// Returns whether connections to or from `address` are allowed.
     pub(crate) fn allows(&self, address: std::net::IpAddr) -> bool {
         self.tls.is_some() || self.plain_anywhere || address.to_canonical().is_loopback()
     }
@@ -243,7 +235,6 @@ fn named_id(name: &str) -> Option<NodeId> {
     id.parse().ok().map(NodeId)
 }
 
-/// Returns the node id if the certificate is valid for exactly one.
 fn only_node(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
     let names: Vec<&str> = parsed.valid_dns_names().collect();
@@ -253,7 +244,6 @@ fn only_node(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     is_only.then_some(id)
 }
 
-/// A failure to create, read or use certificates and keys.
 #[derive(Debug, Error)]
 pub enum SecurityError {
     #[error("cannot {doing} {}: {source}", path.display())]
@@ -273,7 +263,6 @@ pub enum SecurityError {
     Exists(PathBuf),
     #[error("{0}")]
     NoCertificate(String),
-    /// rustls rejected the certificates or the key.
     #[error("the certificates cannot be used: {0}")]
     Tls(String),
     #[error("cannot make a certificate or a key: {0}")]

@@ -25,8 +25,6 @@ numbered! {
 }
 
 impl Service {
-    /// Returns the default lane of this service.
-    #[must_use]
     pub const fn lane(self) -> Lane {
         match self {
             Self::Broker => Lane::Data,
@@ -40,14 +38,11 @@ impl Service {
         }
     }
 
-    /// Returns whether a process without a node id may call this service.
-    #[must_use]
     pub const fn is_open_before_join(self) -> bool {
         matches!(self, Self::Discover | Self::Join | Self::Ping)
     }
 
     /// Returns whether the service may be called on `lane`. Pings and relayed calls may use either lane.
-    #[must_use]
     pub(crate) fn travels_on(self, lane: Lane) -> bool {
         matches!(self, Self::Ping | Self::Relay | Self::Passed) || self.lane() == lane
     }

@@ -10,7 +10,6 @@ use rustls_pki_types::CertificateDer;
 
 use crate::{Release, Service, security};
 
-/// The handler of incoming calls.
 pub trait Services: Send + Sync + 'static {
     /// Handles one call. The future is dropped if the caller cancels or disconnects, so spawn any work that is not
     /// cancel-safe.
@@ -32,12 +31,10 @@ pub trait Admission: Send + Sync + 'static {
     fn admit(&self, claim: &Claim) -> Result<(), Refusal>;
 }
 
-/// The sender of an incoming call.
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// The caller's identity. It is authenticated only if a certificate or a cluster key is in use.
     pub claim: Claim,
-    /// The caller's release, if it reports one.
     pub release: Option<Release>,
     pub address: SocketAddr,
     pub(crate) certificate: Option<CertificateDer<'static>>,
@@ -45,7 +42,6 @@ pub struct Caller {
 
 impl Caller {
     /// Returns the caller's node id, or `None` if it has not joined yet.
-    #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         self.claim.id
     }

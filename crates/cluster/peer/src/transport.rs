@@ -23,7 +23,6 @@ const BINDING_LABEL: &[u8] = b"EXPORTER-hark-peer";
 /// A connection after TLS setup and before the node handshake.
 pub(crate) struct Transport {
     pub(crate) stream: Stream,
-    /// The peer's TLS certificate.
     pub(crate) certificate: Option<CertificateDer<'static>>,
     /// The TLS channel binding (exported keying material). Zeros without TLS.
     pub(crate) binding: [u8; 32],
@@ -38,7 +37,6 @@ pub(crate) enum Stream {
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// Sets up the client side of a connection, with TLS if configured.
 pub(crate) async fn connect(
     stream: TcpStream,
     security: &Security,
@@ -55,7 +53,6 @@ pub(crate) async fn connect(
     Transport::tls(stream.into(), address)
 }
 
-/// Sets up the server side of a connection, with TLS if configured.
 pub(crate) async fn accept(
     stream: TcpStream,
     security: &Security,

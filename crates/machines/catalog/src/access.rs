@@ -15,7 +15,6 @@ pub struct User {
     pub credential: Vec<u8>,
 }
 
-/// An ACL rule, which allows or denies a principal an operation on a resource.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclEntry {
     /// A user's name, [`EVERYBODY`] or [`ANONYMOUS`].
@@ -42,9 +41,7 @@ pub enum Operation {
     Alter,
     /// See that a resource exists, and its state.
     Describe,
-    /// Read a resource's settings.
     DescribeConfigs,
-    /// Change a resource's settings.
     AlterConfigs,
     /// Send a node the addresses of other nodes.
     ClusterAction,

@@ -165,7 +165,6 @@ impl Catalog {
         Ok(Outcome::ProducerIds { first, count })
     }
 
-    /// Increments the revision and returns the new value.
     const fn changed(&mut self) -> u64 {
         self.revision = self.revision.saturating_add(1);
         self.revision
@@ -187,7 +186,6 @@ fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Inserts `id` into `set` if `is_in`, and removes it otherwise.
 fn set_membership(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
     if is_in {
         set.insert_mut(id);
@@ -203,7 +201,6 @@ fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Refusal> {
     check_text(what, name, bytes_max)
 }
 
-/// Refuses to add another item if `count` has reached `max`.
 fn check_count(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
     if count < max {
         return Ok(());

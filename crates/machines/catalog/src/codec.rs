@@ -32,15 +32,10 @@ use wire::codec::{Coded, DecodeError, Format};
 use crate::{Catalog, Command, Outcome, Refusal};
 
 const VERSION: u8 = 1;
-/// The catalog format that adds replication factors.
 const FORMAT_REPLICATION: u8 = 2;
-/// The catalog format that adds minimum ISR sizes.
 const FORMAT_MIN_ISR: u8 = 3;
-/// The catalog format that adds superseded topics.
 const FORMAT_SUCCESSIONS: u8 = 4;
-/// The catalog format that adds compacted topics.
 const FORMAT_COMPACTION: u8 = 5;
-/// The catalog format that adds signed topics and signing keys.
 const FORMAT_SIGNING: u8 = 6;
 
 /// The [`Format`] of all catalog types.
@@ -56,7 +51,6 @@ type Reader<'a> = wire::codec::Reader<'a, Compact>;
 pub(crate) type Writer = wire::codec::Writer<Compact>;
 
 impl Command {
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
@@ -68,8 +62,6 @@ impl Command {
     }
 }
 
-/// Encodes the result of a command for an RPC response.
-#[must_use]
 pub fn encode_result(result: &Result<Outcome, Refusal>) -> Vec<u8> {
     encode(result)
 }
@@ -80,7 +72,6 @@ pub fn decode_result(bytes: &[u8]) -> Result<Result<Outcome, Refusal>, DecodeErr
 
 impl Catalog {
     /// Encodes a snapshot. Equal catalogs have equal bytes.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let (format, mut to) = (self.format(), Writer::default());
         to.u8(format).put(self);
@@ -104,7 +95,6 @@ impl Catalog {
     }
 
     /// Returns a hash of the snapshot. Nodes that have applied the same log entries have the same fingerprint.
-    #[must_use]
     pub fn fingerprint(&self) -> u64 {
         // 64-bit FNV-1a, which detects accidental divergence but is not cryptographic.
         let digest = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01B3);

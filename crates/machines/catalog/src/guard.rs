@@ -36,8 +36,6 @@ pub struct Guarded {
 }
 
 impl Command {
-    /// Returns the command without its guard, if it has one.
-    #[must_use]
     pub fn unguarded(&self) -> &Self {
         match self {
             Self::Guarded(guarded) => &guarded.command,
@@ -81,7 +79,6 @@ impl Catalog {
         Sha256::digest(bytes.finish()).into()
     }
 
-    /// Returns the rules that name exactly this principal.
     pub fn rules_of<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a AclEntry> {
         let lowest = AclEntry {
             principal: principal.into(),

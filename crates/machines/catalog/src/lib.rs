@@ -78,7 +78,6 @@ pub struct Catalog {
     version: u8,
     /// Replication settings, only for topics that override a default.
     copies: Map<TopicId, ReplicationSettings>,
-    /// The successor of each superseded topic.
     successions: Map<TopicId, Arc<Succession>>,
     /// The inverse of `successions`: each topic's predecessor.
     preceded: Map<TopicId, TopicId>,
@@ -88,7 +87,6 @@ pub struct Catalog {
     signed: Set<TopicId>,
     /// The nodes' public keys, by slot. Old keys are kept, because batches signed with them may still exist.
     keys: Arc<BTreeSet<(Slot, PublicKey)>>,
-    /// The recently changed topics.
     touched: RecentChanges,
 }
 

@@ -7,7 +7,6 @@ use model::NodeId;
 
 use crate::Topic;
 
-/// The partition counts of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
     /// Partitions whose preferred leader is this node.
@@ -18,7 +17,6 @@ pub struct Load {
     pub holds: usize,
 }
 
-/// The load of every node that has a replica, and the total number of partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Loads {
     nodes: BTreeMap<NodeId, Load>,
@@ -30,7 +28,6 @@ impl Loads {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
-    /// Returns the number of partitions of all topics.
     pub(crate) const fn partitions(&self) -> usize {
         self.partitions
     }

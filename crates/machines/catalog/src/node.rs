@@ -4,13 +4,11 @@ use alloc::string::String;
 
 use model::{BootId, Incarnation, NodeId, Slot, StorageId, Timestamp};
 
-/// A registered node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     pub id: NodeId,
     /// A dense index, assigned in order of registration and never reused.
     pub slot: Slot,
-    /// The id of the node's data directory.
     pub storage: StorageId,
     /// The number of earlier data directories of this node id. Raft treats each directory as a different voter.
     pub disk: u32,
@@ -32,7 +30,6 @@ pub struct Node {
 
 impl Node {
     /// Returns the node's Raft id, which changes when its disk is replaced.
-    #[must_use]
     pub const fn raft_id(&self) -> RaftId {
         RaftId::new(self.id, self.disk)
     }
@@ -43,14 +40,11 @@ impl Node {
 pub struct Addresses {
     /// The address for other nodes: TCP for RPCs, UDP for gossip.
     pub peer: String,
-    /// The address for HTTP clients.
     pub http: String,
 }
 
-/// A node's eligibility for new replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum NodeState {
-    /// The node accepts new replicas.
     #[default]
     Active,
     /// The node is about to leave, and gets no new replicas.
@@ -58,7 +52,6 @@ pub enum NodeState {
 }
 
 impl NodeState {
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",
@@ -73,13 +66,10 @@ impl NodeState {
 pub struct RaftId(pub u64);
 
 impl RaftId {
-    /// Returns the Raft id of node `id` after `disk` disk replacements.
-    #[must_use]
     pub const fn new(id: NodeId, disk: u32) -> Self {
         Self((disk as u64) << 16 | id.0 as u64)
     }
 
-    #[must_use]
     pub const fn node(self) -> NodeId {
         NodeId((self.0 & 0xFFFF) as u16)
     }

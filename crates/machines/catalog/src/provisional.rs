@@ -20,8 +20,6 @@ pub struct ProvisionalTopic {
 }
 
 impl ProvisionalTopic {
-    /// Returns the command that adds this topic to the catalog.
-    #[must_use]
     pub fn adoption(&self) -> Command {
         Command::PlaceTopic {
             id: self.id,
@@ -37,7 +35,6 @@ impl ProvisionalTopic {
 
 impl Catalog {
     /// Returns true if a topic has this id or had it once.
-    #[must_use]
     pub fn is_id_used(&self, id: TopicId) -> bool {
         self.topic_by_id(id).is_some() || self.is_deleted(id)
     }

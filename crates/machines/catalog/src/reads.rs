@@ -10,14 +10,11 @@ use crate::{
 };
 
 impl Catalog {
-    /// Returns the cluster id, or `None` before the cluster is founded.
-    #[must_use]
     pub const fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
     /// Returns the revision, which every command that changes the catalog increments.
-    #[must_use]
     pub const fn revision(&self) -> u64 {
         self.revision
     }
@@ -27,23 +24,19 @@ impl Catalog {
         self.nodes.values()
     }
 
-    #[must_use]
     pub fn node(&self, id: NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(&id)
     }
 
     /// Returns the number of slots assigned so far, including those of removed nodes.
-    #[must_use]
     pub const fn slots(&self) -> u32 {
         self.next_slot
     }
 
-    #[must_use]
     pub fn node_of_storage(&self, storage: StorageId) -> Option<&Arc<Node>> {
         self.nodes.values().find(|node| node.storage == storage)
     }
 
-    #[must_use]
     pub fn is_removed(&self, id: NodeId) -> bool {
         self.removed.contains_key(&id)
     }
@@ -53,22 +46,18 @@ impl Catalog {
         self.topics.values()
     }
 
-    #[must_use]
     pub fn topic(&self, name: &TopicName) -> Option<&Arc<Topic>> {
         self.topics.get(name.as_str())
     }
 
-    #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics_by_id.get(&id)
     }
 
-    #[must_use]
     pub fn is_deleted(&self, id: TopicId) -> bool {
         self.deleted.contains(&id)
     }
 
-    #[must_use]
     pub fn partition(&self, id: PartitionId) -> Option<&Arc<PartitionState>> {
         self.topic_by_id(id.topic)?.partition(id.index)
     }
@@ -100,7 +89,6 @@ impl Catalog {
             .filter(move |(_, _, state)| state.is_led_by(node))
     }
 
-    #[must_use]
     pub fn load(&self, node: NodeId) -> Load {
         self.loads.of(node)
     }
@@ -110,7 +98,6 @@ impl Catalog {
         self.nodes.keys().map(|id| (*id, self.load(*id)))
     }
 
-    #[must_use]
     pub fn partition_count(&self) -> usize {
         self.loads.partitions()
     }
@@ -118,29 +105,23 @@ impl Catalog {
     /// Returns the protocol version that the cluster has enabled, starting at 0. Version 1 adds replication, 2 changes
     /// of the replication factor, 3 gossip topics, 4 mode switches, 5 compaction, 6 signed batches, and 7 changes of
     /// the partition count.
-    #[must_use]
     pub const fn version(&self) -> u8 {
         self.version
     }
 
-    /// Returns a topic's replication settings.
-    #[must_use]
     pub fn replication_of(&self, topic: TopicId) -> ReplicationSettings {
         self.copies.get(&topic).copied().unwrap_or_default()
     }
 
-    #[must_use]
     pub fn is_compacted(&self, topic: TopicId) -> bool {
         self.compacted.contains(&topic)
     }
 
     /// Returns true if the topic's batches are signed while it is in gossip mode.
-    #[must_use]
     pub fn is_signed(&self, topic: TopicId) -> bool {
         self.signed.contains(&topic)
     }
 
-    #[must_use]
     pub fn has_signed(&self) -> bool {
         !self.signed.is_empty()
     }
@@ -151,7 +132,6 @@ impl Catalog {
         keys.map(|(_, key)| key)
     }
 
-    #[must_use]
     pub fn has_users(&self) -> bool {
         !self.users.is_empty()
     }
@@ -161,7 +141,6 @@ impl Catalog {
         self.users.values()
     }
 
-    #[must_use]
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.users.get(name)
     }
@@ -173,20 +152,17 @@ impl Catalog {
 
     /// Returns true if both catalogs have the same users and rules. Compares pointers only, so it may return false for
     /// equal contents.
-    #[must_use]
     pub fn shares_access_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.users, &other.users) && Arc::ptr_eq(&self.acls, &other.acls)
     }
 }
 
 impl Topic {
-    #[must_use]
     pub fn partition(&self, index: PartitionIndex) -> Option<&Arc<PartitionState>> {
         self.partitions.get(usize::try_from(index.0).ok()?)
     }
 
     /// Returns the distinct leaders of the topic's partitions, in ascending order.
-    #[must_use]
     pub fn leaders(&self) -> Vec<NodeId> {
         let mut leaders: Vec<_> = self.partitions.iter().filter_map(|p| p.leader).collect();
         leaders.sort_unstable();
@@ -196,19 +172,15 @@ impl Topic {
 }
 
 impl PartitionState {
-    /// Returns the preferred leader.
-    #[must_use]
     pub fn preferred_leader(&self) -> Option<NodeId> {
         self.replicas.first().copied()
     }
 
-    #[must_use]
     pub fn is_led_by(&self, node: NodeId) -> bool {
         self.leader == Some(node)
     }
 
     #[inline]
-    #[must_use]
     pub fn is_held_by(&self, node: NodeId) -> bool {
         self.replicas.contains(&node)
     }

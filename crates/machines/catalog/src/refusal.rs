@@ -61,7 +61,6 @@ pub enum Refusal {
     SiteFull(Site),
     #[error("there is no node {0}; list them with `hark node list`")]
     UnknownNode(NodeId),
-    /// The command is based on state that has changed since.
     #[error("the state has changed meanwhile; look again")]
     Stale,
     /// The node is the only in-sync replica of partitions of users' topics.
@@ -95,7 +94,6 @@ pub enum Refusal {
     NoPlace,
     #[error("the leader must be one of the ISR, and the ISR a part of the replicas")]
     InvalidPartition,
-    /// A topic setting, a name or a rule is invalid.
     #[error("{0}")]
     Invalid(String),
     #[error("{0}")]
@@ -114,7 +112,6 @@ pub enum Limit {
 
 impl Refusal {
     /// Returns true if the cluster cannot have another topic.
-    #[must_use]
     pub const fn is_topic_limit(&self) -> bool {
         matches!(self, Self::Limit(Limit::Topics(_)))
     }

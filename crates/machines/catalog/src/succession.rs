@@ -27,7 +27,6 @@ pub struct Succession {
 
 impl Succession {
     /// Returns the final end offset of a partition, or `None` until it is closed.
-    #[must_use]
     pub fn end_of(&self, partition: PartitionIndex) -> Option<Offset> {
         let at = self
             .ends
@@ -35,27 +34,21 @@ impl Succession {
         self.ends.get(at.ok()?).map(|(_, end)| *end)
     }
 
-    /// Returns true if all partitions are closed.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         u32::try_from(self.ends.len()).is_ok_and(|known| known >= self.partitions)
     }
 }
 
 impl Catalog {
-    /// Returns the link to the topic's successor, if it was superseded.
-    #[must_use]
     pub fn succession(&self, topic: TopicId) -> Option<&Arc<Succession>> {
         self.successions.get(&topic)
     }
 
-    /// Returns all superseded topics, each with the link to its successor.
     pub fn successions(&self) -> impl Iterator<Item = (TopicId, &Arc<Succession>)> {
         self.successions.iter().map(|(id, after)| (*id, after))
     }
 
     /// Returns the topic's predecessors, oldest first.
-    #[must_use]
     pub fn before(&self, topic: TopicId) -> Vec<TopicId> {
         let mut all = Vec::new();
         let mut next = topic;
@@ -68,7 +61,6 @@ impl Catalog {
     }
 
     /// Returns the name that users know a topic by: that of its latest successor, if it was superseded.
-    #[must_use]
     pub fn public_name(&self, topic: &Topic) -> TopicName {
         let mut last = topic;
         while let Some(next) = self
@@ -81,7 +73,6 @@ impl Catalog {
     }
 }
 
-/// Returns the internal name that a topic gets when it is superseded.
 pub(crate) fn predecessor_name(topic: TopicId) -> Option<TopicName> {
     format!("{}{topic}", model::PREDECESSOR_PREFIX).parse().ok()
 }

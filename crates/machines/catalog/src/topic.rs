@@ -15,7 +15,6 @@ use model::{LeaderEpoch, Mode, NodeId, Timestamp, TopicId, TopicName};
 
 use crate::Refusal;
 
-/// A topic's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
     pub id: TopicId,
@@ -29,7 +28,6 @@ pub struct Topic {
     pub partitions: Vec<Arc<PartitionState>>,
 }
 
-/// The replicas, ISR and leader of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionState {
     /// The nodes that store the partition, preferred leader first.
@@ -50,7 +48,6 @@ pub struct TopicSettings {
     pub retention: Option<Duration>,
     /// The maximum size of each partition.
     pub retention_bytes: Option<u64>,
-    /// The size of a segment file.
     pub segment_bytes: Option<u64>,
     /// The maximum size of a batch.
     pub max_message_bytes: Option<usize>,

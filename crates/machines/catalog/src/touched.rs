@@ -18,7 +18,6 @@ pub(crate) struct RecentChanges {
 }
 
 impl RecentChanges {
-    /// Creates an empty history that starts after `revision`.
     pub(crate) fn after(revision: u64) -> Self {
         Self {
             since: revision,
@@ -48,7 +47,6 @@ impl Eq for RecentChanges {}
 impl Catalog {
     /// Returns the topics created, changed or deleted after `revision`, or `None` if the history does not go back that
     /// far.
-    #[must_use]
     pub fn touched_since(&self, revision: u64) -> Option<impl Iterator<Item = TopicId>> {
         let after = (Bound::Excluded((revision, LAST)), Bound::Unbounded);
         let is_known = revision >= self.touched.since;

@@ -8,14 +8,12 @@ use model::BootId;
 
 use crate::{Catalog, Node};
 
-/// The newest protocol version that this release supports.
 pub const NEWEST_VERSION: u8 = 11;
 
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
 const MARKER: [u8; 6] = *b"hark-v";
 
 /// Returns a boot id that keeps the first 9 bytes of `random` and announces [`NEWEST_VERSION`].
-#[must_use]
 pub fn new_boot_id(random: [u8; 16]) -> BootId {
     let mut bytes = random;
     let suffix = MARKER.into_iter().chain([NEWEST_VERSION]);
@@ -28,7 +26,6 @@ pub fn new_boot_id(random: [u8; 16]) -> BootId {
 impl Node {
     /// Returns the version that the node announced at its last registered boot. Releases before version 10 announce
     /// none.
-    #[must_use]
     pub fn announced_version(&self) -> Option<u8> {
         let [rest @ .., version] = self.boot.as_bytes();
         rest.ends_with(&MARKER).then_some(*version)
@@ -40,7 +37,6 @@ impl Catalog {
     ///
     /// Unlike [`Self::version`], this needs no command and can become false again, when a node of an older release
     /// registers. Propose [`crate::Command::RaiseVersion`] before the first command of that version.
-    #[must_use]
     pub fn all_understand(&self, version: u8) -> bool {
         self.version >= version || self.nodes_not_announcing(version).next().is_none()
     }

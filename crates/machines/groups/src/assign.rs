@@ -24,7 +24,6 @@ use model::{PartitionId, TopicId};
 
 use crate::insert::InsertAll;
 
-/// The assignor's input for one member.
 #[derive(Debug, Clone, Copy)]
 pub struct Subscriber<'a> {
     /// The subscribed topics. Unknown topics are ignored.
@@ -35,7 +34,6 @@ pub struct Subscriber<'a> {
 
 /// Assigns all partitions of the subscribed topics. `topics` maps each topic to its partition count. Returns one sorted
 /// list per member, in the order of `members`.
-#[must_use]
 pub fn assign(
     topics: &BTreeMap<TopicId, u32>,
     members: &[Subscriber<'_>],

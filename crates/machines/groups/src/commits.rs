@@ -83,12 +83,10 @@ impl Commits {
             .filter_map(|(partition, slot)| Some((*partition, slot.value()?)))
     }
 
-    /// Returns the partitions with a persisted or in-flight commit.
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
         self.0.keys().copied().collect()
     }
 
-    /// Returns the partitions of `topic` with a persisted or in-flight commit.
     pub(crate) fn partitions_of(&self, topic: TopicId) -> Vec<PartitionId> {
         self.0
             .keys()
@@ -101,7 +99,6 @@ impl Commits {
         self.0.keys().map(|partition| partition.topic).insert_all()
     }
 
-    /// Returns true if a commit for `partition` keeps the number of partitions within `limit`.
     pub(crate) fn has_room_for(&self, partition: PartitionId, limit: usize) -> bool {
         self.0.len() < limit || self.0.contains_key(&partition)
     }

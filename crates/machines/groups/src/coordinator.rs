@@ -78,13 +78,11 @@ impl Coordinator {
         }
     }
 
-    /// Returns the next output, in order.
     pub fn poll(&mut self) -> Option<Output> {
         self.out.pop()
     }
 
     /// Returns the time of the next timer, which may turn out to have nothing to do.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }

@@ -23,7 +23,6 @@ use self::consumer::{Consumer, Hold, partitions_of};
 use self::pace::{Batch, Pace};
 use crate::InstanceId;
 
-/// The uncommitted deliveries of one group.
 #[derive(Debug, Default)]
 pub struct Deliveries {
     consumers: BTreeMap<InstanceId, Consumer>,
@@ -38,11 +37,9 @@ pub struct Deliveries {
 pub trait GroupState {
     /// Returns whether the consumer's session is alive.
     fn is_member(&self, consumer: &InstanceId) -> bool;
-    /// Returns the group's committed offset in a partition.
     fn commit(&self, partition: PartitionId) -> Option<Offset>;
 }
 
-/// A member's request to read its partitions of one topic.
 #[derive(Debug, Clone, Copy)]
 pub struct Claim<'a> {
     pub consumer: &'a InstanceId,
@@ -51,17 +48,14 @@ pub struct Claim<'a> {
     pub assigned: &'a [PartitionId],
     /// The end of the records that the member is still processing, if it reads ahead.
     pub after: Option<&'a Cursor>,
-    /// The requested batch size.
     pub max_records: usize,
     /// The member's limit on uncommitted records.
     pub max_uncommitted: Option<u32>,
-    /// The session timeout that the client requested.
     pub requested_session: Duration,
     /// The session timeout in effect, which pacing may have extended.
     pub session: Duration,
 }
 
-/// The response to a [`Claim`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     /// The assigned partitions that no other member holds, in the order of the claim.
@@ -94,7 +88,6 @@ impl Deliveries {
         pace.map_or(requested, |pace| pace.session(now, requested))
     }
 
-    /// Records the arrival of a commit request.
     pub fn begin_commit(&mut self, now: Instant, name: &InstanceId, cursor: &Cursor) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             self.pace = consumer.measure(now).or(self.pace);
@@ -102,7 +95,6 @@ impl Deliveries {
         }
     }
 
-    /// Records a heartbeat.
     pub fn touch(&mut self, now: Instant, name: &InstanceId) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.last_seen = now;
@@ -188,7 +180,6 @@ impl Deliveries {
     }
 
     /// Returns the partitions of a topic in which a consumer has unfinished records.
-    #[must_use]
     pub fn held_by(&self, name: &InstanceId, topic: TopicId) -> Vec<PartitionIndex> {
         let consumer = self.consumers.get(name).into_iter();
         let holds = consumer.flat_map(|it| it.holds.range(partitions_of(topic)));
@@ -225,19 +216,16 @@ impl Deliveries {
 
     /// Returns true if the consumer has polled since the group's last reset and has not left. Only such a consumer may
     /// commit late.
-    #[must_use]
     pub fn is_known(&self, name: &InstanceId) -> bool {
         self.consumers.contains_key(name)
     }
 
     /// Returns whether another member has taken over the consumer's unfinished records.
-    #[must_use]
     pub fn is_displaced(&self, name: &InstanceId) -> bool {
         self.consumers.get(name).is_some_and(|it| it.is_displaced)
     }
 
     /// Returns true if another consumer's late commit may be ahead of this consumer's commits.
-    #[must_use]
     pub fn is_overtaken(&self, name: &InstanceId) -> bool {
         self.consumers.get(name).is_some_and(|it| it.is_overtaken)
     }

@@ -4,7 +4,6 @@ use thiserror::Error;
 
 use crate::{MemberId, NameError};
 
-/// The reason why the coordinator refused a request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Error {
     #[error("{0}")]
@@ -26,12 +25,10 @@ pub enum Error {
     InconsistentProtocol,
     #[error("the session timeout is out of bounds")]
     InvalidSessionTimeout,
-    /// The group has reached its limit on members or on their metadata size.
     #[error("the group is full")]
     GroupFull,
     #[error("the node has as many groups as it may")]
     TooManyGroups,
-    /// A member's subscription or protocols, or a leader's assignment, is over its limit.
     #[error("a subscription or assignment is over its limit")]
     TooLarge,
     /// The client must rejoin with this member id, which is reserved for one session timeout.
@@ -58,7 +55,6 @@ pub enum Error {
 
 impl Error {
     /// Returns a stable, machine-readable name for the error.
-    #[must_use]
     pub const fn code(&self) -> &'static str {
         match self {
             Self::InvalidName(_) => "invalid_name",

@@ -76,7 +76,6 @@ enum State {
 }
 
 impl Group {
-    /// Creates an empty group.
     pub(crate) fn new(name: GroupName, now: Instant) -> Self {
         Self {
             name,

@@ -24,7 +24,6 @@ pub enum Input {
         topic: TopicId,
         /// The name that members subscribe to.
         name: TopicName,
-        /// The current partition count.
         count: u32,
     },
     /// The records of this ticket are on disk.
@@ -35,7 +34,6 @@ pub enum Input {
     Tick,
 }
 
-/// A client request to the coordinator.
 #[derive(Debug, Clone)]
 pub enum Request {
     /// Joins the group or a rebalance. Returns [`Answer::Joined`](crate::Answer::Joined).
@@ -44,7 +42,10 @@ pub enum Request {
     /// [`Answer::Synced`](crate::Answer::Synced).
     Sync(Sync),
     /// Keeps the session alive. Returns [`Answer::Alive`](crate::Answer::Alive).
-    Heartbeat { group: GroupName, fence: Fence },
+    Heartbeat {
+        group: GroupName,
+        fence: Fence,
+    },
     /// Removes members. Returns [`Answer::Left`](crate::Answer::Left).
     Leave(Leave),
     /// Commits offsets. Returns [`Answer::Committed`](crate::Answer::Committed).
@@ -55,11 +56,8 @@ pub enum Request {
     /// Commits offsets without checking the fence or partition ownership. The host guarantees that they only move
     /// forward. Returns [`Answer::Committed`](crate::Answer::Committed).
     LateCommit(CommitRequest),
-    /// Returns the committed offsets as [`Answer::Commits`](crate::Answer::Commits).
     FetchCommits(FetchCommits),
-    /// Returns [`Answer::Description`](crate::Answer::Description).
     Describe(GroupName),
-    /// Returns all groups as [`Answer::List`](crate::Answer::List).
     List,
     /// Deletes an empty group and its commits. Returns [`Answer::Deleted`](crate::Answer::Deleted).
     DeleteGroup(GroupName),
@@ -120,7 +118,6 @@ impl MemberSubscription {
     /// The protocol type of `ByServer` members.
     pub const CONSUMER: &'static str = "consumer";
 
-    #[must_use]
     pub const fn topics(&self) -> &BTreeSet<TopicName> {
         match self {
             Self::ByClient { topics, .. } | Self::ByServer { topics } => topics,
@@ -154,7 +151,6 @@ impl MemberSubscription {
         self
     }
 
-    /// Returns the member's metadata for `protocol`.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let found = self
             .protocols()
@@ -175,7 +171,6 @@ impl MemberSubscription {
         self.protocol_type().len() + topics + protocols
     }
 
-    /// Returns true if the numbers of topics and protocols are within their limits.
     pub(crate) fn is_within_limits(&self) -> bool {
         self.topics().len() <= GROUP_TOPICS_PER_MEMBER_MAX
             && self.protocols().len() <= GROUP_PROTOCOLS_PER_MEMBER_MAX

@@ -3,7 +3,6 @@
 /// A replacement for `collect` that generates less code. Collecting into a `BTreeMap` or `BTreeSet` sorts first, and
 /// that sort is monomorphized for each iterator type.
 pub(crate) trait InsertAll: Iterator + Sized {
-    /// Inserts all items into a new collection.
     fn insert_all<C: Default + Extend<Self::Item>>(self) -> C {
         let mut all = C::default();
         all.extend(self);

@@ -115,7 +115,6 @@ impl Member {
         matches!(self.waiting, Waiting::Join(_))
     }
 
-    /// Returns true if the session deadline has passed and no request is parked.
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
         self.waiting == Waiting::No && self.expires <= now
     }

@@ -9,7 +9,6 @@ use model::Rng;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use thiserror::Error;
 
-/// The reason why a group name, member id or instance id is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NameError {
     #[error("a name must not be empty")]
@@ -25,7 +24,6 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
             }

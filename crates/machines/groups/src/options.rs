@@ -15,7 +15,6 @@ pub struct Options {
     /// The time that an empty group keeps its commits.
     pub commit_retention: Duration,
     pub groups_max: usize,
-    /// The maximum number of members per group.
     pub members_max: usize,
 }
 

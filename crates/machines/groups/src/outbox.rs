@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use crate::{Answer, Error, GroupName, Output, StateRecord, Ticket, Token};
 
-/// A response, and the token of its request.
 pub(crate) type Reply = (Token, Answer);
 
 /// An in-flight write, with the replies that wait for it.

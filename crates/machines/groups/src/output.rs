@@ -13,7 +13,6 @@ use crate::{Commit, Departure, Error, GroupName, InstanceId, MemberId, StateReco
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ticket(pub u64);
 
-/// An action for the host to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
     Reply {
@@ -46,7 +45,6 @@ pub enum Answer {
     Deleted,
 }
 
-/// The response to a join.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Joined {
     pub member: MemberId,
@@ -66,7 +64,6 @@ pub struct Joined {
     pub partitions: Option<Arc<[PartitionId]>>,
 }
 
-/// A member's entry in the leader's join response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CandidateMember {
     pub member: MemberId,
@@ -76,19 +73,15 @@ pub struct CandidateMember {
     pub metadata: Bytes,
 }
 
-/// The response to a sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synced {
     pub protocol_type: Arc<str>,
-    /// The selected assignment protocol.
     pub protocol: Option<Arc<str>>,
     pub assignment: Assignment,
 }
 
-/// A member's assigned partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Assignment {
-    /// Not assigned yet.
     #[default]
     None,
     /// The bytes that a client leader sent.
@@ -98,8 +91,6 @@ pub enum Assignment {
 }
 
 impl Assignment {
-    /// Returns the partitions if the coordinator assigned them.
-    #[must_use]
     pub fn partitions(&self) -> Option<&Arc<[PartitionId]>> {
         match self {
             Self::Partitions(partitions) => Some(partitions),
@@ -130,7 +121,6 @@ pub enum StateName {
 }
 
 impl StateName {
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -141,7 +131,6 @@ impl StateName {
     }
 }
 
-/// A group's entry in a list response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
     pub group: GroupName,
@@ -151,7 +140,6 @@ pub struct Summary {
     pub members: usize,
 }
 
-/// A group's state and members.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Description {
     pub group: GroupName,
@@ -159,7 +147,6 @@ pub struct Description {
     pub generation: u32,
     /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
-    /// The selected assignment protocol.
     pub protocol: Option<Arc<str>>,
     pub leader: Option<MemberId>,
     /// Ordered by member id.
@@ -168,15 +155,12 @@ pub struct Description {
     pub commits: usize,
 }
 
-/// A member's entry in a [`Description`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct MemberDescription {
     pub member: MemberId,
     /// Set for a static member.
     pub instance: Option<InstanceId>,
-    /// The client id.
     pub client: Arc<str>,
-    /// The client's address.
     pub host: Arc<str>,
     pub topics: BTreeSet<TopicName>,
     /// The member's metadata for the selected protocol.

@@ -39,7 +39,6 @@ use crate::{Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscript
 /// A record of the internal topic. A `value` of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StateRecord {
-    /// A group's committed offset in one partition.
     Commit {
         group: GroupName,
         partition: PartitionId,
@@ -53,20 +52,17 @@ pub enum StateRecord {
 }
 
 impl StateRecord {
-    #[must_use]
     pub const fn group(&self) -> &GroupName {
         match self {
             Self::Commit { group, .. } | Self::Membership { group, .. } => group,
         }
     }
 
-    #[must_use]
     pub fn key(&self) -> Bytes {
         codec::key(self)
     }
 
     /// Encodes the record's value. Returns `None` for a tombstone.
-    #[must_use]
     pub fn value(&self) -> Option<Bytes> {
         codec::value(self)
     }
@@ -83,7 +79,6 @@ pub struct Membership {
     pub generation: u32,
     pub assigner: Assigner,
     pub protocol_type: Arc<str>,
-    /// The selected assignment protocol.
     pub protocol: Option<Arc<str>>,
     pub leader: Option<MemberId>,
     /// Ordered by member id.
@@ -99,15 +94,12 @@ pub enum Assigner {
     Coordinator,
 }
 
-/// The persisted state of a member.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StoredMember {
     pub member: MemberId,
     /// Set for a static member.
     pub instance: Option<InstanceId>,
-    /// The client id.
     pub client: Arc<str>,
-    /// The client's address.
     pub host: Arc<str>,
     /// Stored in whole milliseconds.
     pub session_timeout: Duration,

@@ -16,7 +16,6 @@ pub struct CoordinatorLoader {
     groups: BTreeMap<GroupName, StoredGroup>,
 }
 
-/// The persisted state of one group.
 #[derive(Debug, Default)]
 pub(crate) struct StoredGroup {
     pub(crate) membership: Option<Arc<Membership>>,
@@ -24,7 +23,6 @@ pub(crate) struct StoredGroup {
 }
 
 impl CoordinatorLoader {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -63,7 +61,6 @@ impl CoordinatorLoader {
     /// topic is gone.
     ///
     /// `seed` must be random, so that new member ids differ from those of earlier processes.
-    #[must_use]
     pub fn start(
         self,
         now: Instant,
@@ -79,7 +76,6 @@ impl CoordinatorLoader {
 
     /// Starts the coordinator on a host that may not know every topic yet. Unlike [`Self::start`], it deletes commits
     /// only in topics for which `is_lost` returns true.
-    #[must_use]
     pub fn start_keeping(
         self,
         now: Instant,

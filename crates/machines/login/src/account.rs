@@ -57,8 +57,6 @@ coded! { CredentialFormat:
 }
 
 impl Account {
-    /// Encodes the account as a catalog credential.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         Writer::<CredentialFormat>::default()
             .u8(VERSION)
@@ -73,14 +71,12 @@ impl Account {
     }
 
     /// Returns the token with this hash, even if it has expired.
-    #[must_use]
     pub fn token(&self, hash: &Hash) -> Option<&TokenEntry> {
         self.tokens.iter().find(|token| token.hash == *hash)
     }
 }
 
 impl TokenEntry {
-    #[must_use]
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|end| end <= now)
     }

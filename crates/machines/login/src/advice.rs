@@ -11,7 +11,6 @@ use crate::{ANONYMOUS, Account, AclEntry, EVERYBODY, Effect, Pattern};
 /// Returns the warnings for a rule of this catalog. `requires_login` is the node's `--require-login`.
 ///
 /// They contain no names, so they are valid in any header.
-#[must_use]
 pub fn rule_warnings(
     rule: &AclEntry,
     catalog: &Catalog,

@@ -28,13 +28,10 @@ const OPERATIONS: [Operation; 12] = [
     All,
 ];
 
-/// The reason why a name, a password or a rule is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct Invalid(pub String);
 
-/// Returns the name of an operation, as used in every API.
-#[must_use]
 pub const fn operation_name(operation: Operation) -> &'static str {
     match operation {
         Read => "read",
@@ -60,7 +57,6 @@ pub fn parse_operation(text: &str) -> Result<Operation, Invalid> {
 }
 
 /// Returns a pattern's resource kind, and its name unless the kind is `cluster`.
-#[must_use]
 pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
     match pattern {
         Pattern::Cluster => ("cluster", None),
@@ -85,7 +81,6 @@ pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invali
 }
 
 /// Returns true if the operation exists for the pattern's resource kind.
-#[must_use]
 pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
     match pattern {
         _ if matches!(operation, Describe | Admin | All) => true,
@@ -152,7 +147,6 @@ pub fn check_password(password: &str) -> Result<(), Invalid> {
     }
 }
 
-/// Refuses an invalid token name.
 pub fn check_token_name(name: &str) -> Result<(), Invalid> {
     check_length("a token's name", name, TOKEN_NAME_BYTES_MAX)?;
     check_no_credential(name)

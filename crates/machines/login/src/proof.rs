@@ -16,7 +16,6 @@ pub struct Secret(Zeroizing<String>);
 /// A client's credentials, not yet checked against an account.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Proof {
-    /// The client sent no credentials.
     #[default]
     None,
     Password {
@@ -28,7 +27,6 @@ pub enum Proof {
     Certificate {
         /// The certificate's common name.
         user: String,
-        /// The certificate's expiry time.
         expires: Timestamp,
     },
     /// Credentials that could not be parsed, with the reason.
@@ -37,7 +35,6 @@ pub enum Proof {
 
 impl Proof {
     /// Parses an `authorization` header: `Basic` (RFC 7617) or `Bearer` (RFC 6750).
-    #[must_use]
     pub fn of_header(value: &[u8]) -> Self {
         let text = str::from_utf8(value).unwrap_or_default().trim();
         match text.split_once([' ', '\t']) {
@@ -52,15 +49,12 @@ impl Proof {
         }
     }
 
-    /// Parses a token.
-    #[must_use]
     pub fn of_token(text: &str) -> Self {
         let why = "this is not a whole token: one begins with 'hark_'";
         Token::parse(text).map_or(Self::Malformed(why), Self::Token)
     }
 
     /// Creates a proof from a user name and a password. A token is accepted as the password, with any name.
-    #[must_use]
     pub fn of_password(user: &str, password: &str) -> Self {
         match Token::parse(password.trim()) {
             Some(token) => Self::Token(token),
@@ -71,8 +65,6 @@ impl Proof {
         }
     }
 
-    /// Returns the claimed user name.
-    #[must_use]
     pub fn user(&self) -> Option<&str> {
         match self {
             Self::Password { user, .. } | Self::Certificate { user, .. } => Some(user),
@@ -102,7 +94,6 @@ fn from_windows_1252(byte: u8) -> char {
 }
 
 impl Secret {
-    #[must_use]
     pub fn exposed(&self) -> &str {
         &self.0
     }

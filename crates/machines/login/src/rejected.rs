@@ -35,7 +35,6 @@ pub struct Attempt<'a> {
     pub keys: Option<&'a PasswordKeys>,
 }
 
-/// The classification of a failed login as new or repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
     /// A new guess, which counts against the throttle.
@@ -47,7 +46,6 @@ pub enum Rejection {
 }
 
 impl RejectedLogins {
-    /// Creates an empty cache with a random key.
     pub fn new(entropy: &dyn Entropy) -> Self {
         let mut key = [0; 32];
         entropy.fill(&mut key);
@@ -59,7 +57,6 @@ impl RejectedLogins {
     }
 
     /// Returns whether the same attempt has failed before.
-    #[must_use]
     pub fn contains(&self, attempt: Attempt<'_>) -> bool {
         let hash = self.hash(attempt);
         self.recent.contains_key(&hash) || self.older.contains_key(&hash)

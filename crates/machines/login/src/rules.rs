@@ -56,7 +56,6 @@ pub(crate) enum Scope<'a> {
 }
 
 impl Rules {
-    /// Indexes these rules.
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a AclEntry>) -> Self {
         let mut index = HashMap::<String, Rights>::new();
         for rule in rules {
@@ -81,14 +80,12 @@ impl Rules {
         verdict.allowed & !verdict.denied & bit(operation) != 0
     }
 
-    /// Returns whether a rule explicitly denies this.
     #[must_use]
     pub fn deny(&self, user: Option<&str>, operation: Operation, resource: Resource<'_>) -> bool {
         self.verdict_on(user, operation, resource).denied & bit(operation) != 0
     }
 
     /// Returns whether a rule allows anything to clients that have not logged in. Denials alone open nothing.
-    #[must_use]
     pub fn admit_anonymous(&self) -> bool {
         self.0
             .get(ANONYMOUS)
@@ -130,7 +127,6 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Returns the name or the prefix.
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::Exact(name) => name,

@@ -19,9 +19,7 @@ pub struct PasswordKeys {
     pub salt: [u8; 16],
     /// Rounds of PBKDF2, at least 1.
     pub iterations: u32,
-    /// For SCRAM-SHA-256.
     pub sha256: ScramKeys<32>,
-    /// For SCRAM-SHA-512.
     pub sha512: ScramKeys<64>,
 }
 

@@ -38,7 +38,6 @@ struct Failures {
 
 impl Throttle {
     /// Returns the time that this client must wait before its login is checked.
-    #[must_use]
     pub fn pause(&self, now: Instant, client: IpAddr, name: &str) -> Duration {
         let pauses = keys(client, name).map(|(key, free)| {
             let failures = self.0.get(&key)?;
@@ -49,7 +48,6 @@ impl Throttle {
         pauses.into_iter().flatten().max().unwrap_or_default()
     }
 
-    /// Counts a failed login.
     pub fn failed(&mut self, now: Instant, client: IpAddr, name: &str) {
         if self.0.len() >= LOGINS_REMEMBERED_MAX {
             self.forget_older_half();

@@ -34,8 +34,6 @@ impl Token {
         (token, text.into())
     }
 
-    /// Parses a token, or returns `None` if `text` does not have the form of one.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = Zeroizing::new(URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?);
         Some(Self {

@@ -21,7 +21,6 @@ pub struct VerifiedLogins {
 }
 
 impl VerifiedLogins {
-    /// Creates an empty cache with a random key.
     pub fn new(entropy: &dyn Entropy) -> Self {
         let mut key = [0; 32];
         entropy.fill(&mut key);
@@ -33,13 +32,11 @@ impl VerifiedLogins {
     }
 
     /// Returns true if this password from this client has already been verified against these keys.
-    #[must_use]
     pub fn contains(&self, client: IpAddr, keys: &PasswordKeys, password: &str) -> bool {
         let hash = self.hash(client, keys, password);
         self.recent.contains(&hash) || self.older.contains(&hash)
     }
 
-    /// Records a successful check.
     pub fn insert(&mut self, client: IpAddr, keys: &PasswordKeys, password: &str) {
         if self.recent.len() >= LOGINS_REMEMBERED_MAX / 2 {
             self.older = std::mem::take(&mut self.recent);

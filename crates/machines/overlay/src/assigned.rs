@@ -9,7 +9,6 @@ use crate::hash;
 
 /// Picks `count` assigned replicas by rendezvous hashing, best first. Every node computes the same result, and adding
 /// or removing one node changes at most one replica.
-#[must_use]
 pub fn assigned_replicas(
     topic: TopicId,
     nodes: impl IntoIterator<Item = NodeId>,

@@ -2,8 +2,6 @@
 
 use model::{NodeId, PartitionId, mix};
 
-/// Hashes a partition id.
-#[must_use]
 pub(crate) fn of_partition(partition: PartitionId) -> u64 {
     let id = u128::from_be_bytes(*partition.topic.as_bytes());
     let (high, low) = ((id >> 64) as u64, id as u64);
@@ -11,13 +9,11 @@ pub(crate) fn of_partition(partition: PartitionId) -> u64 {
 }
 
 /// Returns a deterministic pseudo-random number for a partition and `number`.
-#[must_use]
 pub fn draw(partition: PartitionId, number: u64) -> u64 {
     mix(of_partition(partition) ^ mix(number.wrapping_add(1)))
 }
 
 /// Returns a node's rendezvous hash score for a partition hash from [`of_partition`]. The highest score wins.
-#[must_use]
 pub(crate) const fn affinity(partition: u64, node: NodeId) -> u64 {
     // Add one, because 0 is a fixed point of the mixer.
     mix(partition ^ mix(node.0 as u64 + 1))

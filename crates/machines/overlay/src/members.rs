@@ -21,7 +21,6 @@ impl From<NodeId> for Peer {
 
 impl Peer {
     /// Returns the node id, or `None` if the value is too large for one.
-    #[must_use]
     pub fn node(self) -> Option<NodeId> {
         u16::try_from(self.0).ok().map(NodeId)
     }
@@ -62,23 +61,19 @@ impl Members {
         self.0.iter().copied()
     }
 
-    #[must_use]
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    #[must_use]
     pub fn contains(&self, peer: Peer) -> bool {
         self.0.binary_search(&peer).is_ok()
     }
 
     /// Returns the highest level at which `from` has a non-empty subcube.
-    #[must_use]
     pub fn levels(&self, from: Peer) -> u32 {
         let ends = self.0.first().into_iter().chain(self.0.last());
         let levels = ends.map(|end| level_between(from, *end));
@@ -86,7 +81,6 @@ impl Members {
     }
 
     /// Returns the members of `from`'s subcube at `level`, ordered by XOR distance to `from` with that bit flipped.
-    #[must_use]
     pub fn subcube(&self, from: Peer, level: u32) -> SubcubeMembers<'_> {
         let digit = level.saturating_sub(1).min(u32::BITS - 1);
         let opposite = from.0 ^ (1 << digit);
@@ -101,7 +95,6 @@ impl Members {
     }
 
     /// Returns the position of `to` in the tree rooted at `root`, assuming that all members are reachable.
-    #[must_use]
     pub fn place(&self, root: Peer, to: Peer) -> Option<Route> {
         let (mut parent, mut depth) = (root, 1);
         loop {

@@ -34,7 +34,6 @@ use layout::Layout;
 use leader::LeaderPicker;
 pub use plan::{Move, plan};
 
-/// A node that can hold replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member<'a> {
     pub id: NodeId,
@@ -58,7 +57,6 @@ pub struct Candidate<'a> {
 /// too few candidates have room.
 ///
 /// Takes about `partitions` × `copies` × candidates steps, and a few times more if replicas must be passed on.
-#[must_use]
 pub fn place(
     partitions: &[PartitionId],
     copies: usize,

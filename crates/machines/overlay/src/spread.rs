@@ -33,7 +33,6 @@ use push::SubcubeProgress;
 /// The end offsets of a topic's origin logs.
 pub type Heads = Vec<(PartitionIndex, Offset)>;
 
-/// The timeouts and intervals of [`Spread`].
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
     /// The time without an acknowledgement after which a peer becomes a suspect.
@@ -98,7 +97,6 @@ pub enum Answer {
     Refuses,
 }
 
-/// The way in which records reached this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrival {
     /// The records were on disk at startup.
@@ -111,12 +109,13 @@ pub enum Arrival {
     Pulled,
 }
 
-/// An action for the host to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Send records. At most one push per peer is in flight.
-    Push { to: Peer, parts: Vec<Part> },
-    /// Announce the local end offsets.
+    Push {
+        to: Peer,
+        parts: Vec<Part>,
+    },
     Announce {
         to: Peer,
         topic: TopicId,
@@ -132,7 +131,6 @@ pub enum Output {
         /// The local end offset.
         at: Offset,
     },
-    /// Check whether a peer is alive.
     Probe(Peer),
 }
 
@@ -140,7 +138,6 @@ pub enum Output {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
     pub log: PartitionId,
-    /// The first offset to send.
     pub from: Offset,
     /// The receiver's forwarding scope, below 256. The receiver passes it to [`Arrival::Pushed`].
     pub scope: u32,
@@ -148,7 +145,6 @@ pub struct Part {
     pub is_sure: bool,
 }
 
-/// The dissemination state of one node.
 #[derive(Debug)]
 pub struct Spread {
     me: Peer,
@@ -167,7 +163,6 @@ struct Topic {
     announcer: Announcer,
 }
 
-/// The state of one origin log on this node.
 #[derive(Debug, Default)]
 struct Log {
     end: Offset,
@@ -179,8 +174,6 @@ struct Log {
 }
 
 impl Spread {
-    /// Creates the state of a node without topics.
-    #[must_use]
     pub const fn new(me: Peer, timings: Timings) -> Self {
         Self {
             me,
@@ -211,24 +204,19 @@ impl Spread {
         }
     }
 
-    /// Returns the next output.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    #[must_use]
     pub fn has_output(&self) -> bool {
         !self.outputs.is_empty()
     }
 
-    /// Returns true if the topic's members have been set.
-    #[must_use]
     pub fn knows(&self, topic: TopicId) -> bool {
         self.topics.contains_key(&topic)
     }
 
     /// Returns the time at which the host must send [`Input::Tick`].
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let links = self
             .links
@@ -245,7 +233,6 @@ impl Spread {
     }
 
     /// Returns a log's local end offset, as last reported by the host.
-    #[must_use]
     pub fn end(&self, log: PartitionId) -> Offset {
         let log = self
             .topics

@@ -16,11 +16,9 @@ use crate::{Members, Peer};
 use network::Event;
 use queue::Queue;
 
-/// The parameters of a simulation.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
     pub nodes: u32,
-    /// The seed of the random number generator.
     pub seed: u64,
     /// The probability that a transmission is lost. Lost messages are retransmitted, so they arrive late.
     pub loss: f64,
@@ -44,7 +42,6 @@ pub struct Outcome {
     pub others: u64,
 }
 
-/// The simulated nodes and their network.
 #[derive(Debug)]
 pub struct Swarm {
     options: Options,
@@ -60,7 +57,6 @@ pub struct Swarm {
 struct Node {
     machine: Spread,
     is_up: bool,
-    /// The time of the next scheduled tick.
     wakes: Option<Instant>,
     sends: u64,
     /// The hop count of the last record received.
@@ -73,7 +69,6 @@ const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
 impl Swarm {
     /// Creates idle nodes that are all members of one topic.
-    #[must_use]
     pub fn new(options: Options) -> Self {
         let members: Arc<Members> = Arc::new((0..options.nodes).map(Peer).collect());
         let mut random = Rng::new(options.seed);
@@ -118,7 +113,6 @@ impl Swarm {
         }
     }
 
-    #[must_use]
     pub fn is_up(&self, peer: Peer) -> bool {
         self.node(peer).is_some_and(|node| node.is_up)
     }
@@ -163,7 +157,6 @@ impl Swarm {
         core::mem::take(&mut self.outcome)
     }
 
-    /// Advances the simulation by `time`.
     pub fn run(&mut self, time: Duration) {
         let until = self.now.after(time);
         while let Some((at, event)) = self.events.pop_until(until) {
@@ -177,8 +170,6 @@ impl Swarm {
         self.now = until;
     }
 
-    /// Returns the end offset of `origin`'s log on `peer`.
-    #[must_use]
     pub fn has(&self, peer: Peer, origin: Peer) -> Offset {
         self.end(
             peer,
@@ -225,13 +216,11 @@ fn quiet_machine(
 
 impl Outcome {
     /// Returns the number of nodes that received the record, excluding the origin.
-    #[must_use]
     pub fn deliveries(&self) -> u64 {
         self.reached.iter().flatten().count() as u64
     }
 
     /// Returns the time until the last delivery.
-    #[must_use]
     pub fn last(&self) -> Duration {
         self.reached
             .iter()
@@ -241,8 +230,6 @@ impl Outcome {
             .unwrap_or_default()
     }
 
-    /// Returns the highest hop count.
-    #[must_use]
     pub fn hops_max(&self) -> u32 {
         self.paths
             .iter()
@@ -253,7 +240,6 @@ impl Outcome {
     }
 
     /// Returns the relative message redundancy: sends per delivery, minus one.
-    #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "far below 2⁵²")]
     pub fn redundancy(&self) -> f64 {
         (self.sends as f64 / self.deliveries().max(1) as f64 - 1.0).max(0.0)

@@ -9,7 +9,6 @@ use model::{LeaderEpoch, Offset};
 pub trait History {
     type Error;
 
-    /// Returns the log's start offset and end offset.
     fn bounds(&self) -> (Offset, Offset);
 
     /// Returns the epoch of the record before `offset`, which must be in `start + 1..=end`.
@@ -19,16 +18,13 @@ pub trait History {
     fn end_of(&self, epoch: LeaderEpoch) -> Result<Offset, Self::Error>;
 }
 
-/// The end of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tip {
-    /// The log end offset.
     pub end: Offset,
     /// The epoch of the last record, or `None` if the log is empty.
     pub epoch: Option<LeaderEpoch>,
 }
 
-/// The result of comparing a follower's log with the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogMatch {
     /// The follower's log is a prefix of the leader's.

@@ -45,7 +45,6 @@ pub struct Lag {
     pub time: Option<Duration>,
 }
 
-/// The replication state of a partition on this node.
 #[derive(Debug, Clone)]
 pub struct Replica {
     me: NodeId,
@@ -81,7 +80,6 @@ struct LeaderState {
 
 impl Replica {
     /// Creates a replica whose log on disk ends at `end`. The high watermark starts at zero.
-    #[must_use]
     pub const fn new(me: NodeId, end: Offset) -> Self {
         Self {
             me,
@@ -139,7 +137,6 @@ impl Replica {
         self.commit();
     }
 
-    /// Records that the local log was truncated to `end`.
     pub fn truncate(&mut self, end: Offset) {
         self.end = end;
         self.committed = self.committed.min(end);
@@ -154,7 +151,6 @@ impl Replica {
         }
     }
 
-    /// Records a follower's log start offset.
     pub fn set_follower_start(&mut self, node: NodeId, start: Offset) {
         if let Some(term) = &mut self.term {
             term.followers.set_start(node, start);
@@ -163,7 +159,6 @@ impl Replica {
 
     /// Returns true if every in-sync follower has deleted the records before `start`, so that a failover cannot restore
     /// them.
-    #[must_use]
     pub fn is_deleted_before(&self, start: Offset) -> bool {
         let Some(term) = &self.term else {
             return false;
@@ -173,7 +168,6 @@ impl Replica {
     }
 
     /// Returns the lag of each follower, in replica order. `start` is the local log start offset.
-    #[must_use]
     pub fn lags(&self, now: Instant, start: Offset) -> Vec<Lag> {
         let Some(term) = &self.term else {
             return Vec::new();
@@ -195,7 +189,6 @@ impl Replica {
     }
 
     /// Returns the time that this node has led with an unchanged ISR.
-    #[must_use]
     pub fn steady_for(&self, now: Instant) -> Duration {
         let term = self.term.as_ref();
         term.map_or(Duration::ZERO, |term| now.since(term.steady_since))
@@ -209,25 +202,21 @@ impl Replica {
     }
 
     /// Returns the high watermark.
-    #[must_use]
     pub const fn committed(&self) -> Offset {
         self.committed
     }
 
-    #[must_use]
     pub const fn leads(&self) -> bool {
         self.term.is_some()
     }
 
     /// Returns true if this is the leader, and all records that it had at its election are committed.
-    #[must_use]
     pub fn serves(&self) -> bool {
         let term = self.term.as_ref();
         term.is_some_and(|term| self.committed >= term.inherited)
     }
 
     /// Returns the actual and the minimum ISR size, if the ISR is too small to commit new records.
-    #[must_use]
     pub fn isr_shortfall(&self) -> Option<(usize, usize)> {
         let term = self.term.as_ref()?;
         let (there, min_isr) = (term.isr.len(), self.min_isr(term));
@@ -235,7 +224,6 @@ impl Replica {
     }
 
     /// Returns the number of replicas that the leader knows to have synced up to `end`, including itself.
-    #[must_use]
     pub fn copies(&self, end: Offset) -> usize {
         let term = self.term.as_ref();
         1 + term.map_or(0, |term| term.followers.count_synced(end))
@@ -244,7 +232,6 @@ impl Replica {
     /// Returns true if a follower's fetch can skip [`compare`]: its log already matched in this epoch, and either is
     /// unchanged or ends with a record of this epoch. Any other fetch may be delayed and describe records that the
     /// follower has since truncated. `start` is the leader's log start offset.
-    #[must_use]
     pub fn can_skip_compare(&self, follower: NodeId, tip: Tip, start: Offset) -> bool {
         let Some(term) = &self.term else {
             return false;
@@ -254,7 +241,6 @@ impl Replica {
     }
 
     /// Returns the followers that commits wait for, and that have not fetched for at least `since`.
-    #[must_use]
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         let Some(term) = &self.term else {
             return Vec::new();

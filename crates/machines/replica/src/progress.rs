@@ -12,7 +12,6 @@ pub(crate) struct Followers(BTreeMap<NodeId, Follower>);
 
 #[derive(Debug, Clone, Copy)]
 struct Follower {
-    /// The follower's log start offset.
     start: Offset,
     /// The end offset of the follower's records on disk.
     end: Offset,
@@ -87,7 +86,6 @@ impl Followers {
         self.0.get(&node).map_or(Offset::ZERO, |it| it.end)
     }
 
-    /// Returns the last time that the follower was caught up.
     pub(crate) fn caught_up(&self, node: NodeId) -> Option<Instant> {
         self.0.get(&node).and_then(|it| it.caught_up)
     }
@@ -99,7 +97,6 @@ impl Followers {
         caught_up.is_some_and(|at| now.since(at) < LAG_TIME_MAX)
     }
 
-    /// Returns the number of followers that have synced up to `end`.
     pub(crate) fn count_synced(&self, end: Offset) -> usize {
         self.0.values().filter(|it| it.end >= end).count()
     }

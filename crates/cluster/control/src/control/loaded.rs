@@ -68,7 +68,6 @@ impl Control {
 
 impl Loaded {
     /// Returns a handle that stays current after [`Self::start`].
-    #[must_use]
     pub fn observer(&self) -> Observer {
         self.observer.clone()
     }
@@ -112,20 +111,16 @@ impl fmt::Debug for Loaded {
 }
 
 impl Observer {
-    /// Returns the node's cluster and Raft id, once it has joined.
-    #[must_use]
     pub fn member(&self) -> Option<Member> {
         self.identity.lock().member
     }
 
     /// See [`Control::claim`].
-    #[must_use]
     pub fn claim(&self) -> Claim {
         self.identity.lock().claim(self.boot)
     }
 
     /// See [`Control::view`].
-    #[must_use]
     pub fn view(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
     }

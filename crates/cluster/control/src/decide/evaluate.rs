@@ -9,7 +9,6 @@ use model::Instant;
 use super::{Action, Facts, LAG_MAX, Leading, Memory, NodeFacts};
 use crate::Timings;
 
-/// The inputs of one evaluation on the leader.
 pub(super) struct Evaluation<'a> {
     pub(super) memory: &'a Memory,
     pub(super) timings: &'a Timings,

@@ -8,7 +8,6 @@ mod voters;
 /// Long enough without a response for a node to count as unresponsive.
 const SILENT: Duration = Duration::from_secs(2);
 
-/// A test fixture with the inputs of [`decide`].
 struct Scene {
     facts: Facts,
     memory: Memory,

@@ -42,7 +42,6 @@ struct State {
 }
 
 impl<T> Sender<T> {
-    /// Creates a channel without receivers.
     pub(crate) fn new(value: T) -> Self {
         let state = State {
             version: 0,
@@ -130,7 +129,6 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
 }
 
 impl<T> Channel<T> {
-    /// Increments the version and wakes all waiting receivers.
     fn notify(&self) {
         let waiting = {
             let mut state = self.state.lock();
@@ -151,7 +149,6 @@ impl<T> Receiver<T> {
         Self { shared, id, seen }
     }
 
-    /// Waits until the value satisfies the predicate.
     pub(crate) async fn wait_for(&mut self, is_it: impl Fn(&T) -> bool) -> Result<(), RecvError> {
         loop {
             self.seen = self.shared.state.lock().version;

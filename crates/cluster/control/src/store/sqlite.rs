@@ -22,7 +22,6 @@ use tokio::sync::oneshot;
 use super::{Change, Key, Saved, Store, StoreError};
 use crate::BoxFuture;
 
-/// The format that this release writes.
 const FORMAT: i64 = 1;
 
 /// A handle to the database thread, which exits when the handle is dropped.
@@ -38,7 +37,6 @@ enum Job {
 }
 
 impl SqliteStore {
-    /// Opens the database, creating it if necessary.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let database = connect(path)?;
         sync_directory(path)?;
@@ -50,8 +48,6 @@ impl SqliteStore {
         Ok(Self { jobs })
     }
 
-    /// Returns the path of the database in a data directory.
-    #[must_use]
     pub fn path_in(directory: &Path) -> PathBuf {
         directory.join("control.db")
     }

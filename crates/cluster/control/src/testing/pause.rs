@@ -20,12 +20,10 @@ struct State {
 }
 
 impl Pause {
-    /// Stops polling the held futures.
     pub fn begin(&self) {
         self.0.lock().is_on = true;
     }
 
-    /// Resumes the held futures.
     pub fn end(&self) {
         let waiting = {
             let mut state = self.0.lock();
@@ -35,12 +33,10 @@ impl Pause {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    #[must_use]
     pub fn is_on(&self) -> bool {
         self.0.lock().is_on
     }
 
-    /// Waits until no pause is active.
     pub async fn over(&self) {
         poll_fn(|context| self.poll_over(context)).await;
     }

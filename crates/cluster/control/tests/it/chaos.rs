@@ -11,7 +11,6 @@ use crate::world::{World, first_of, topic};
 
 const NODES: u16 = 6;
 
-/// A seeded random generator.
 struct Dice(Rng);
 
 impl Dice {

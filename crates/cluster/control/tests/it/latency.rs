@@ -7,7 +7,6 @@ use crate::world::{World, topic};
 /// Roughly Europe to East Asia, and more than any real distance on Earth.
 const ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(400)];
 
-/// Starts a three-node cluster with the given round-trip time.
 async fn spread(round_trip: Duration) -> World {
     let mut world = World::new();
     world.set_round_trip(round_trip);

@@ -14,7 +14,6 @@ fn only(id: u16) -> BTreeSet<RaftId> {
 }
 
 impl World {
-    /// Waits until node `id` is the leader and the sole voter.
     async fn until_alone(&self, id: u16, seconds: u64) {
         self.until("it votes alone, and leads", seconds, || {
             let status = self.control(id).status();

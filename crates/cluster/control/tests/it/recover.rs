@@ -14,7 +14,6 @@ async fn read(world: &World, id: u16) -> Survivor {
     Survivor::read(store).await.unwrap()
 }
 
-/// Crashes all nodes, then recovers the cluster from node `id`.
 async fn recover_from(world: &mut World, id: u16) -> ClusterId {
     let all: Vec<u16> = world.nodes.keys().copied().collect();
     all.into_iter().for_each(|id| world.kill(id));

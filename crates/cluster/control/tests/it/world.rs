@@ -191,7 +191,6 @@ impl World {
         }
     }
 
-    /// Simulates a power failure of the node.
     pub(crate) fn kill(&mut self, id: u16) {
         let node = self.nodes.get_mut(&id).unwrap();
         if let Some(control) = node.control.take() {
@@ -246,7 +245,6 @@ impl World {
         *self.shared.canned.lock() = Some((request.into(), answer.into()));
     }
 
-    /// Returns the number of messages delivered to each node.
     pub(crate) fn arrived(&self) -> BTreeMap<u16, u64> {
         self.shared.arrived.lock().clone()
     }
@@ -273,7 +271,6 @@ impl World {
         self.leader().unwrap()
     }
 
-    /// Waits until all running nodes have the same catalog at the same index.
     pub(crate) async fn until_equal(&self) {
         self.until("all nodes have the same catalog", 30, || {
             let mut seen = self
@@ -307,7 +304,6 @@ fn deps(port: &Arc<Port>) -> ControlDeps {
     }
 }
 
-/// Returns a command that creates the topic `t<n>`.
 pub(crate) fn topic(n: u32) -> Command {
     let mut id = [0; 16];
     id[..4].copy_from_slice(&n.to_be_bytes());
@@ -323,7 +319,6 @@ pub(crate) fn topic(n: u32) -> Command {
     }
 }
 
-/// Returns the first allocated producer id.
 pub(crate) fn first_of(outcome: &Outcome) -> u64 {
     match outcome {
         Outcome::ProducerIds { first, .. } => *first,

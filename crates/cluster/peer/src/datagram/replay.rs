@@ -8,7 +8,6 @@ use model::limits::DATAGRAM_SENDERS_MAX;
 const WORDS: usize = 16;
 const WINDOW: u64 = WORDS as u64 * 64;
 
-/// The replay window of each sender.
 #[derive(Debug, Default)]
 pub(super) struct ReplayFilter {
     windows: BTreeMap<BootId, Window>,

@@ -22,7 +22,6 @@ const NONCE_BYTES: usize = 24;
 
 type Proof = Option<[u8; PROOF_BYTES]>;
 
-/// The side of the handshake that a proof comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Dialler,
@@ -38,7 +37,6 @@ impl Role {
     }
 }
 
-/// The handshake data that a proof covers.
 pub(super) struct Transcript<'a> {
     pub(super) binding: [u8; 32],
     pub(super) dialler: &'a [u8],

@@ -14,7 +14,6 @@ pub(super) struct Calls {
     numbers: HashMap<Id, u64>,
 }
 
-/// The outcome of [`Calls::begin`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CallPermit {
     Taken,

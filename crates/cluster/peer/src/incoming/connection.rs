@@ -245,7 +245,6 @@ impl<'a> Connection<'a> {
     }
 }
 
-/// Returns the read limits for a connection.
 fn read_limits(server: &Server, session: &Session, outbox: Outbox) -> ReadLimits {
     let own = Semaphore::new(limits::PEER_REQUEST_BYTES_PER_CONNECTION_MAX);
     ReadLimits {

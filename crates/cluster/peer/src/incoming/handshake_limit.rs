@@ -56,7 +56,6 @@ impl HandshakeLimiter {
 }
 
 impl HandshakeSlot {
-    /// Waits until this connection is evicted.
     pub(super) async fn evicted(&mut self) {
         // The sender signals by being dropped.
         let _dropped = (&mut self.evicted).await;
@@ -114,7 +113,6 @@ impl PendingHandshakes {
         busiest.map(|(source, _)| *source)
     }
 
-    /// Evicts the oldest connection of `source`.
     fn evict(&mut self, source: Source) {
         if let Some(others) = self.eviction_log.permit() {
             tracing::warn!(

@@ -53,7 +53,6 @@ pub(super) enum CodecError {
     TooLong,
 }
 
-/// Decodes a complete message.
 pub(super) fn read(bytes: &[u8]) -> Result<Received, CodecError> {
     if let [SUPERSEDED, members @ ..] = bytes {
         let (you, by) = Reader::new(members).last()?;
@@ -84,7 +83,6 @@ pub(super) fn write(header: &Header<MemberId>, claims: &[Member<MemberId>]) -> V
     to.finish()
 }
 
-/// Encodes the notice that `by` has replaced `you`.
 pub(super) fn write_superseded(you: &MemberId, by: &MemberId) -> Vec<u8> {
     Writer::default().u8(SUPERSEDED).put(you).put(by).finish()
 }

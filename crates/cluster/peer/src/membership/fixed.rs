@@ -14,7 +14,6 @@ pub struct Fixed {
 }
 
 impl Fixed {
-    #[must_use]
     pub fn new(nodes: &[NodeId]) -> Self {
         let fixed = Self {
             view: watch::Sender::new(Arc::default()),

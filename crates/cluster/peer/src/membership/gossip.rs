@@ -39,7 +39,6 @@ pub trait Exchange: Send + Sync + 'static {
     fn exchange(&self, with: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>>;
 }
 
-/// A handle to the membership task.
 pub struct Gossip {
     requests: mpsc::Sender<Request>,
     member_list: watch::Sender<Vec<Registered>>,
@@ -57,7 +56,6 @@ pub struct GossipInbox {
     publish: watch::Sender<Arc<MemberView>>,
 }
 
-/// A request from the handle to the membership task.
 #[derive(Debug)]
 enum Request {
     MemberList(Vec<super::Listed>),
@@ -69,7 +67,6 @@ enum Request {
 
 impl Gossip {
     /// Starts the task on `socket`. All messages are ignored until the member list is set.
-    #[must_use]
     pub fn start(
         options: GossipOptions,
         socket: UdpSocket,
@@ -83,7 +80,6 @@ impl Gossip {
 
     /// Creates a handle without a task, for components that are built before the node is registered. Start it with
     /// [`Self::run`].
-    #[must_use]
     pub fn new() -> (Self, GossipInbox) {
         let (requests, incoming) = mpsc::channel(MEMBERSHIP_REQUESTS_MAX);
         let (member_list, member_lists) = watch::channel(Vec::new());
@@ -131,7 +127,6 @@ impl Gossip {
         self.started.send_replace(true);
     }
 
-    #[must_use]
     pub fn is_started(&self) -> bool {
         *self.started.borrow()
     }
@@ -151,7 +146,6 @@ impl Gossip {
         let _ = self.requests.send(Request::Keys(keys)).await;
     }
 
-    #[must_use]
     pub fn counters(&self) -> GossipCounters {
         *self.counters.lock()
     }

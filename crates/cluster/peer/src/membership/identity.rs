@@ -26,7 +26,6 @@ impl MemberId {
         (Incarnation(0), BootId::from_bytes([0; 16]));
 
     /// Returns the key that orders the processes of one node, oldest first.
-    #[must_use]
     pub const fn process(&self) -> (Incarnation, BootId) {
         (self.incarnation, self.boot)
     }

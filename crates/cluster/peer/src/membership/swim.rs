@@ -55,18 +55,22 @@ pub enum Input {
     /// The nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
     MemberList(Vec<Listed>),
     /// An incoming `MemberSync` call. The [`Output::Answer`] carries the same `ticket`.
-    Asked { ticket: u64, body: Bytes },
+    Asked {
+        ticket: u64,
+        body: Bytes,
+    },
     /// The response to an [`Output::Exchange`], or `None` if the call failed.
-    Exchanged { with: NodeId, answer: Option<Bytes> },
+    Exchanged {
+        with: NodeId,
+        answer: Option<Bytes>,
+    },
     /// A connection to the node failed. This is not gossiped, and expires.
     LinkFailed(NodeId),
-    /// A connection to the node works.
     LinkWorks(NodeId),
     /// Announces that this process is leaving. All later inputs are ignored.
     Leave,
 }
 
-/// An action for the host to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Send a datagram. Delivery is best effort.
@@ -93,7 +97,6 @@ pub struct Listed {
     pub id: NodeId,
     /// The node's UDP address, or `None` if its name has not been resolved.
     pub address: Option<SocketAddr>,
-    /// The node's latest boot registered in the catalog.
     pub process: (Incarnation, BootId),
 }
 
@@ -140,7 +143,6 @@ struct ListedNode {
 
 impl Swim {
     /// Creates a machine with an empty member list. Equal seeds and inputs produce equal outputs.
-    #[must_use]
     pub fn new(now: Instant, me: MemberId, profile: Profile, seed: u64) -> Self {
         // Drop the IPv6 scope id and flow label: they are not encoded, so identities would compare unequal.
         let address = SocketAddr::new(me.address.ip(), me.address.port());
@@ -196,13 +198,11 @@ impl Swim {
         }
     }
 
-    /// Returns the oldest pending output.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
     /// Returns the time at which the next [`Input::Tick`] is due.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         if self.ended {
             return None;
@@ -210,24 +210,19 @@ impl Swim {
         self.timers.next()
     }
 
-    /// Returns the current identity of this process.
-    #[must_use]
     pub const fn me(&self) -> MemberId {
         self.me
     }
 
     /// Returns the state of every listed node and of this node, sorted by id.
-    #[must_use]
     pub fn rows(&self) -> Vec<MemberRow> {
         self.table()
     }
 
-    #[must_use]
     pub const fn counters(&self) -> SwimCounters {
         self.counters
     }
 
-    /// Fires every timer that is due at `now`.
     fn run_due(&mut self, now: Instant) {
         while !self.ended
             && let Some(due) = self.timers.pop(now)

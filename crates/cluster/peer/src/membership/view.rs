@@ -12,7 +12,6 @@ pub struct MemberView {
     pub members: Vec<MemberSeen>,
 }
 
-/// A node in a [`MemberView`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberSeen {
     pub row: MemberRow,
@@ -20,7 +19,6 @@ pub struct MemberSeen {
     pub since: Timestamp,
 }
 
-/// The observed state of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberRow {
     pub id: NodeId,
@@ -29,7 +27,6 @@ pub struct MemberRow {
     pub since: Instant,
     /// The incarnation seen in gossip.
     pub incarnation: Option<Incarnation>,
-    /// The node's UDP address.
     pub address: Option<SocketAddr>,
     /// The round-trip time of the last direct ping.
     pub round_trip: Option<Duration>,
@@ -53,7 +50,6 @@ pub enum Liveness {
 
 impl Liveness {
     /// Returns the name used in all APIs.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Alive => "alive",
@@ -64,7 +60,6 @@ impl Liveness {
     }
 
     /// Returns whether the node counts as up. A suspected node still does.
-    #[must_use]
     pub const fn is_up(self) -> bool {
         matches!(self, Self::Alive | Self::Suspected)
     }
@@ -73,7 +68,6 @@ impl Liveness {
 impl MemberView {
     /// Builds the next view. `now` and `wall` are the same moment on the two clocks. Unchanged rows keep their
     /// timestamp from `before`, even if the wall clock has jumped.
-    #[must_use]
     pub fn after(before: &Self, rows: Vec<MemberRow>, now: Instant, wall: Timestamp) -> Self {
         let dated = |row: MemberRow| {
             let kept = before
@@ -89,13 +83,11 @@ impl MemberView {
         }
     }
 
-    #[must_use]
     pub fn get(&self, id: NodeId) -> Option<&MemberSeen> {
         let place = self.members.binary_search_by_key(&id, |seen| seen.row.id);
         self.members.get(place.ok()?)
     }
 
-    #[must_use]
     pub fn liveness(&self, id: NodeId) -> Liveness {
         self.get(id)
             .map_or(Liveness::NeverSeen, |seen| seen.row.liveness)

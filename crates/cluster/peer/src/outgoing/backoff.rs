@@ -27,7 +27,6 @@ impl Backoff {
         }
     }
 
-    /// Returns the earliest time for the next attempt.
     pub(super) const fn next(&self) -> Instant {
         self.next
     }

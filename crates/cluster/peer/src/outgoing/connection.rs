@@ -29,7 +29,6 @@ use crate::{PeerTimings, Service};
 
 /// The call id reserved for keep-alive pings.
 const PING: u64 = 0;
-/// The lower bound of the ping interval.
 const TICK_MIN: Duration = Duration::from_millis(1);
 const NOT_IN_USE: &str = "not in use";
 
@@ -93,7 +92,6 @@ impl Connection {
         &self.session.they
     }
 
-    /// Returns whether the connection accepts new calls.
     pub(super) fn is_open(&self) -> bool {
         self.pending.is_open()
     }

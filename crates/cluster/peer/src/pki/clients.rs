@@ -26,18 +26,15 @@ const SERVER_BACKDATED: Duration = DAY.saturating_mul(30);
 /// The lifetime of a server certificate. Apple's systems reject a total validity above 825 days.
 const SERVER_VALID: Duration = DAY.saturating_mul(790);
 
-/// The subject of a certificate for the client port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientSide {
     /// A node that clients reach by these host names or addresses.
     Server(Vec<String>),
-    /// A user, by name.
     User(String),
 }
 
 impl ClientSide {
     /// Returns the file stem of the certificate and the key.
-    #[must_use]
     pub const fn stem(&self) -> &'static str {
         match self {
             Self::Server(_) => "server",
@@ -62,7 +59,6 @@ impl ClientSide {
         Ok(dir.join(format!("{}-{name}", self.stem())))
     }
 
-    /// Returns the parameters of a certificate issued now.
     fn params(&self) -> Result<CertificateParams, SecurityError> {
         let Self::Server(hosts) = self else {
             let mut params = leaf_params(self.name(), Vec::new(), vec![ClientAuth])?;

@@ -39,7 +39,6 @@ pub(super) fn remove_dir(path: &Path) {
     let _ = fs::remove_dir_all(path);
 }
 
-/// Removes a file if it exists.
 pub(super) fn remove(path: &Path) -> Result<(), SecurityError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("remove", path)(error)),
@@ -58,7 +57,6 @@ pub(super) fn close(path: &Path) -> Result<Option<OpenDirectory>, SecurityError>
     files::text::close_to_others(path).map_err(failed("close", path))
 }
 
-/// The read permission of a file.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum FileAccess {
     All,
@@ -108,7 +106,6 @@ pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecurityErro
     files::text::read_secret(path, PEER_SECURITY_FILE_BYTES_MAX).map_err(unread(path))
 }
 
-/// Reads a text file of limited size.
 pub(super) fn read_text(path: &Path) -> Result<Zeroizing<String>, SecurityError> {
     files::text::read(path, PEER_SECURITY_FILE_BYTES_MAX).map_err(unread(path))
 }

@@ -89,7 +89,6 @@ impl Frame {
     }
 
     /// Encodes the frame as a header and a body. The caller must respect [`limits::PEER_FRAME_BYTES_MAX`].
-    #[must_use]
     pub fn into_parts(self) -> ([u8; FRAME_HEADER_BYTES], Bytes) {
         let (call, kind, detail, body) = match self {
             Self::Request {
@@ -125,8 +124,6 @@ impl Frame {
         (header.encode(), body)
     }
 
-    /// Returns the encoded size, including the header.
-    #[must_use]
     pub fn wire_bytes(&self) -> usize {
         let body_bytes = match self {
             Self::Request { body, .. } | Self::Answer { body, .. } => body.len(),

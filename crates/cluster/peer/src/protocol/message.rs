@@ -63,7 +63,6 @@ pub enum Message {
     Proof(Option<[u8; PROOF_BYTES]>),
     /// The handshake has succeeded, and frames may follow.
     Welcome {
-        /// The negotiated protocol version.
         version: u8,
     },
     /// The sender rejects the peer and closes the connection.
@@ -76,9 +75,7 @@ pub enum Message {
 /// The first message from each side: its supported versions and its identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// The newest version that the sender supports.
     pub newest: u8,
-    /// The oldest version that the sender supports.
     pub oldest: u8,
     pub lane: Lane,
     /// True if the sender has a cluster key and requires the peer to have it too.
@@ -91,7 +88,6 @@ pub struct Hello {
 }
 
 impl Message {
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let (kind, body) = match self {
             Self::Hello(hello) => (1, hello.encode()),
@@ -193,7 +189,6 @@ impl Hello {
     }
 }
 
-/// An invalid handshake message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum MessageError {
     #[error("what is there does not speak the protocol between nodes; is it the right port?")]

@@ -45,7 +45,6 @@ fn is_relayable(service: Service) -> bool {
 }
 
 impl Relayed {
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let millis = u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX);
         let mut to = Writer::with_capacity(7 + self.body.len());
@@ -54,7 +53,6 @@ impl Relayed {
     }
 
     /// Decodes the message. Returns `None` if it is malformed or its service may not be relayed.
-    #[must_use]
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::shared(&bytes);
         Some(Self {
@@ -67,7 +65,6 @@ impl Relayed {
 }
 
 impl Passed {
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut to = Writer::with_capacity(128 + self.body.len());
         to.put(&self.from).u8(self.service as u8);
@@ -75,7 +72,6 @@ impl Passed {
     }
 
     /// Decodes the message. Returns `None` if it is malformed or its service may not be relayed.
-    #[must_use]
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::shared(&bytes);
         Some(Self {
@@ -87,12 +83,10 @@ impl Passed {
     }
 }
 
-/// Encodes a successful response.
 pub(super) fn encode_response(answer: &Bytes) -> Bytes {
     [&[0], &answer[..]].concat().into()
 }
 
-/// Encodes a failure.
 pub(super) fn encode_failure(delivery: Delivery, why: &str) -> Bytes {
     let code = match delivery {
         Delivery::NotSent => 1,
@@ -101,7 +95,6 @@ pub(super) fn encode_failure(delivery: Delivery, why: &str) -> Bytes {
     [&[code], why.as_bytes()].concat().into()
 }
 
-/// Decodes the response that came from `to` through `relay`.
 pub(super) fn decode_response(
     relay: NodeId,
     to: NodeId,

@@ -61,7 +61,6 @@ impl Path {
         *self.route.borrow()
     }
 
-    /// Waits until the route meets a condition.
     pub(super) async fn wait_for(&self, condition: impl Fn(Route) -> bool) {
         // Cannot fail, because `self` holds the sender.
         let _ = self.route.subscribe().wait_for(|it| condition(*it)).await;
@@ -84,7 +83,6 @@ impl Path {
         self.usage.lock().refused_to_relay = Some(Instant::now());
     }
 
-    /// Returns whether the node may be asked to relay calls to others.
     pub(super) fn can_relay(&self) -> bool {
         let refused = self.usage.lock().refused_to_relay;
         self.route().relay().is_none()
@@ -148,7 +146,6 @@ impl InFlight {
         &self.path
     }
 
-    /// Records that the node has answered on the direct link.
     pub(super) fn mark_answered(&mut self) {
         self.is_answered = true;
         self.path.mark_reachable();

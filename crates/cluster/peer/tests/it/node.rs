@@ -102,7 +102,6 @@ impl Node {
             .await
     }
 
-    /// Makes the call in a spawned task.
     pub(crate) fn begin_to_ask(
         &self,
         other: &Self,
@@ -138,7 +137,6 @@ pub(crate) fn claim(id: u16) -> Claim {
     }
 }
 
-/// Returns the identity of a process that has not joined a cluster.
 pub(crate) fn unjoined() -> Claim {
     Claim {
         cluster: None,
@@ -274,7 +272,6 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
     }
 }
 
-/// Asserts that the call was rejected with `code` by the side `by`.
 pub(crate) fn assert_rejected<T: std::fmt::Debug>(
     outcome: Result<T, CallError>,
     code: RejectionCode,

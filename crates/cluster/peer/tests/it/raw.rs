@@ -31,7 +31,6 @@ pub(crate) async fn connect(address: &str, claim: Claim) -> TcpStream {
     connect_with(address, hello(claim)).await
 }
 
-/// Connects like [`connect`], with a custom hello.
 pub(crate) async fn connect_with(address: &str, hello: Hello) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     write(&mut stream, &Message::Hello(hello).encode()).await;

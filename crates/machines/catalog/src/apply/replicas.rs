@@ -12,7 +12,6 @@ use super::{limit, loss};
 use crate::{Catalog, Outcome, PartitionChange, PartitionState, Refusal, Topic};
 
 impl Catalog {
-    /// Enables the commands and messages of protocol `version`.
     pub(super) fn raise_version(&mut self, version: u8) -> Outcome {
         if version > self.version {
             self.version = version;

@@ -10,13 +10,10 @@ use super::topics::{NewTopic, Placement};
 use crate::succession::predecessor_name;
 use crate::{Catalog, Outcome, Refusal, Succession, Topic};
 
-/// The first protocol version in which a topic can change its mode.
 const VERSION_OF_SWITCHING: u8 = 4;
 
-/// The first protocol version in which a topic can change its partition count.
 const VERSION_OF_REPARTITIONING: u8 = 7;
 
-/// The parameters of a successor topic.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Successor<'a> {
     pub(super) id: TopicId,

@@ -21,10 +21,8 @@ use crate::{
     ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
 
-/// The first protocol version with gossip topics.
 const VERSION_OF_GOSSIP: u8 = 3;
 
-/// The parameters of a topic to create.
 #[derive(Debug)]
 pub(super) struct NewTopic<'a> {
     pub(super) id: TopicId,
@@ -39,14 +37,11 @@ pub(super) struct NewTopic<'a> {
     pub(super) fixed: Option<u16>,
 }
 
-/// The way to assign a new topic's partitions to nodes.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Placement<'a> {
-    /// All partitions on this node.
     AllOn(NodeId),
     /// On the least loaded nodes, as chosen by [`overlay::placement`].
     Balanced,
-    /// The replica sets given in the command.
     Explicit(&'a [Vec<NodeId>]),
 }
 
@@ -258,7 +253,6 @@ impl Catalog {
         })
     }
 
-    /// Changes one partition if its epoch is still `expected_epoch`.
     pub(super) fn change_partition(
         &mut self,
         partition: PartitionId,

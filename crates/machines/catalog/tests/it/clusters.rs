@@ -106,7 +106,6 @@ pub(crate) fn topic(catalog: &Catalog, id: u8) -> &Topic {
     catalog.topic_by_id(topic_id(id)).unwrap()
 }
 
-/// Returns the command that declares a node's current disk lost.
 pub(crate) fn forget(catalog: &Catalog, id: u16, lose_partitions: bool) -> Command {
     Command::ForgetDisk {
         id: NodeId(id),

@@ -75,7 +75,6 @@ impl CheckedCatalog {
         assert_eq!(touched.collect::<BTreeSet<_>>(), changed);
     }
 
-    /// Checks the catalog's invariants.
     fn check(&self) {
         let catalog = &self.catalog;
         let storages: BTreeSet<_> = catalog.nodes().map(|node| node.storage).collect();

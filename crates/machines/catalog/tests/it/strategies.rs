@@ -14,7 +14,6 @@ use proptest::collection::vec;
 use proptest::option::{of, weighted};
 use proptest::prelude::*;
 
-/// Generates any command for a founded cluster.
 pub(crate) fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         6 => registration().prop_map(Command::Register),

@@ -8,13 +8,11 @@ use model::TopicId;
 use super::{Class, Holdings};
 use crate::insert::InsertAll;
 
-/// Each class's share of each topic.
 pub(super) type Shares = BTreeMap<TopicId, Vec<Share>>;
 
 /// The number of a topic's partitions that one class gets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Share {
-    /// The index of the class.
     pub(super) class: usize,
     pub(super) partitions: u32,
 }

@@ -19,7 +19,6 @@ pub(super) struct Consumer {
     /// Set once this consumer or its group has had a timeout.
     pub(super) pace: Option<Pace>,
     pub(super) last_seen: Instant,
-    /// The time of the last commit.
     pub(super) progressed: Instant,
     pub(super) requested_session: Duration,
     /// The session timeout in effect.
@@ -97,7 +96,6 @@ impl Consumer {
         })
     }
 
-    /// Counts the uncommitted offsets in a topic.
     pub(super) fn uncommitted(&self, topic: TopicId) -> u64 {
         let holds = self.holds.range(partitions_of(topic));
         let counts = holds.map(|(_, hold)| hold.offsets.end.since(hold.offsets.start));

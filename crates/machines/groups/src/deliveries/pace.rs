@@ -16,7 +16,6 @@ const GROWTH_MAX: usize = 8;
 /// An extended session stays in effect for this many times its length.
 const EXTENSION_LIFETIME: u32 = 10;
 
-/// A batch that a consumer is processing.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Batch {
     pub(super) records: usize,

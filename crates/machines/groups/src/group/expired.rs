@@ -15,7 +15,6 @@ use crate::{Fence, MemberId};
 pub(super) struct ExpiredMembers(BTreeMap<MemberId, (u32, Member)>);
 
 impl ExpiredMembers {
-    /// Records a member whose session has expired.
     pub(super) fn add(&mut self, generation: u32, member: Member) {
         self.0.insert(member.id.clone(), (generation, member));
     }

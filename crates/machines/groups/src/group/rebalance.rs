@@ -107,7 +107,6 @@ impl Group {
         counts
     }
 
-    /// Returns the partition count of each subscribed topic.
     fn assignable(&self, topics: &Topics) -> BTreeMap<TopicId, u32> {
         let wanted = self
             .members

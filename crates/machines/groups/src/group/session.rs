@@ -129,7 +129,6 @@ impl Group {
         self.erase(cx, Vec::new());
     }
 
-    /// Deletes the group if it has no members.
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, token: Token) {
         if self.members.is_empty() && self.reserved.is_empty() {
             self.expired.forget();

@@ -18,7 +18,6 @@ use alloc::vec::Vec;
 
 use super::layout::{Layout, NodeLoad};
 
-/// The move of one replica between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Step {
     partition: usize,
@@ -110,7 +109,6 @@ impl Search {
         Self { reached }
     }
 
-    /// Returns the unexpanded node with the cheapest path.
     fn nearest(&self) -> Option<usize> {
         let nodes = self.reached.iter().enumerate();
         let open = nodes.filter(|(_, node)| !node.done && node.at.0 < usize::MAX);

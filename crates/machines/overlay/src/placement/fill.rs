@@ -70,7 +70,6 @@ impl Layout {
     }
 }
 
-/// The state of one [`Layout::fill`] run.
 struct Filler<'a> {
     layout: &'a mut Layout,
     /// The hash of each partition.

@@ -18,7 +18,6 @@ use super::span::spans;
 /// exact shares would cost far more moves.
 const SLACK_DIVISOR: usize = 8;
 
-/// An assignment of replicas to nodes.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) nodes: Vec<NodeLoad>,
@@ -29,7 +28,6 @@ pub(super) struct Layout {
     /// The nodes that already store each partition.
     present: Vec<Vec<usize>>,
     racks: Vec<Rack>,
-    /// The replication factor.
     pub(super) copies: usize,
     /// The maximum number of racks that a partition can span.
     pub(super) spread: usize,
@@ -37,7 +35,6 @@ pub(super) struct Layout {
     anchored: bool,
 }
 
-/// A node's load and target share.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NodeLoad {
     pub(super) id: NodeId,
@@ -58,7 +55,6 @@ pub(super) struct NodeLoad {
     room: usize,
 }
 
-/// The totals of one rack.
 #[derive(Debug, Clone, Copy, Default)]
 struct Rack {
     /// The number of nodes with room.
@@ -112,18 +108,15 @@ impl Layout {
         &self.replicas[partition]
     }
 
-    /// Returns a partition's replicas for reordering.
     pub(super) fn replicas_mut(&mut self, partition: usize) -> &mut [usize] {
         &mut self.replicas[partition]
     }
 
-    /// Returns the node ids of a partition's replicas.
     pub(super) fn ids(&self, partition: usize) -> Vec<NodeId> {
         let replicas = self.replicas[partition].iter();
         replicas.map(|node| self.nodes[*node].id).collect()
     }
 
-    /// Returns the indices of the nodes that match the predicate.
     pub(super) fn nodes_where(&self, holds: impl Fn(&NodeLoad) -> bool) -> Vec<usize> {
         let nodes = self.nodes.iter().enumerate();
         nodes
@@ -177,13 +170,11 @@ impl Layout {
         new || !left_alone
     }
 
-    /// Returns the mean number of replicas per node in this node's rack.
     pub(super) fn mean_in_rack(&self, node: &NodeLoad) -> usize {
         let rack = self.racks[node.rack];
         rack.held / rack.nodes.max(1)
     }
 
-    /// Returns the mean number of replicas per node.
     pub(super) fn mean(&self) -> usize {
         let held = self.racks.iter().map(|rack| rack.held);
         held.fold(0, usize::saturating_add) / self.nodes.len().max(1)
@@ -207,7 +198,6 @@ impl Layout {
         replicas.any(|other| *other != node && self.nodes[*other].rack == rack)
     }
 
-    /// Returns the number of racks that the partition spans.
     pub(super) fn racks(&self, partition: usize) -> usize {
         let replicas = &self.replicas[partition];
         let rack = |node: &usize| self.nodes[*node].rack;

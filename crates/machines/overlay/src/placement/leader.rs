@@ -28,7 +28,6 @@ struct LeaderLoad {
 }
 
 impl LeaderPicker {
-    /// Creates a picker for `count` partitions.
     pub(super) fn new(candidates: &[Candidate<'_>], count: usize) -> Self {
         let nodes: Vec<_> = candidates.iter().map(LeaderLoad::from).collect();
         Self {

@@ -12,7 +12,6 @@ use super::leader::LeaderPicker;
 use super::{Candidate, Member, leads};
 use crate::hash;
 
-/// A new replica set for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     pub partition: PartitionId,
@@ -27,7 +26,6 @@ pub struct Move {
 /// An existing replica stays put unless its node, or a node in another rack, is more than an eighth off its share, or a
 /// member is empty. Each topic's preferred leaders are then balanced, which moves no data. With fewer than `copies`
 /// members, partitions get one replica per member.
-#[must_use]
 pub fn plan(
     present: &[(PartitionId, Vec<NodeId>)],
     copies: usize,
@@ -52,7 +50,6 @@ pub fn plan(
     plan.moves(present)
 }
 
-/// Groups the partition indices by topic.
 fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
     let mut topics: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (at, (id, _)) in present.iter().enumerate() {
@@ -190,7 +187,6 @@ impl Plan {
         fullest.map(|(_, giver)| giver)
     }
 
-    /// Returns the number of partitions that each node leads.
     fn leads(&self) -> Vec<usize> {
         let mut leads = vec![0; self.layout.nodes.len()];
         for partition in 0..self.layout.partitions() {

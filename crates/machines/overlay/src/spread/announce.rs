@@ -12,7 +12,6 @@ use crate::{Members, Peer};
 /// The number of neighbours that get an announcement in each round.
 const ANNOUNCE_FANOUT: usize = 2;
 
-/// The announcement schedule of one topic.
 #[derive(Debug)]
 pub(super) struct Announcer {
     pub(super) next: Instant,
@@ -40,7 +39,6 @@ pub(super) struct PendingPull {
 }
 
 impl PendingPull {
-    /// Postpones the pull until at least `at`.
     pub(super) fn wait_until(&mut self, at: Instant) {
         self.pull_at = self.pull_at.max(at);
     }

@@ -18,7 +18,6 @@ pub(super) struct ForwardTask {
     pub(super) level: u32,
 }
 
-/// A push in flight.
 #[derive(Debug)]
 pub(super) struct InFlightPush {
     pub(super) since: Instant,
@@ -77,14 +76,12 @@ impl Link {
         self.trust();
     }
 
-    /// Clears the suspicion, so that the peer is used again.
     pub(super) const fn trust(&mut self) {
         self.suspect_until = None;
         self.next_probe = None;
         self.probed = None;
     }
 
-    /// Returns true if a suspect is due for another probe.
     pub(super) fn is_probe_due(&self, now: Instant) -> bool {
         self.probed.is_none() && self.next_probe.is_none_or(|at| at <= now)
     }

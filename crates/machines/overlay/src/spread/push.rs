@@ -14,7 +14,6 @@ use crate::members::level_between;
 
 /// The number of alternative peers that are probed in parallel after a timeout.
 const PROBED_AT_ONCE: usize = 4;
-/// The maximum number of logs in one push.
 const PARTS_MAX: usize = 1024;
 
 /// The progress of forwarding one log into one subcube.
@@ -36,7 +35,6 @@ pub(super) struct SubcubeProgress {
     is_sure: bool,
 }
 
-/// The result of choosing a forwarding target.
 enum Choice {
     To {
         peer: Peer,

@@ -15,7 +15,6 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
 const RETRANSMIT_TIMEOUT_MAX: Duration = Duration::from_secs(120);
 
-/// A scheduled event for one node.
 #[derive(Debug)]
 pub(super) struct Event {
     to: Peer,
@@ -158,7 +157,6 @@ impl Swarm {
         self.run_outputs(peer);
     }
 
-    /// Executes a node's pending outputs.
     fn run_outputs(&mut self, me: Peer) {
         while let Some(output) = self.node_mut(me).and_then(|node| node.machine.poll()) {
             match output {
@@ -239,21 +237,17 @@ impl Swarm {
 }
 
 impl Swarm {
-    /// Returns true with the given probability.
     pub(super) fn chance(&mut self, probability: f64) -> bool {
         probability > 0.0 && self.random.fraction() < probability
     }
 
     /// Returns true if both nodes have the same end offset in every log.
-    #[must_use]
     pub fn are_equal(&self, a: Peer, b: Peer) -> bool {
         let logs = (0..self.options.nodes).map(Peer);
         let mut logs = logs;
         logs.all(|origin| self.has(a, origin) == self.has(b, origin))
     }
 
-    /// Returns the elapsed simulated time.
-    #[must_use]
     pub const fn time(&self) -> Duration {
         self.now.since(Instant::ZERO)
     }

@@ -7,7 +7,6 @@ use overlay::placement::{Candidate, Member, place};
 
 pub(crate) const PARTITIONS: u32 = 10_000;
 
-/// A small seeded random number generator.
 #[derive(Debug)]
 pub(crate) struct Random(u64);
 
@@ -48,7 +47,6 @@ impl Random {
 pub(crate) type Racks = fn(usize) -> Option<&'static str>;
 
 pub(crate) const NO_RACKS: Racks = |_| None;
-/// Two racks of equal size.
 pub(crate) const TWO: Racks = |place| ["a", "b"].get(place % 2).copied();
 pub(crate) const THREE: Racks = |place| ["a", "b", "c"].get(place % 3).copied();
 pub(crate) const FOUR: Racks = |place| ["a", "b", "c", "d"].get(place % 4).copied();

@@ -13,7 +13,6 @@ use crate::clusters::{
     members, off_shares, shares,
 };
 
-/// The cost of a membership change.
 pub(crate) struct Cost {
     /// The number of replicas created on a new node.
     pub(crate) copied: usize,

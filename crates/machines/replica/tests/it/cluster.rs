@@ -211,7 +211,6 @@ impl Cluster {
         }
     }
 
-    /// Delivers the current partition state to a node.
     fn refresh_view(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         if !node.is_up {

@@ -69,7 +69,6 @@ impl Log {
         log
     }
 
-    /// Drops the unsynced records.
     pub(crate) fn crash(&mut self) {
         self.records.truncate(self.synced);
     }

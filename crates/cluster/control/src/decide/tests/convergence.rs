@@ -4,7 +4,6 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A randomly generated node.
 #[derive(Debug, Clone)]
 struct RandomNode {
     votes: bool,
@@ -145,7 +144,6 @@ impl Scene {
         self.leading().heard.insert(old, Duration::ZERO);
     }
 
-    /// Asserts that changing the voters to `next` is safe.
     fn check(&self, next: &BTreeSet<RaftId>) {
         let now = &self.facts.voters;
         assert!(self.has_majority(now), "{now:?} have no majority");

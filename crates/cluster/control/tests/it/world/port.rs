@@ -14,14 +14,12 @@ use parking_lot::Mutex;
 /// The default one-way latency.
 const LATENCY: Duration = Duration::from_millis(2);
 
-/// The simulation state shared by all nodes.
 #[derive(Debug)]
 pub(super) struct WorldState {
     origin: tokio::time::Instant,
     pub(super) running: Mutex<BTreeMap<u16, Control>>,
     /// The cut links, as `(from, to)`.
     pub(super) cut: Mutex<BTreeSet<(u16, u16)>>,
-    /// The one-way latency.
     pub(super) latency: Mutex<Duration>,
     pub(super) members: Mutex<BTreeMap<NodeId, Liveliness>>,
     /// The seed for the next [`Entropy`] draw.
@@ -86,7 +84,6 @@ impl WorldState {
     }
 }
 
-/// One node's connection to the simulation.
 #[derive(Debug)]
 pub(super) struct Port {
     id: u16,

@@ -3,7 +3,6 @@
 use crate::datagram::DatagramCounters;
 use crate::membership::SwimCounters;
 
-/// Counts of datagrams, messages and claims by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GossipCounters {
     /// Bytes sent, excluding UDP and IP headers.

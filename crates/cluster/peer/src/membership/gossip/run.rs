@@ -24,7 +24,6 @@ const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 const EXCHANGES_MAX: usize = 32;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The task's outputs and dependencies.
 pub(super) struct TaskContext {
     pub(super) publish: watch::Sender<Arc<MemberView>>,
     pub(super) counters: Arc<Mutex<GossipCounters>>,
@@ -162,7 +161,6 @@ impl GossipTask {
         }
     }
 
-    /// Feeds an input to the state machine and executes its outputs.
     fn input(&mut self, input: Input) {
         let now = self.shared.clock.now();
         self.swim.handle(now, input);

@@ -14,7 +14,6 @@ use crate::membership::MemberId;
 /// The counter value that marks a *down* claim as a voluntary leave.
 const LEFT_VOLUNTARILY: u16 = u16::MAX;
 
-/// A pending suspicion of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Suspicion {
     pub(super) id: MemberId,
@@ -112,7 +111,6 @@ impl Swim {
         Some(Member::new(id, counter, State::Suspect))
     }
 
-    /// Starts the suspicion timer and notifies the member.
     fn start_suspicion(&mut self, now: Instant, id: MemberId, counter: u16) {
         let suspicion = Suspicion {
             id,
@@ -170,7 +168,6 @@ impl Swim {
         self.refresh(now, &[suspicion.id.node]);
     }
 
-    /// Drops a node that has left the member list.
     pub(super) fn forget(&mut self, now: Instant, node: NodeId) {
         self.changed = true;
         if let Some(row) = self.rows.remove(&node) {

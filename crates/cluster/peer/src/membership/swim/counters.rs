@@ -1,9 +1,7 @@
 //! Counters of the SWIM state machine.
 
-/// Counts of messages and claims by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SwimCounters {
-    /// Messages dropped because they could not be decoded.
     pub malformed: u64,
     /// Messages and claims dropped because their node is not in the member list.
     pub unlisted: u64,

@@ -61,7 +61,6 @@ impl Swim {
         }
     }
 
-    /// Sends a message that the engine encoded.
     fn send(&mut self, now: Instant, to: MemberId, mut message: Vec<u8>) {
         let Ok(Received::Protocol(header, _)) = codec::read(&message) else {
             return;

@@ -70,7 +70,6 @@ impl Swim {
         self.timers.add(now.after(wait), TimerKind::Exchange);
     }
 
-    /// Sends this node's fingerprint to a random listed node.
     pub(super) fn exchange_with_random_node(&mut self) {
         let place = self.random.index(self.member_list.len());
         let with = self.member_list.keys().nth(place).copied();

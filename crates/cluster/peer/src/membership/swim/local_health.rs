@@ -150,7 +150,6 @@ impl Swim {
         }
     }
 
-    /// Picks up to `wanted` random live members.
     fn choose(&mut self, wanted: usize, except: &MemberId) -> Vec<MemberId> {
         let mut others: Vec<MemberId> = self
             .engine

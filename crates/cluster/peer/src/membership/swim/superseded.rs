@@ -29,7 +29,6 @@ impl Swim {
         (known.process() > of.process()).then_some(known)
     }
 
-    /// Handles a message from another process with this node's id.
     pub(super) fn on_own_node_id(&mut self, now: Instant, other: &MemberId) {
         self.counters.superseded += 1;
         if other.process() > self.me.process() {

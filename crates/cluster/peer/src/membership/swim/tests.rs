@@ -34,7 +34,6 @@ fn swim() -> Swim {
     swim
 }
 
-/// Returns a member list entry with `last` as the latest boot.
 fn listed(last: MemberId) -> Listed {
     Listed {
         id: last.node,

@@ -9,16 +9,12 @@ use model::{Instant, NodeId};
 use super::claims::Suspicion;
 use crate::membership::MemberId;
 
-/// The action to run when a timer fires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum TimerKind {
-    /// A timer that foca requested.
     Engine(Timer<MemberId>),
-    /// A suspicion times out.
     SuspicionTimeout(Suspicion),
     /// Contact listed nodes that are not known to be alive.
     Seek,
-    /// Start a full state exchange.
     Exchange,
     /// The suspicion of a link expires.
     LinkCleared(NodeId),
@@ -56,7 +52,6 @@ impl Timers {
         (first.key().0 <= now).then(|| first.remove())
     }
 
-    /// Delays every timer by `by`.
     pub(super) fn postpone(&mut self, by: Duration) {
         let due = std::mem::take(&mut self.due);
         self.due = due

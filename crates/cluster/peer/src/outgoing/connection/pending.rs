@@ -11,7 +11,6 @@ use crate::error::{CallError, Delivery};
 use crate::outbox::{Outbox, Ticket};
 use crate::protocol::Frame;
 
-/// The reason why a call ended without a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CallFailure {
     /// The peer did not process the request.
@@ -19,13 +18,11 @@ pub(super) enum CallFailure {
     UnknownService,
     /// The peer processed the request but could not respond.
     Failed(String),
-    /// The connection closed.
     Lost(String),
 }
 
 type Answer = Result<Bytes, CallFailure>;
 
-/// The waiting callers, by call id.
 #[derive(Debug, Default)]
 pub(super) struct Pending(Mutex<State>);
 
@@ -50,7 +47,6 @@ impl Pending {
         self.0.lock().calls_so_far
     }
 
-    /// Registers a call that is about to be sent.
     pub(super) fn register<'a>(
         &'a self,
         call: u64,
@@ -85,7 +81,6 @@ impl Pending {
         }
     }
 
-    /// Rejects new calls from now on.
     pub(super) fn close(&self) {
         let mut state = self.0.lock();
         state

@@ -44,7 +44,6 @@ pub(super) struct State {
     arrived: Vec<Service>,
 }
 
-/// One node's connections.
 #[derive(Clone)]
 pub(super) struct Port {
     net: Arc<Net>,
@@ -58,7 +57,6 @@ pub(super) struct Echo;
 pub(super) struct Gate;
 
 impl Net {
-    /// Returns a network of the nodes from 1 to `count`.
     pub(super) fn of(count: u16) -> Arc<Self> {
         let nodes = (1..=count).map(|id| (id, Routes::default())).collect();
         let state = Mutex::default();

@@ -7,7 +7,6 @@ use peer::membership::Profile;
 
 use super::net::Net;
 
-/// The seeds that randomized tests run with.
 pub(crate) const SEEDS: Range<u64> = 0..8;
 
 pub(crate) const fn secs(seconds: u64) -> Duration {
@@ -22,7 +21,6 @@ pub(crate) fn formed(nodes: u16, seed: u64) -> Net {
     net
 }
 
-/// Returns a converged five-node cluster for each of [`SEEDS`].
 pub(crate) fn clusters_of_five() -> impl Iterator<Item = Net> {
     SEEDS.map(|seed| formed(5, seed))
 }

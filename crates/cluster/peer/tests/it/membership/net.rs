@@ -25,7 +25,6 @@ pub(crate) struct Observation {
     pub(crate) liveness: Liveness,
 }
 
-/// The traffic that a process has sent.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Traffic {
     pub(crate) datagrams: u64,
@@ -101,7 +100,6 @@ impl Net {
         net
     }
 
-    /// Starts another process of a node.
     pub(crate) fn start(&mut self, node: NodeId, incarnation: Incarnation) -> Process {
         let process = self.processes.len();
         let seed = self.draw();
@@ -126,7 +124,6 @@ impl Net {
         process
     }
 
-    /// Sends the current member list to every process.
     pub(crate) fn spread_member_list(&mut self) {
         for process in 0..self.processes.len() {
             let member_list = self.member_list();
@@ -139,7 +136,6 @@ impl Net {
         self.spread_member_list();
     }
 
-    /// Makes processes that start from now on advertise `address`.
     pub(crate) fn set_own_address(&mut self, address: SocketAddr) {
         self.own_address = Some(address);
     }
@@ -276,7 +272,6 @@ impl Net {
         self.observations.iter().filter(is_false).copied().collect()
     }
 
-    /// Asserts that [`Self::false_downs`] is empty.
     pub(crate) fn assert_no_false_downs(&self, since: Instant, dead: &[u16], blind: &[Process]) {
         let dead: Vec<NodeId> = dead.iter().copied().map(NodeId).collect();
         let found = self.false_downs(since, &dead, blind);
@@ -299,7 +294,6 @@ impl Net {
         self.processes[process].swim.counters()
     }
 
-    /// Returns all observations, one per line.
     pub(crate) fn trace(&self) -> String {
         let line = |s: &Observation| {
             format!(

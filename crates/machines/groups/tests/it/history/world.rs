@@ -18,7 +18,6 @@ use super::{CLIENTS, Op, TOPICS};
 pub(super) struct Client {
     pub(super) member: Option<MemberId>,
     pub(super) past_joins: Vec<(MemberId, u32)>,
-    /// The client's latest assignment.
     pub(super) partitions: Vec<PartitionId>,
     /// The members that this client must assign to, if it is the leader.
     pub(super) followers: Vec<MemberId>,
@@ -27,7 +26,6 @@ pub(super) struct Client {
 pub(super) struct PendingRequest {
     pub(super) client: Option<usize>,
     pub(super) group: GroupName,
-    /// The generation in the request.
     pub(super) generation: u32,
     /// The highest generation that any client had received when the request was sent.
     pub(super) highest_generation: u32,
@@ -42,7 +40,6 @@ pub(super) struct World {
     pub(super) clients: Vec<Client>,
     pub(super) pending: BTreeMap<Token, PendingRequest>,
     pub(super) tokens: u64,
-    /// The in-flight writes.
     pub(super) writes: BTreeMap<Ticket, Vec<StateRecord>>,
     /// The persisted records, by process and ticket.
     pub(super) log: BTreeMap<(u64, Ticket), Vec<StateRecord>>,

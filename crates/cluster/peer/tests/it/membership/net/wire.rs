@@ -173,7 +173,6 @@ impl Net {
     }
 }
 
-/// Returns the simulated address of a process.
 pub(super) fn address(process: Process) -> SocketAddr {
     let number = u32::try_from(process).unwrap() + FIRST_ADDRESS;
     SocketAddr::from((number.to_be_bytes(), 7946))
