@@ -41,8 +41,8 @@ impl Control {
         let handed_over = self.inner.scope.run(handed_over);
         match tokio::time::timeout(timeout, handed_over).await {
             Ok(Ok(())) => tracing::info!(%to, "leadership is handed over"),
-            Ok(Err(error)) => tracing::warn!(%to, error, "leadership is not handed over"),
-            Err(_) => tracing::warn!(%to, "leadership was not taken over in time"),
+            Ok(Err(error)) => tracing::warn!(%to, error, "the leadership transfer failed"),
+            Err(_) => tracing::warn!(%to, "the leadership transfer timed out"),
         }
     }
 

@@ -102,13 +102,17 @@ mod tests {
         ];
         for (voters, all, election, heartbeat, answer) in cases {
             let time_scale = TimeScale::of(&timings, millis(voters), millis(all));
-            let told = [
+            let scaled = [
                 time_scale.stretch(timings.election_min),
                 time_scale.stretch(timings.heartbeat),
                 time_scale.timeout(timings.heartbeat),
             ];
-            let told = told.map(|duration| duration.as_millis());
-            assert_eq!(told, [election, heartbeat, answer], "{voters} ms, {all} ms");
+            let scaled = scaled.map(|duration| duration.as_millis());
+            assert_eq!(
+                scaled,
+                [election, heartbeat, answer],
+                "{voters} ms, {all} ms"
+            );
             assert_eq!(TimeScale::from_bits(time_scale.to_bits()), time_scale);
             let back = time_scale.shrink(time_scale.stretch(millis(1000)));
             assert!(back.abs_diff(millis(1000)) < Duration::from_micros(1));

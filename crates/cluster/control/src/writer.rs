@@ -112,7 +112,7 @@ impl Health {
         if let Err(error) = outcome.as_ref()
             && *error != StoreError::Full
         {
-            tracing::error!(%error, "nothing more is written to the control database");
+            tracing::error!(%error, "stopped writing to the control database");
             *self.failure.lock() = Some(error.clone());
         }
         outcome

@@ -72,8 +72,8 @@ impl Server {
     /// Logs a failed handshake. The field `others` counts the lines suppressed since the last one.
     fn log_rejection(&self, address: SocketAddr, why: &dyn std::fmt::Display) {
         match self.rejection_log.permit() {
-            Some(others) => tracing::info!(%address, %why, others, "a connection was turned away"),
-            None => tracing::debug!(%address, %why, "a connection was turned away"),
+            Some(others) => tracing::info!(%address, %why, others, "rejected a peer connection"),
+            None => tracing::debug!(%address, %why, "rejected a peer connection"),
         }
     }
 }
@@ -106,7 +106,7 @@ pub(crate) async fn listen(listener: TcpListener, server: Arc<Server>) {
                 }
             }
             Event::Arrived(Err(error)) => {
-                tracing::warn!(%error, "cannot accept a connection of another node");
+                tracing::warn!(%error, "cannot accept a peer connection");
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
             Event::Finished => {}
@@ -170,7 +170,7 @@ async fn serve_connection(
     server.shared.record_handshake(&session, address.ip());
     tracing::debug!(%address, node = session.they.id.map(tracing::field::display), "a node has connected");
     let end = Connection::serve(&server, session, transport).await;
-    tracing::debug!(%address, %end, "a node's connection has ended");
+    tracing::debug!(%address, %end, "a peer connection was closed");
 }
 
 async fn authenticate(

@@ -253,7 +253,7 @@ impl Peers {
         self.0.outgoing.close();
         let server = self.0.server.lock().take();
         let Some(mut server) = server else { return };
-        let _nobody_listens = server.closing.send(true);
+        let _no_receivers = server.closing.send(true);
         if timeout(grace, &mut server.task).await.is_err() {
             let millis = grace.as_millis();
             tracing::warn!(

@@ -81,14 +81,6 @@ impl Catalog {
             .filter(move |(_, _, state)| state.is_held_by(node))
     }
 
-    pub fn led_by(
-        &self,
-        node: NodeId,
-    ) -> impl Iterator<Item = (&Arc<Topic>, PartitionIndex, &Arc<PartitionState>)> {
-        self.partitions()
-            .filter(move |(_, _, state)| state.is_led_by(node))
-    }
-
     pub fn load(&self, node: NodeId) -> Load {
         self.loads.of(node)
     }

@@ -52,28 +52,3 @@ pub enum Error {
     #[error("the change could not be stored")]
     NotPersisted,
 }
-
-impl Error {
-    /// Returns a stable, machine-readable name for the error.
-    pub const fn code(&self) -> &'static str {
-        match self {
-            Self::InvalidName(_) => "invalid_name",
-            Self::UnknownMember => "unknown_member",
-            Self::IllegalGeneration => "illegal_generation",
-            Self::RebalanceInProgress => "rebalance_in_progress",
-            Self::FencedInstance => "fenced_instance",
-            Self::InconsistentProtocol => "inconsistent_protocol",
-            Self::InvalidSessionTimeout => "invalid_session_timeout",
-            Self::GroupFull => "group_full",
-            Self::TooManyGroups => "too_many_groups",
-            Self::TooLarge => "too_large",
-            Self::MemberIdRequired(_) => "member_id_required",
-            Self::GroupNotEmpty => "group_not_empty",
-            Self::GroupNotFound => "group_not_found",
-            Self::NotOwner => "not_owner",
-            Self::MetadataTooLarge => "metadata_too_large",
-            Self::TooManyCommits => "too_many_commits",
-            Self::NotPersisted => "not_persisted",
-        }
-    }
-}

@@ -52,7 +52,7 @@ pub struct Joined {
     pub protocol_type: Arc<str>,
     /// The selected assignment protocol. `None` if the group has no `ByClient` member.
     pub protocol: Option<Arc<str>>,
-    /// The group leader. When the coordinator assigns, this is never a [`ByClient`](crate::Assigns::ByClient) member,
+    /// The group leader. When the coordinator assigns, this is never a [`ByClient`](crate::MemberSubscription::ByClient) member,
     /// so all of those act as followers.
     pub leader: MemberId,
     /// All members, in the response to the leader. Empty for followers.

@@ -9,7 +9,7 @@
 //! key of a membership  02 · group: text
 //!
 //! commit      01 · offset: u64 · leader epoch: option u32 · metadata: text
-//! membership  01 · generation: u32 · assigner: u8 (0 nobody yet, 1 a leader, 2 the coordinator)
+//! membership  01 · generation: u32 · assigner: u8 (0 none yet, 1 a leader, 2 the coordinator)
 //!             · protocol type: text · protocol: option text · leader: option text
 //!             · members: list of member
 //! member      id: text · instance: option text · client: text · host: text

@@ -91,7 +91,7 @@ impl Replica {
         }
     }
 
-    /// Applies the partition's state from the catalog. `reach` is the log end offset, including unsynced records.
+    /// Applies the partition's state from the catalog. `log_end` includes unsynced records.
     pub fn apply_state(&mut self, agreed: &PartitionState, log_end: Offset, now: Instant) {
         let is_new = agreed.leader_epoch != self.epoch || self.term.is_none();
         self.epoch = agreed.leader_epoch;

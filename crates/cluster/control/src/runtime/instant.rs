@@ -1,4 +1,4 @@
-//! openraft's clock, slowed down by the node's [`TimeScale`](crate::time_scale::Pace).
+//! openraft's clock, slowed down by the node's [`TimeScale`](crate::time_scale::TimeScale).
 //!
 //! An instant is a plain tokio instant. Only durations are scaled, when they are added or computed, so a new scale also
 //! applies to timeouts that are already running.

@@ -6,10 +6,7 @@ use crate::world::{World, topic};
 
 async fn run(seed: u64) -> (u64, u64) {
     let mut world = World::with_seed(seed);
-    for id in 1..=3 {
-        world.start(id).await.unwrap();
-    }
-    world.converge(3).await;
+    world.start_all(3).await;
     for n in 0..20 {
         let dead = 1 + (n % 3) as u16;
         if n % 5 == 0 {

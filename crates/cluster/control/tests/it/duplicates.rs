@@ -31,9 +31,7 @@ async fn takes(judge: &Control, from: u16, boot: BootId, request: Bytes) -> bool
 #[tokio::test(start_paused = true)]
 async fn a_copy_of_a_live_voter_neither_gets_nor_grants_votes() {
     let mut world = World::of(3).await;
-    let duplicate = world
-        .open_beside(3, world.nodes[&3].disk.copy().open())
-        .await;
+    let duplicate = world.open(3, world.nodes[&3].disk.copy().open()).await;
     let term = world.control(2).status().term;
     let (judge, original) = (world.control(2).clone(), world.control(3).boot());
     let began = tokio::time::Instant::now();
@@ -55,14 +53,11 @@ async fn a_copy_of_a_live_voter_neither_gets_nor_grants_votes() {
 async fn a_copy_of_a_live_voter_never_leads() {
     for seed in 0..8 {
         let mut world = World::with_seed(seed);
-        for id in 1..=3 {
-            world.start(id).await.unwrap();
-        }
-        world.converge(3).await;
+        world.start_all(3).await;
         let leader = world.leader().unwrap();
         let copied = (1..=3).find(|id| *id != leader).unwrap();
         let copy = world.nodes[&copied].disk.copy();
-        let duplicate = world.open_beside(copied, copy.open()).await;
+        let duplicate = world.open(copied, copy.open()).await;
         world.kill(leader);
         for _ in 0..1000 {
             tokio::time::sleep(Duration::from_millis(10)).await;

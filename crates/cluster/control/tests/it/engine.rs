@@ -16,10 +16,7 @@ const READ: u8 = 7;
 async fn a_snapshot_is_not_acknowledged_before_it_is_on_disk() {
     let mut world = World::new();
     world.snapshot_after = Some(16);
-    for id in 1..=5 {
-        world.start(id).await.unwrap();
-    }
-    world.converge(5).await;
+    world.start_all(5).await;
     let leader_id = world.leader().unwrap();
     let mut others = (1..=5).filter(|id| *id != leader_id);
     let (stalled, lagging) = (others.next().unwrap(), others.next().unwrap());

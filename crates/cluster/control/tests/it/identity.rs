@@ -9,8 +9,9 @@ use model::NodeId;
 
 use crate::world::World;
 
-fn refusal(error: ControlError) -> Refusal {
-    match error {
+/// Registers `control` as `id` through node 1, which must refuse.
+async fn refused(world: &World, control: &Control, id: u16) -> Refusal {
+    match world.register_from(control, 1, id).await.unwrap_err() {
         ControlError::Refused(refusal) => refusal,
         other => panic!("not refused: {other}"),
     }
@@ -21,12 +22,9 @@ async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
     let mut world = World::of(3).await;
     let copy = world.nodes[&3].disk.copy();
     // While the original runs, the copy registers as if it were a restart.
-    let duplicate = world.open_beside(3, copy.open()).await;
-    let error = world.register_from(&duplicate, 1, 3).await.unwrap_err();
-    assert!(matches!(
-        refusal(error),
-        Refusal::AlreadyRunning(NodeId(3), _)
-    ));
+    let duplicate = world.open(3, copy.open()).await;
+    let refusal = refused(&world, &duplicate, 3).await;
+    assert!(matches!(refusal, Refusal::AlreadyRunning(NodeId(3), _)));
     duplicate.crash();
     // After the original has restarted, the copy's history lacks the latest boot.
     let old = world.nodes[&3].disk.copy();
@@ -34,14 +32,14 @@ async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
     world.start(3).await.unwrap();
     world.kill(3);
     world.start(3).await.unwrap();
-    let duplicate = world.open_beside(3, old.open()).await;
+    let duplicate = world.open(3, old.open()).await;
     assert_eq!(
         world.control(1).view().admit(&duplicate.claim()),
         Err(Refusal::OldCopy(NodeId(3)))
     );
     world.kill(3);
-    let error = world.register_from(&duplicate, 1, 3).await.unwrap_err();
-    assert_eq!(refusal(error), Refusal::OldCopy(NodeId(3)));
+    let refusal = refused(&world, &duplicate, 3).await;
+    assert_eq!(refusal, Refusal::OldCopy(NodeId(3)));
     duplicate.crash();
     world.start(3).await.unwrap();
     world.until_equal().await;
@@ -61,7 +59,7 @@ async fn a_boot_is_durable_before_its_registration_returns() {
             .node(NodeId(id))
             .unwrap()
             .incarnation;
-        let copy = world.open_beside(id, disk.open()).await;
+        let copy = world.open(id, disk.open()).await;
         let claim = copy.claim();
         assert_eq!(
             (claim.known_boots, claim.incarnation),
@@ -77,11 +75,11 @@ async fn an_unregistered_boot_is_known_to_the_next_boot() {
     let mut world = World::of(1).await;
     world.kill(1);
     let disk = world.nodes[&1].disk.clone();
-    let begun = world.open_beside(1, disk.open()).await;
+    let begun = world.open(1, disk.open()).await;
     let claim = begun.begin().await.unwrap();
     assert_eq!(claim.boot, begun.boot());
     begun.crash();
-    let next = world.open_beside(1, disk.open()).await;
+    let next = world.open(1, disk.open()).await;
     let known = [&claim.known_boots[..], &[claim.boot]].concat();
     assert_eq!(next.claim().known_boots, known);
     assert_eq!(next.claim().incarnation, claim.incarnation);
@@ -102,19 +100,19 @@ async fn a_node_that_is_started_again_at_once_need_not_wait_for_membership() {
 #[tokio::test(start_paused = true)]
 async fn a_taken_id_is_refused() {
     let mut world = World::of(3).await;
-    let outsider = world.open_beside(2, MemoryDisk::new().open()).await;
-    let error = world.register_from(&outsider, 1, 2).await.unwrap_err();
-    assert!(matches!(refusal(error), Refusal::IdTaken(NodeId(2), _)));
+    let outsider = world.open(2, MemoryDisk::new().open()).await;
+    let refusal = refused(&world, &outsider, 2).await;
+    assert!(matches!(refusal, Refusal::IdTaken(NodeId(2), _)));
     world.kill(2);
-    let error = world.register_from(&outsider, 1, 2).await.unwrap_err();
-    assert!(matches!(refusal(error), Refusal::OtherDisk { .. }));
+    let refusal = refused(&world, &outsider, 2).await;
+    assert!(matches!(refusal, Refusal::OtherDisk { .. }));
     outsider.crash();
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
     let mut world = World::of(3).await;
-    let outsider = world.open_beside(2, MemoryDisk::new().open()).await;
+    let outsider = world.open(2, MemoryDisk::new().open()).await;
     world.kill(2);
     // Gossip has not detected the crash yet.
     world.note(2, true);
@@ -142,13 +140,10 @@ async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
 async fn a_holder_that_answers_is_not_replaced_whatever_membership_says() {
     let world = World::of(3).await;
     let copy = world.nodes[&3].disk.copy();
-    let duplicate = world.open_beside(3, copy.open()).await;
+    let duplicate = world.open(3, copy.open()).await;
     world.note(3, false);
-    let error = world.register_from(&duplicate, 1, 3).await.unwrap_err();
-    assert!(matches!(
-        refusal(error),
-        Refusal::AlreadyRunning(NodeId(3), _)
-    ));
+    let refusal = refused(&world, &duplicate, 3).await;
+    assert!(matches!(refusal, Refusal::AlreadyRunning(NodeId(3), _)));
     duplicate.crash();
 }
 
@@ -156,13 +151,10 @@ async fn a_holder_that_answers_is_not_replaced_whatever_membership_says() {
 async fn a_holder_unknown_to_gossip_is_still_checked() {
     let mut world = World::of(3).await;
     let copy = world.nodes[&2].disk.copy();
-    let duplicate = world.open_beside(2, copy.open()).await;
+    let duplicate = world.open(2, copy.open()).await;
     world.forget(2);
-    let error = world.register_from(&duplicate, 1, 2).await.unwrap_err();
-    assert!(matches!(
-        refusal(error),
-        Refusal::AlreadyRunning(NodeId(2), _)
-    ));
+    let refusal = refused(&world, &duplicate, 2).await;
+    assert!(matches!(refusal, Refusal::AlreadyRunning(NodeId(2), _)));
     // A holder that gossip has never seen counts as dead only once the controller has fenced it.
     world.kill(2);
     world.forget(2);
@@ -227,7 +219,7 @@ async fn a_directory_founds_only_once() {
         matches!(again, Err(ControlError::AlreadyMember)),
         "{again:?}"
     );
-    let outsider: Control = world.open_beside(2, MemoryDisk::new().open()).await;
+    let outsider: Control = world.open(2, MemoryDisk::new().open()).await;
     let early = outsider.register(&world.introduction(2)).await;
     assert!(matches!(early, Err(ControlError::NotMember)), "{early:?}");
     assert!(outsider.fresh().await.is_err());

@@ -10,10 +10,7 @@ const ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(150), Duration::from_m
 async fn spread(round_trip: Duration) -> World {
     let mut world = World::new();
     world.set_round_trip(round_trip);
-    for id in 1..=3 {
-        world.start(id).await.unwrap();
-    }
-    world.converge(3).await;
+    world.start_all(3).await;
     world
 }
 

@@ -207,9 +207,7 @@ async fn leadership_moves_to_the_most_up_to_date_responsive_voter() {
         let world = World::of(3).await;
         assert_eq!(world.leader(), Some(1));
         // Gossip sees the unreachable node 3. In the case with commands, it also misses the reachable node 2.
-        for (from, to) in [(1, 3), (3, 1)] {
-            world.cut(from, to, true);
-        }
+        world.cut_both_ways(1, 3, true);
         world.note(2, !with_commands);
         for n in 0..if with_commands { 18 } else { 0 } {
             world.control(1).propose(topic(n)).await.unwrap();

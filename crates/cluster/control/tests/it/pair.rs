@@ -113,9 +113,7 @@ async fn a_graceful_shutdown_moves_the_only_vote() {
 async fn the_only_voter_keeps_its_vote_while_the_other_does_not_answer() {
     let mut world = World::of(2).await;
     // Cut the link while gossip still sees node 2.
-    for (from, to) in [(1, 2), (2, 1)] {
-        world.cut(from, to, true);
-    }
+    world.cut_both_ways(1, 2, true);
     for n in 0..100 {
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(world.control(1).status().voters, only(1), "after {n} s");

@@ -144,10 +144,7 @@ async fn a_node_that_restarts_without_a_quorum_applies_its_recent_commits() {
 async fn a_node_that_was_away_for_long_catches_up_by_a_snapshot() {
     let mut world = World::new();
     world.snapshot_after = Some(50);
-    for id in 1..=3 {
-        world.start(id).await.unwrap();
-    }
-    world.converge(3).await;
+    world.start_all(3).await;
     world.kill(3);
     for n in 0..300 {
         world.control(1).propose(topic(n)).await.unwrap();
@@ -185,21 +182,14 @@ async fn a_failed_sync_stops_only_that_node() {
 async fn a_lost_snapshot_delays_its_node_only_briefly() {
     let mut world = World::new();
     world.snapshot_after = Some(50);
-    for id in 1..=3 {
-        world.start(id).await.unwrap();
-    }
-    world.converge(3).await;
-    for (from, to) in [(1, 3), (3, 1)] {
-        world.cut(from, to, true);
-    }
+    world.start_all(3).await;
+    world.cut_both_ways(1, 3, true);
     for n in 0..300 {
         world.control(1).propose(topic(n)).await.unwrap();
     }
     // By now the leader is sending the snapshot over the cut link.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    for (from, to) in [(1, 3), (3, 1)] {
-        world.cut(from, to, false);
-    }
+    world.cut_both_ways(1, 3, false);
     let last = world.control(1).status().applied;
     world
         .until("it has everything", 6, || {

@@ -60,14 +60,18 @@ impl World {
         }
     }
 
-    /// Starts nodes `1..=count`, with node 1 as the founder, and waits for convergence.
     pub(crate) async fn of(count: u16) -> Self {
         let mut world = Self::new();
-        for id in 1..=count {
-            world.start(id).await.unwrap();
-        }
-        world.converge(count.into()).await;
+        world.start_all(count).await;
         world
+    }
+
+    /// Starts nodes `1..=count`, with node 1 as the founder, and waits for convergence.
+    pub(crate) async fn start_all(&mut self, count: u16) {
+        for id in 1..=count {
+            self.start(id).await.unwrap();
+        }
+        self.converge(count.into()).await;
     }
 
     /// Waits until every node sees the expected number of voters for a cluster of `nodes`, and the same catalog.
@@ -109,11 +113,6 @@ impl World {
         control.crash();
         self.shared.running.lock().remove(&id);
         outcome.map_err(|error| error.to_string())
-    }
-
-    /// Opens a second process that claims to be node `id`.
-    pub(crate) async fn open_beside(&self, id: u16, store: Arc<dyn Store>) -> Control {
-        self.open(id, store).await
     }
 
     /// Asks node `other` to register `control` as `id`.
@@ -213,6 +212,11 @@ impl World {
 
     pub(crate) fn set_round_trip(&self, round_trip: Duration) {
         *self.shared.latency.lock() = round_trip / 2;
+    }
+
+    pub(crate) fn cut_both_ways(&self, one: u16, other: u16, is_cut: bool) {
+        self.cut(one, other, is_cut);
+        self.cut(other, one, is_cut);
     }
 
     /// Sets the failure detector's opinion of a node.

@@ -89,20 +89,20 @@ impl Transcript<'_> {
     /// Verifies by decrypting, which compares the tag in constant time.
     fn verify(&self, by: Role, key: &ClusterKey, proof: &[u8; PROOF_BYTES]) -> bool {
         let (nonce, tag) = proof.split_at(NONCE_BYTES);
-        let said = Payload {
+        let data = Payload {
             msg: tag,
             aad: &self.bytes(by),
         };
-        cipher(key).decrypt(XNonce::from_slice(nonce), said).is_ok()
+        cipher(key).decrypt(XNonce::from_slice(nonce), data).is_ok()
     }
 
     fn tag(&self, by: Role, key: &ClusterKey, nonce: &[u8; NONCE_BYTES]) -> Vec<u8> {
-        let said = Payload {
+        let data = Payload {
             msg: b"",
             aad: &self.bytes(by),
         };
         // Encryption fails only above 256 GiB, and an empty tag never verifies.
-        let tag = cipher(key).encrypt(XNonce::from_slice(nonce), said);
+        let tag = cipher(key).encrypt(XNonce::from_slice(nonce), data);
         tag.unwrap_or_default()
     }
 
@@ -135,31 +135,31 @@ mod tests {
     #[test]
     fn a_proof_is_bound_to_its_role_transcript_and_key() {
         let keys = ClusterKeys::one(ClusterKey::from_bytes([7; 32]));
-        let said = transcript(0, b"hello", b"hello too");
-        let proof = said.prove(Role::Dialler, Some(&keys)).unwrap();
-        assert_eq!(said.check(Role::Dialler, Some(&keys), true, proof), Ok(()));
+        let data = transcript(0, b"hello", b"hello too");
+        let proof = data.prove(Role::Dialler, Some(&keys)).unwrap();
+        assert_eq!(data.check(Role::Dialler, Some(&keys), true, proof), Ok(()));
 
         let other = ClusterKeys::one(ClusterKey::from_bytes([8; 32]));
         let cases = [
             (
                 "another key",
-                said.check(Role::Dialler, Some(&other), true, proof),
+                data.check(Role::Dialler, Some(&other), true, proof),
             ),
             (
                 "the other side",
-                said.check(Role::Answerer, Some(&keys), true, proof),
+                data.check(Role::Answerer, Some(&keys), true, proof),
             ),
             (
                 "none where one is due",
-                said.check(Role::Dialler, Some(&keys), false, None),
+                data.check(Role::Dialler, Some(&keys), false, None),
             ),
             (
                 "one where none is due",
-                said.check(Role::Dialler, None, true, proof),
+                data.check(Role::Dialler, None, true, proof),
             ),
             (
                 "a key here only",
-                said.check(Role::Dialler, None, true, None),
+                data.check(Role::Dialler, None, true, None),
             ),
             (
                 "another connection",
@@ -193,11 +193,11 @@ mod tests {
     fn the_old_key_is_accepted_during_a_rotation() {
         let [old, new] = [1, 2].map(|byte| ClusterKey::from_bytes([byte; 32]));
         let both = ClusterKeys::new(vec![new, old.clone()]).unwrap();
-        let said = transcript(0, b"a", b"b");
-        let proof = said
+        let data = transcript(0, b"a", b"b");
+        let proof = data
             .prove(Role::Answerer, Some(&ClusterKeys::one(old)))
             .unwrap();
-        assert_eq!(said.check(Role::Answerer, Some(&both), true, proof), Ok(()));
+        assert_eq!(data.check(Role::Answerer, Some(&both), true, proof), Ok(()));
     }
 
     fn transcript<'a>(binding: u8, dialler: &'a [u8], answerer: &'a [u8]) -> Transcript<'a> {

@@ -206,53 +206,33 @@ fn messages() -> impl Strategy<Value = Message> {
     ]
 }
 
-fn hellos() -> impl Strategy<Value = Hello> {
-    let identity = || proptest::array::uniform16(any::<u8>());
-    (
-        proptest::array::uniform32(any::<u8>()),
-        proptest::option::of(identity().prop_map(ClusterId::from_bytes)),
-        proptest::option::of(any::<u16>().prop_map(NodeId)),
-        identity().prop_map(StorageId::from_bytes),
-        identity().prop_map(BootId::from_bytes),
-        proptest::collection::vec(identity().prop_map(BootId::from_bytes), 0..=KNOWN_BOOTS_MAX),
-        any::<u64>().prop_map(Incarnation),
-        any::<bool>(),
-        prop_oneof![Just(Lane::Control), Just(Lane::Data)],
-        proptest::option::of((any::<u8>(), "[ -~]{0,32}")),
-    )
-        .prop_map(
-            |(
-                nonce,
-                cluster,
-                id,
-                storage,
-                boot,
-                known_boots,
-                incarnation,
-                has_key,
-                lane,
-                release,
-            )| Hello {
-                newest: if release.is_some() {
-                    NEWEST_VERSION
-                } else {
-                    VERSION
-                },
-                oldest: VERSION,
-                lane,
-                has_key,
-                nonce,
-                claim: Claim {
-                    cluster,
-                    id,
-                    storage,
-                    boot,
-                    known_boots,
-                    incarnation,
-                },
-                release: release.map(|(commands, version)| Release { version, commands }),
-            },
-        )
+prop_compose! {
+    fn hellos()(
+        nonce in any::<[u8; 32]>(),
+        cluster in proptest::option::of(any::<[u8; 16]>().prop_map(ClusterId::from_bytes)),
+        id in proptest::option::of(any::<u16>().prop_map(NodeId)),
+        storage in any::<[u8; 16]>().prop_map(StorageId::from_bytes),
+        boot in boots(),
+        known_boots in proptest::collection::vec(boots(), 0..=KNOWN_BOOTS_MAX),
+        incarnation in any::<u64>().prop_map(Incarnation),
+        has_key in any::<bool>(),
+        lane in prop_oneof![Just(Lane::Control), Just(Lane::Data)],
+        release in proptest::option::of((any::<u8>(), "[ -~]{0,32}")),
+    ) -> Hello {
+        Hello {
+            newest: if release.is_some() { NEWEST_VERSION } else { VERSION },
+            oldest: VERSION,
+            lane,
+            has_key,
+            nonce,
+            claim: Claim { cluster, id, storage, boot, known_boots, incarnation },
+            release: release.map(|(commands, version)| Release { version, commands }),
+        }
+    }
+}
+
+fn boots() -> impl Strategy<Value = BootId> {
+    any::<[u8; 16]>().prop_map(BootId::from_bytes)
 }
 
 fn codes() -> impl Strategy<Value = RejectionCode> {

@@ -11,6 +11,14 @@ use tokio::net::TcpListener;
 use crate::node::{Node, TIMEOUT, claim, eventually, timings};
 use crate::raw;
 
+async fn with_silence_timeout(millis: u64) -> Node {
+    let timings = PeerTimings {
+        silence: Duration::from_millis(millis),
+        ..timings()
+    };
+    Node::start_with(timings, claim(1), Security::loopback()).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unreachable_address_fails_as_not_sent() {
     let one = Node::plain(1).await;
@@ -66,11 +74,7 @@ async fn a_call_whose_connection_breaks_may_have_arrived() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_peer_is_given_up() {
-    let impatient = PeerTimings {
-        silence: Duration::from_millis(200),
-        ..timings()
-    };
-    let one = Node::start_with(impatient, claim(1), Security::loopback()).await;
+    let one = with_silence_timeout(200).await;
     let (listener, target) = raw::listen().await;
     let silent = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -86,11 +90,7 @@ async fn a_silent_peer_is_given_up() {
 /// activity.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_peer_is_given_up_though_it_is_called_all_the_time() {
-    let impatient = PeerTimings {
-        silence: Duration::from_millis(300),
-        ..timings()
-    };
-    let one = Node::start_with(impatient, claim(1), Security::loopback()).await;
+    let one = with_silence_timeout(300).await;
     let (listener, target) = raw::listen().await;
     let calls = tokio::spawn(async move {
         let soon = Duration::from_millis(20);
@@ -130,11 +130,7 @@ async fn a_connection_that_is_not_used_is_closed_and_made_again_when_it_is() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_does_not_read_is_given_up() {
-    let impatient = PeerTimings {
-        silence: Duration::from_millis(200),
-        ..timings()
-    };
-    let one = Node::start_with(impatient, claim(1), Security::loopback()).await;
+    let one = with_silence_timeout(200).await;
     let (listener, target) = raw::listen().await;
     let full = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();

@@ -56,7 +56,7 @@ async fn frames_out_of_place_close_only_their_connection() {
     let twice = [&twice, body.as_ref(), &twice, body.as_ref()].concat();
     let cases = [
         ("too long", header(too_long, 1)),
-        ("as long as can be said", header(u32::MAX, 1)),
+        ("the largest length", header(u32::MAX, 1)),
         ("shorter than a header", header(9, 1)),
         ("empty", header(0, 1)),
         ("of no kind", header(10, 9)),

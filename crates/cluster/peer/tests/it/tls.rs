@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use model::NodeId;
+use peer::RejectionCode::{Certificate, Transport};
 use peer::pki::{self, Authority, Holder, Identity};
 use peer::{
     CallError, ClusterKey, ClusterKeys, RejectionCode, Security, SecurityError, Side, Target,
@@ -57,16 +58,8 @@ async fn the_certificate_must_be_that_of_the_claimed_id() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Node(NodeId(1)))).await;
     let two = Node::start(claim(2), tls(&authority, Holder::Node(NodeId(3)))).await;
-    assert_rejected(
-        two.ask(&one, "x").await,
-        RejectionCode::Certificate,
-        Side::Them,
-    );
-    assert_rejected(
-        one.ask(&two, "x").await,
-        RejectionCode::Certificate,
-        Side::Us,
-    );
+    assert_rejected(two.ask(&one, "x").await, Certificate, Side::Them);
+    assert_rejected(one.ask(&two, "x").await, Certificate, Side::Us);
     // A process without an id may use any node certificate from the CA.
     let fresh = Node::start(unjoined(), tls(&authority, Holder::Node(NodeId(7)))).await;
     assert_eq!(fresh.peers.who(&one.target(), TIMEOUT).await, Ok(claim(1)));
@@ -77,20 +70,12 @@ async fn another_authority_is_not_trusted_by_either_side() {
     let [ours, theirs] = [(); 2].map(|()| Authority::generate().unwrap());
     let one = Node::start(claim(1), tls(&ours, Holder::Any)).await;
     let two = Node::start(claim(2), tls(&theirs, Holder::Any)).await;
-    assert_rejected(
-        one.ask(&two, "x").await,
-        RejectionCode::Certificate,
-        Side::Us,
-    );
+    assert_rejected(one.ask(&two, "x").await, Certificate, Side::Us);
     // Node 3 trusts our CA, but we do not trust its CA, so the rejection comes from the server.
     let both = [ours.certificate(), theirs.certificate()].concat();
     let trusting = security(&both, &theirs.issue(Holder::Any).unwrap());
     let three = Node::start(claim(3), trusting).await;
-    assert_rejected(
-        three.ask(&one, "x").await,
-        RejectionCode::Certificate,
-        Side::Them,
-    );
+    assert_rejected(three.ask(&one, "x").await, Certificate, Side::Them);
 }
 
 /// The dialling node inspects its own certificate, because the TLS alert has no date.
@@ -106,13 +91,11 @@ async fn an_expired_or_future_certificate_is_reported_with_its_date() {
         let identity = authority.issue_between(Holder::Any, years).unwrap();
         let two = Node::start(claim(2), security(authority.certificate(), &identity)).await;
         for (from, to) in [(&one, &two), (&two, &one)] {
-            let said = match from.ask(to, "x").await {
-                Err(CallError::Refused(why)) if why.code == RejectionCode::Certificate => {
-                    why.reason
-                }
+            let received = match from.ask(to, "x").await {
+                Err(CallError::Refused(why)) if why.code == Certificate => why.reason,
                 other => panic!("{other:?}"),
             };
-            assert!(said.contains(expected), "{said}");
+            assert!(received.contains(expected), "{received}");
         }
     }
 }
@@ -138,9 +121,9 @@ async fn a_client_without_a_certificate_gets_no_data() {
         .connect(name, stream)
         .await
         .unwrap();
-    let mut said = Vec::new();
-    let end = tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut said).await;
-    assert!(said.is_empty());
+    let mut received = Vec::new();
+    let end = tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut received).await;
+    assert!(received.is_empty());
     let end = end.unwrap_err().to_string();
     assert!(end.contains("CertificateRequired"), "{end}");
 }
@@ -163,16 +146,8 @@ async fn tls_on_one_side_only_is_named() {
     let authority = Authority::generate().unwrap();
     let sealed = Node::start(claim(1), tls(&authority, Holder::Any)).await;
     let plain = Node::plain(2).await;
-    assert_rejected(
-        plain.ask(&sealed, "x").await,
-        RejectionCode::Transport,
-        Side::Us,
-    );
-    assert_rejected(
-        sealed.ask(&plain, "x").await,
-        RejectionCode::Transport,
-        Side::Us,
-    );
+    assert_rejected(plain.ask(&sealed, "x").await, Transport, Side::Us);
+    assert_rejected(sealed.ask(&plain, "x").await, Transport, Side::Us);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,9 @@
 use catalog::{Catalog, Claim, Command, Refusal};
 use model::{ClusterId, Incarnation, NodeId};
 
-use crate::clusters::{CLUSTER, applied, boot, cluster, fence, forget, register, start, storage};
+use crate::clusters::{
+    CLUSTER, applied, boot, cluster, forget, register, set_fenced, start, storage,
+};
 
 /// Returns a claim of node `disk - 1` of [`cluster`].
 fn claim(disk: u8, its_boot: u8, known: &[u8], incarnation: u64) -> Claim {
@@ -148,8 +150,7 @@ fn only_certainly_wrong_claims_are_refused() {
 #[test]
 fn a_forgotten_disk_is_not_admitted() {
     let mut catalog = cluster(2);
-    let stop = fence(&catalog, 1, true);
-    applied(&mut catalog, &stop);
+    set_fenced(&mut catalog, 1, true);
     let forget = forget(&catalog, 1, false);
     applied(&mut catalog, &forget);
     let refusal = Err(Refusal::DiskForgotten(NodeId(1)));

@@ -121,3 +121,8 @@ pub(crate) fn fence(catalog: &Catalog, id: u16, fenced: bool) -> Command {
         fenced,
     }
 }
+
+pub(crate) fn set_fenced(catalog: &mut Catalog, id: u16, fenced: bool) {
+    let command = fence(catalog, id, fenced);
+    applied(catalog, &command);
+}

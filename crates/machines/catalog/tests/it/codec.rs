@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::clusters::{
-    CLUSTER, applied, cluster, create, fence, register, start, storage, topic_id,
+    CLUSTER, applied, cluster, create, register, set_fenced, start, storage, topic_id,
 };
 use crate::strategies::command;
 
@@ -27,8 +27,7 @@ fn full() -> Catalog {
         lose_partitions: true,
     };
     applied(&mut catalog, &remove);
-    let down = fence(&catalog, 1, true);
-    applied(&mut catalog, &down);
+    set_fenced(&mut catalog, 1, true);
     applied(&mut catalog, &Command::TakeProducerIds { count: 1_000 });
     let user = catalog::User {
         name: "ann".to_owned(),

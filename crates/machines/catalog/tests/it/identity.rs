@@ -6,7 +6,7 @@ use model::{Incarnation, NodeId, Slot};
 
 use crate::clusters::{
     CLUSTER, applied, applied_as_noop, boot, cluster, fence, forget, node, refused, register,
-    start, storage,
+    set_fenced, start, storage,
 };
 
 fn registered(id: u16, disk: u32, slot: u32, incarnation: u64) -> Outcome {
@@ -72,8 +72,7 @@ fn ids_and_slots_of_new_nodes() {
 #[test]
 fn each_boot_is_the_next_incarnation() {
     let mut catalog = cluster(2);
-    let stop = fence(&catalog, 1, true);
-    applied(&mut catalog, &stop);
+    set_fenced(&mut catalog, 1, true);
     let moved = Registration {
         rack: Some("r2".to_owned()),
         ..again(2, 202, &[102])
@@ -135,14 +134,12 @@ fn another_disk_after_the_first_was_given_up() {
 #[test]
 fn a_delayed_retry_does_not_forget_the_new_disk() {
     let mut catalog = cluster(3);
-    let down = fence(&catalog, 1, true);
-    applied(&mut catalog, &down);
+    set_fenced(&mut catalog, 1, true);
     let forget = forget(&catalog, 1, true);
     applied(&mut catalog, &forget);
     applied(&mut catalog, &register(with_id(1, start(50, 150))));
     assert_eq!(refused(&mut catalog, &forget), Refusal::Stale);
-    let down = fence(&catalog, 1, true);
-    applied(&mut catalog, &down);
+    set_fenced(&mut catalog, 1, true);
     assert_eq!(refused(&mut catalog, &forget), Refusal::Stale);
     assert!(!node(&catalog, 1).awaits_disk);
 }

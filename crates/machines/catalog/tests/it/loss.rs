@@ -3,7 +3,7 @@
 use catalog::{Catalog, Command, PartitionState, Refusal};
 use model::{LeaderEpoch, NodeId};
 
-use crate::clusters::{applied, cluster, create, fence, forget, refused, topic, topic_id};
+use crate::clusters::{applied, cluster, create, forget, refused, set_fenced, topic, topic_id};
 
 /// Returns a cluster of three nodes with two topics.
 fn loaded() -> Catalog {
@@ -81,8 +81,7 @@ fn a_node_that_coordinates_groups_is_removed_only_if_their_loss_is_accepted() {
 fn removal_is_refused_if_no_node_can_take_the_partitions() {
     let mut catalog = loaded();
     for id in [0, 2] {
-        let down = fence(&catalog, id, true);
-        applied(&mut catalog, &down);
+        set_fenced(&mut catalog, id, true);
     }
     let remove = Command::RemoveNode {
         id: NodeId(1),
@@ -96,8 +95,7 @@ fn partitions_start_over_on_a_new_disk() {
     let mut catalog = loaded();
     let before = states(&catalog);
     let held = catalog.held_by(NodeId(2)).count();
-    let down = fence(&catalog, 2, true);
-    applied(&mut catalog, &down);
+    set_fenced(&mut catalog, 2, true);
     let keeping = forget(&catalog, 2, false);
     let refusal = refused(&mut catalog, &keeping);
     assert_eq!(

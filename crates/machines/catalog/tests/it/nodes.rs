@@ -22,13 +22,13 @@ fn a_fence_applies_only_to_the_observed_incarnation() {
         fenced: true,
     };
     assert_eq!(refused(&mut catalog, &of_another_start), Refusal::Stale);
-    let of_nobody = Command::Fence {
+    let of_unknown_node = Command::Fence {
         id: NodeId(7),
         incarnation: Incarnation(1),
         fenced: true,
     };
     assert_eq!(
-        refused(&mut catalog, &of_nobody),
+        refused(&mut catalog, &of_unknown_node),
         Refusal::UnknownNode(NodeId(7))
     );
 }

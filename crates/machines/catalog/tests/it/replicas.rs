@@ -3,10 +3,9 @@
 use catalog::{
     Catalog, Command, Outcome, PartitionChange, Refusal, ReplicationChanges, TopicSettings,
 };
-use expect_test::{Expect, expect};
 use model::{Mode, NodeId, Timestamp};
 
-use crate::clusters::{applied, cluster, fence, node, partition, refused, topic_id};
+use crate::clusters::{applied, cluster, node, partition, refused, set_fenced, topic_id};
 
 fn ids(ids: &[u16]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
@@ -38,7 +37,8 @@ fn change(expected_epoch: u64, replicas: &[u16], isr: &[u16]) -> Command {
     }
 }
 
-fn check(catalog: &Catalog, expected: &Expect) {
+#[track_caller]
+fn check(catalog: &Catalog, expected: &str) {
     let state = catalog.partition(partition(1, 0)).unwrap();
     let show = |ids: &[NodeId]| {
         ids.iter()
@@ -49,47 +49,29 @@ fn check(catalog: &Catalog, expected: &Expect) {
     let leader = state
         .leader
         .map_or_else(|| "-".to_owned(), |id| id.to_string());
-    expected.assert_eq(&format!(
+    let actual = format!(
         "on {}, in sync {}, led by {leader} in epoch {}",
         show(&state.replicas),
         show(&state.isr),
         state.leader_epoch.0
-    ));
+    );
+    assert_eq!(actual, expected);
 }
 
 #[test]
 fn an_isr_member_takes_over_from_a_fenced_leader() {
     let mut catalog = cluster(4);
     applied(&mut catalog, &place(1, &[&[1, 0, 2]]));
-    check(
-        &catalog,
-        &expect!["on 1 0 2, in sync 1 0 2, led by 1 in epoch 0"],
-    );
-    let down = fence(&catalog, 1, true);
-    applied(&mut catalog, &down);
-    check(
-        &catalog,
-        &expect!["on 1 0 2, in sync 0 2, led by 2 in epoch 1"],
-    );
-    let down = fence(&catalog, 0, true);
-    applied(&mut catalog, &down);
-    check(
-        &catalog,
-        &expect!["on 1 0 2, in sync 2, led by 2 in epoch 1"],
-    );
+    check(&catalog, "on 1 0 2, in sync 1 0 2, led by 1 in epoch 0");
+    set_fenced(&mut catalog, 1, true);
+    check(&catalog, "on 1 0 2, in sync 0 2, led by 2 in epoch 1");
+    set_fenced(&mut catalog, 0, true);
+    check(&catalog, "on 1 0 2, in sync 2, led by 2 in epoch 1");
     // The last ISR member stays leader even when fenced, because no other replica has all records.
-    let down = fence(&catalog, 2, true);
-    applied(&mut catalog, &down);
-    check(
-        &catalog,
-        &expect!["on 1 0 2, in sync 2, led by 2 in epoch 1"],
-    );
-    let up = fence(&catalog, 1, false);
-    applied(&mut catalog, &up);
-    check(
-        &catalog,
-        &expect!["on 1 0 2, in sync 2, led by 2 in epoch 1"],
-    );
+    set_fenced(&mut catalog, 2, true);
+    check(&catalog, "on 1 0 2, in sync 2, led by 2 in epoch 1");
+    set_fenced(&mut catalog, 1, false);
+    check(&catalog, "on 1 0 2, in sync 2, led by 2 in epoch 1");
     assert!(!node(&catalog, 1).fenced);
 }
 
@@ -97,8 +79,7 @@ fn an_isr_member_takes_over_from_a_fenced_leader() {
 fn a_node_that_is_down_does_not_become_in_sync() {
     let mut catalog = cluster(3);
     applied(&mut catalog, &place(1, &[&[0, 1]]));
-    let down = fence(&catalog, 1, true);
-    applied(&mut catalog, &down);
+    set_fenced(&mut catalog, 1, true);
     let epoch = catalog.partition(partition(1, 0)).unwrap().epoch;
     let late = Command::AlterPartition {
         partition: partition(1, 0),
@@ -114,22 +95,12 @@ fn replicas_and_leaders_move() {
     let mut catalog = cluster(4);
     applied(&mut catalog, &place(1, &[&[0, 1]]));
     applied(&mut catalog, &change(0, &[3, 0, 1], &[0, 1]));
-    check(
-        &catalog,
-        &expect!["on 3 0 1, in sync 0 1, led by 0 in epoch 0"],
-    );
+    check(&catalog, "on 3 0 1, in sync 0 1, led by 0 in epoch 0");
     applied(&mut catalog, &change(1, &[3, 0, 1], &[3, 1, 0]));
-    check(
-        &catalog,
-        &expect!["on 3 0 1, in sync 3 1 0, led by 3 in epoch 1"],
-    );
+    check(&catalog, "on 3 0 1, in sync 3 1 0, led by 3 in epoch 1");
     applied(&mut catalog, &change(2, &[3, 1], &[3, 1]));
-    check(
-        &catalog,
-        &expect!["on 3 1, in sync 3 1, led by 3 in epoch 1"],
-    );
-    let down = fence(&catalog, 2, true);
-    applied(&mut catalog, &down);
+    check(&catalog, "on 3 1, in sync 3 1, led by 3 in epoch 1");
+    set_fenced(&mut catalog, 2, true);
     let impossible = [
         ("a stale epoch", change(2, &[1], &[1])),
         ("no replica", change(3, &[], &[])),
@@ -144,10 +115,7 @@ fn replicas_and_leaders_move() {
         assert_eq!(catalog.apply(&command), Ok(Outcome::Done));
         assert_eq!(catalog.revision(), revision, "{what}");
     }
-    check(
-        &catalog,
-        &expect!["on 3 1, in sync 3 1, led by 3 in epoch 1"],
-    );
+    check(&catalog, "on 3 1, in sync 3 1, led by 3 in epoch 1");
 }
 
 fn configure(copies: Option<Option<u16>>, in_sync_min: Option<Option<u16>>) -> Command {

@@ -25,7 +25,8 @@ fn a_topic_is_spread_over_the_nodes() {
     assert_eq!(loads, [(4, 4, 4); 3]);
     assert_eq!(catalog.partition_count(), 12);
     assert_eq!(topic(&catalog, 1).changed, catalog.revision());
-    assert_eq!(catalog.led_by(NodeId(1)).count(), 4);
+    let states = catalog.partitions().map(|(_, _, state)| state);
+    assert_eq!(states.filter(|it| it.is_led_by(NodeId(1))).count(), 4);
     let name = "orders".parse().unwrap();
     assert_eq!(catalog.topic(&name), catalog.topic_by_id(topic_id(1)));
     let state = catalog.partition(partition(1, 11)).unwrap();

@@ -3,7 +3,7 @@
 use catalog::{Catalog, Command, NEWEST_VERSION, Registration, new_boot_id};
 use model::BootId;
 
-use crate::clusters::{applied, boot, cluster, fence, forget, node, register, start};
+use crate::clusters::{applied, boot, cluster, forget, node, register, set_fenced, start};
 
 /// Registers another boot of node `id` of [`cluster`].
 fn restart(catalog: &mut Catalog, id: u8, boot: BootId) {
@@ -33,8 +33,7 @@ fn a_boot_id_ends_with_the_marker_and_the_version() {
 #[test]
 fn an_upgrade_is_recorded_without_raising_the_version_or_the_format() {
     let mut catalog = upgraded(3);
-    let down = fence(&catalog, 2, true);
-    applied(&mut catalog, &down);
+    set_fenced(&mut catalog, 2, true);
     let bytes = catalog.encode();
     assert_eq!(bytes.first(), cluster(3).encode().first());
     let restored = Catalog::decode(&bytes).unwrap();
@@ -60,8 +59,7 @@ fn a_rollback_or_a_new_node_of_an_older_release_withdraws_the_version() {
 fn a_node_whose_disk_was_given_up_does_not_count() {
     let mut catalog = upgraded(3);
     restart(&mut catalog, 1, boot(200));
-    let down = fence(&catalog, 1, true);
-    applied(&mut catalog, &down);
+    set_fenced(&mut catalog, 1, true);
     assert!(!catalog.all_understand(NEWEST_VERSION));
     let given_up = forget(&catalog, 1, false);
     applied(&mut catalog, &given_up);

@@ -14,3 +14,16 @@ mod limits;
 mod records;
 mod scenarios;
 mod script;
+
+/// Returns the name of the error's variant in snake case.
+fn error_name(error: &groups::Error) -> String {
+    let debug = format!("{error:?}");
+    let mut name = String::new();
+    for letter in debug.chars().take_while(char::is_ascii_alphabetic) {
+        if letter.is_ascii_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}

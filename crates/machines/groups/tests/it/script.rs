@@ -344,7 +344,7 @@ impl Script {
         let answer = match result {
             Ok(answer) => self.answer(answer),
             Err(Error::MemberIdRequired(id)) => format!("member_id_required {}", self.name(id)),
-            Err(error) => error.code().to_owned(),
+            Err(error) => crate::error_name(error),
         };
         writeln!(self.trace, "  {:>6} {request}: {answer}", self.clock()).unwrap();
     }

@@ -153,7 +153,7 @@ mod tests {
             let after = spans(&more, PARTITIONS, copies);
             for (before, after) in before.iter().zip(&after) {
                 let grew = after.least > before.least || after.most > before.most;
-                assert!(!grew, "{sizes:?} and one in {at}, {copies} copies");
+                assert!(!grew, "{sizes:?} and one in {at}, {copies} replicas");
             }
         }
     }

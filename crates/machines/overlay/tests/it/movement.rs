@@ -67,14 +67,14 @@ struct Worst {
     /// Replicas moved, relative to the lower bound.
     moved: usize,
     /// The largest deviation of a node's leaderships from the mean.
-    homes: usize,
+    leaders: usize,
     /// The largest deviation of a node's replicas from its share.
-    copies: usize,
+    replicas: usize,
 }
 
 impl Worst {
     fn assert_little(&self) {
-        let little = self.moved <= 1_100 && self.homes <= 150 && self.copies <= 150;
+        let little = self.moved <= 1_100 && self.leaders <= 150 && self.replicas <= 150;
         assert!(little, "{self:?}");
     }
 
@@ -82,8 +82,8 @@ impl Worst {
         let after = &cost.after;
         let off = off_shares(&after.holds, now, after.partitions.len(), copies);
         self.moved = self.moved.max(cost.copied * 1_000 / cost.fair);
-        self.homes = self.homes.max(imbalance(&after.leads, now));
-        self.copies = self.copies.max(off);
+        self.leaders = self.leaders.max(imbalance(&after.leads, now));
+        self.replicas = self.replicas.max(off);
     }
 }
 
@@ -114,7 +114,7 @@ fn up_and_down(from: usize, to: usize, partitions: u32, copies: usize, racks: Ra
 fn unreplicated_partitions_move_minimally() {
     let worst = up_and_down(1, 64, PARTITIONS, 1, NO_RACKS);
     worst.assert_little();
-    expect!["Worst { moved: 1000, homes: 0, copies: 0 }"].assert_eq(&format!("{worst:?}"));
+    expect!["Worst { moved: 1000, leaders: 0, replicas: 0 }"].assert_eq(&format!("{worst:?}"));
 }
 
 fn table(partitions: u32, copies: usize, to: usize) -> String {
@@ -128,53 +128,53 @@ fn table(partitions: u32, copies: usize, to: usize) -> String {
 }
 
 #[test]
-fn two_copies_move_little() {
+fn two_replicas_move_little() {
     expect![[r#"
-        no racks: Worst { moved: 1000, homes: 0, copies: 0 }
-        two: Worst { moved: 1000, homes: 0, copies: 0 }
-        three: Worst { moved: 1000, homes: 0, copies: 80 }
-        four: Worst { moved: 1000, homes: 0, copies: 0 }
-        one two many: Worst { moved: 1000, homes: 0, copies: 0 }
-        ones and many: Worst { moved: 1000, homes: 0, copies: 0 }
-        doubling: Worst { moved: 1000, homes: 0, copies: 113 }
-        some in none: Worst { moved: 1000, homes: 0, copies: 106 }
+        no racks: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        two: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        three: Worst { moved: 1000, leaders: 0, replicas: 80 }
+        four: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        one two many: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        ones and many: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        doubling: Worst { moved: 1000, leaders: 0, replicas: 113 }
+        some in none: Worst { moved: 1000, leaders: 0, replicas: 106 }
     "#]]
     .assert_eq(&table(600, 2, 24));
 }
 
 #[test]
-fn three_copies_move_little() {
+fn three_replicas_move_little() {
     expect![[r#"
-        no racks: Worst { moved: 1000, homes: 0, copies: 0 }
-        two: Worst { moved: 1000, homes: 0, copies: 115 }
-        three: Worst { moved: 1000, homes: 0, copies: 0 }
-        four: Worst { moved: 1000, homes: 0, copies: 109 }
-        one two many: Worst { moved: 1000, homes: 0, copies: 0 }
-        ones and many: Worst { moved: 1000, homes: 0, copies: 0 }
-        doubling: Worst { moved: 1000, homes: 0, copies: 21 }
-        some in none: Worst { moved: 1000, homes: 0, copies: 82 }
+        no racks: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        two: Worst { moved: 1000, leaders: 0, replicas: 115 }
+        three: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        four: Worst { moved: 1000, leaders: 0, replicas: 109 }
+        one two many: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        ones and many: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        doubling: Worst { moved: 1000, leaders: 0, replicas: 21 }
+        some in none: Worst { moved: 1000, leaders: 0, replicas: 82 }
     "#]]
     .assert_eq(&table(1_000, 3, 64));
 }
 
 #[test]
-fn five_copies_move_little() {
+fn five_replicas_move_little() {
     expect![[r#"
-        no racks: Worst { moved: 1000, homes: 0, copies: 0 }
-        two: Worst { moved: 1000, homes: 0, copies: 0 }
-        three: Worst { moved: 1000, homes: 0, copies: 74 }
-        four: Worst { moved: 1000, homes: 0, copies: 124 }
-        one two many: Worst { moved: 1000, homes: 0, copies: 0 }
-        ones and many: Worst { moved: 1000, homes: 0, copies: 0 }
-        doubling: Worst { moved: 1006, homes: 0, copies: 19 }
-        some in none: Worst { moved: 1000, homes: 0, copies: 5 }
+        no racks: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        two: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        three: Worst { moved: 1000, leaders: 0, replicas: 74 }
+        four: Worst { moved: 1000, leaders: 0, replicas: 124 }
+        one two many: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        ones and many: Worst { moved: 1000, leaders: 0, replicas: 0 }
+        doubling: Worst { moved: 1006, leaders: 0, replicas: 19 }
+        some in none: Worst { moved: 1000, leaders: 0, replicas: 5 }
     "#]]
     .assert_eq(&table(600, 5, 24));
 }
 
 /// Adds or removes one node right after placing 10,000 partitions.
 #[test]
-fn copies_of_ten_thousand_partitions_move_little() {
+fn replicas_of_ten_thousand_partitions_move_little() {
     let mut worst = Worst::default();
     for (nodes, racks) in [(5, NO_RACKS), (16, FOUR), (40, FOUR), (63, NO_RACKS)] {
         let mut numbers = Random::new(nodes as u64);
@@ -187,7 +187,7 @@ fn copies_of_ten_thousand_partitions_move_little() {
         }
     }
     worst.assert_little();
-    expect!["Worst { moved: 1000, homes: 0, copies: 24 }"].assert_eq(&format!("{worst:?}"));
+    expect!["Worst { moved: 1000, leaders: 0, replicas: 24 }"].assert_eq(&format!("{worst:?}"));
 }
 
 /// Adds and removes every node of every subset of eight ids.

@@ -44,7 +44,7 @@ fn many_small_topics_are_balanced_on_every_cube() {
 }
 
 /// Returns the worst imbalance of leaders and of replicas, over every third cluster size.
-fn worst_of_copies(partitions: u32, racks: Racks, what: &str) -> (usize, usize) {
+fn worst_imbalance(partitions: u32, racks: Racks, what: &str) -> (usize, usize) {
     let (mut leads, mut holds) = (0, 0);
     for nodes in (3..=64).step_by(3) {
         let mut numbers = Random::new(nodes as u64 + 200);
@@ -59,22 +59,22 @@ fn worst_of_copies(partitions: u32, racks: Racks, what: &str) -> (usize, usize) 
 }
 
 #[test]
-fn three_copies_are_spread_and_balanced_on_every_cube() {
+fn three_replicas_are_spread_and_balanced_on_every_cube() {
     let mut worst = String::new();
     for (name, racks) in ALL_RACKS {
-        let (leads, holds) = worst_of_copies(1_200, racks, name);
+        let (leads, holds) = worst_imbalance(1_200, racks, name);
         assert!(leads <= 150 && holds <= 150, "{name}: {leads}, {holds}");
-        writeln!(worst, "{name}: homes {leads}, copies {holds}").unwrap();
+        writeln!(worst, "{name}: leaders {leads}, replicas {holds}").unwrap();
     }
     expect![[r#"
-        no racks: homes 0, copies 0
-        two: homes 0, copies 0
-        three: homes 0, copies 0
-        four: homes 0, copies 0
-        one two many: homes 0, copies 0
-        ones and many: homes 0, copies 0
-        doubling: homes 0, copies 0
-        some in none: homes 0, copies 0
+        no racks: leaders 0, replicas 0
+        two: leaders 0, replicas 0
+        three: leaders 0, replicas 0
+        four: leaders 0, replicas 0
+        one two many: leaders 0, replicas 0
+        ones and many: leaders 0, replicas 0
+        doubling: leaders 0, replicas 0
+        some in none: leaders 0, replicas 0
     "#]]
     .assert_eq(&worst);
 }
@@ -96,7 +96,7 @@ fn ten_thousand_partitions_are_spread_and_balanced() {
 
 /// Each topic is too small to have a replica on every node.
 #[test]
-fn copies_of_many_small_topics_are_balanced() {
+fn replicas_of_many_small_topics_are_balanced() {
     let mut worst = String::new();
     for (name, racks) in ALL_RACKS {
         let mut off = 0;
@@ -217,34 +217,34 @@ fn nodes_that_are_full_or_too_few() {
             })
             .collect()
     };
-    let homes = |count, copies, nodes: &[Candidate<'_>]| {
-        let mut homes = vec![0; 3];
+    let loads = |count, copies, nodes: &[Candidate<'_>]| {
+        let mut loads = vec![0; 3];
         for replicas in place(&partitions(count), copies, nodes)? {
-            replicas.iter().for_each(|id| homes[usize::from(id.0)] += 1);
+            replicas.iter().for_each(|id| loads[usize::from(id.0)] += 1);
         }
-        Some(homes)
+        Some(loads)
     };
     let even = [
         candidate(0, 0, 100),
         candidate(1, 0, 100),
         candidate(2, 0, 100),
     ];
-    assert_eq!(homes(9, 1, &even), Some(vec![3, 3, 3]));
-    assert_eq!(homes(9, 3, &even), Some(vec![9, 9, 9]));
+    assert_eq!(loads(9, 1, &even), Some(vec![3, 3, 3]));
+    assert_eq!(loads(9, 3, &even), Some(vec![9, 9, 9]));
     // A topic is spread evenly even over loaded nodes, but a single partition goes to the least loaded node.
     let uneven = [
         candidate(0, 50, 100),
         candidate(1, 50, 100),
         candidate(2, 0, 100),
     ];
-    assert_eq!(homes(9, 1, &uneven), Some(vec![3, 3, 3]));
-    assert_eq!(homes(1, 1, &uneven), Some(vec![0, 0, 1]));
+    assert_eq!(loads(9, 1, &uneven), Some(vec![3, 3, 3]));
+    assert_eq!(loads(1, 1, &uneven), Some(vec![0, 0, 1]));
     // A node never gets more replicas than it has room for.
     let narrow = [candidate(0, 0, 1), candidate(1, 0, 100), candidate(2, 0, 0)];
-    assert_eq!(homes(9, 1, &narrow), Some(vec![1, 8, 0]));
-    assert_eq!(homes(2, 2, &narrow), None);
-    assert_eq!(homes(1, 4, &even), None);
-    assert_eq!(homes(1, 0, &even), None);
-    assert_eq!(homes(1, 1, &[]), None);
-    assert_eq!(homes(0, 1, &even), Some(vec![0, 0, 0]));
+    assert_eq!(loads(9, 1, &narrow), Some(vec![1, 8, 0]));
+    assert_eq!(loads(2, 2, &narrow), None);
+    assert_eq!(loads(1, 4, &even), None);
+    assert_eq!(loads(1, 0, &even), None);
+    assert_eq!(loads(1, 1, &[]), None);
+    assert_eq!(loads(0, 1, &even), Some(vec![0, 0, 0]));
 }

@@ -176,7 +176,7 @@ impl GossipTask {
                 Output::Challenged { by } => {
                     if let Some(suppressed) = self.challenges.permit() {
                         tracing::warn!(incarnation = %by.incarnation, address = %by.address, suppressed,
-                            "gossip says that another process was registered as this node; asking the others");
+                            "gossip says that another process was registered as this node; checking with another node");
                     }
                 }
             }

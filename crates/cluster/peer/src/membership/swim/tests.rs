@@ -180,10 +180,10 @@ fn a_claim_of_down_is_first_a_suspicion() {
     let down = Member::new(id(2, 1), 0, State::Down);
     let claim = message(id(1, 1), me, Message::Gossip, &[down]);
     // The suspect is notified.
-    let told = sent_to(&mut swim, at(10), 2, claim.clone());
+    let notified = sent_to(&mut swim, at(10), 2, claim.clone());
     let suspected = Member::new(id(2, 1), 0, State::Suspect);
     let warning = message(me, id(2, 1), Message::Gossip, &[suspected]);
-    assert_eq!(told, [warning]);
+    assert_eq!(notified, [warning]);
     assert_eq!(liveness(&swim, 2), Liveness::Suspected);
     assert_eq!(swim.counters().down_claims_deferred, 1);
     // The suspect refutes, which also voids a repeat of the claim.
@@ -371,8 +371,8 @@ fn a_withheld_suspicion_is_gossiped_once_a_message_arrives() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2, 3, 4]);
     let is_suspected = |swim: &Swim, node| liveness(swim, node) == Liveness::Suspected;
-    let told_of_suspicion = |outputs: Vec<Output>| {
-        let told = |output: &Output| match output {
+    let notified_of_suspicion = |outputs: Vec<Output>| {
+        let notified = |output: &Output| match output {
             Output::Send { to, message, .. } => match codec::read(message) {
                 Ok(Received::Protocol(_, claims)) => claims
                     .iter()
@@ -382,13 +382,13 @@ fn a_withheld_suspicion_is_gossiped_once_a_message_arrives() {
             },
             _ => None,
         };
-        outputs.iter().filter_map(told).collect::<Vec<NodeId>>()
+        outputs.iter().filter_map(notified).collect::<Vec<NodeId>>()
     };
     let silent = loop {
         let now = swim.deadline().unwrap();
         swim.handle(now, Input::Tick);
         assert_eq!(
-            told_of_suspicion(drain(&mut swim)),
+            notified_of_suspicion(drain(&mut swim)),
             [],
             "the node is isolated"
         );
@@ -400,9 +400,11 @@ fn a_withheld_suspicion_is_gossiped_once_a_message_arrives() {
     let now = swim.deadline().unwrap();
     let word = message(id(heard, 1), swim.me(), Message::Gossip, &[]);
     swim.handle(now, Input::Message(word));
-    let told: BTreeSet<NodeId> = told_of_suspicion(drain(&mut swim)).into_iter().collect();
+    let notified: BTreeSet<NodeId> = notified_of_suspicion(drain(&mut swim))
+        .into_iter()
+        .collect();
     assert_eq!(
-        told,
+        notified,
         (1..5).map(NodeId).collect(),
         "three other members and the suspect"
     );

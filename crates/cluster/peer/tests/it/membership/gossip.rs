@@ -234,6 +234,6 @@ async fn garbage_is_dropped_without_a_response() {
     });
     assert_eq!(gossip.answer(Bytes::from_static(b"garbage")).await, None);
     let mut buffer = [0; 16];
-    let said = socket.try_recv_from(&mut buffer);
-    assert_eq!(said.unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    let received = socket.try_recv_from(&mut buffer);
+    assert_eq!(received.unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }

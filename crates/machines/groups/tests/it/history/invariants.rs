@@ -6,6 +6,7 @@ use groups::{Answer, Commit, Error, StateRecord};
 use model::PartitionId;
 
 use super::world::{PendingRequest, World, instance_of};
+use crate::error_name;
 
 impl World {
     pub(super) fn on_reply(&mut self, pending: &PendingRequest, result: Result<Answer, Error>) {
@@ -17,7 +18,7 @@ impl World {
                 } else {
                     "commit "
                 };
-                self.note(&format!("{kind}refused {}", error.code()));
+                self.note(&format!("{kind}refused {}", error_name(&error)));
                 let Some(client) = pending.client.map(|client| &mut self.clients[client]) else {
                     return;
                 };
@@ -136,7 +137,7 @@ impl World {
             }
             return;
         };
-        self.note(&format!("commit {}", error.code()));
+        self.note(&format!("commit {}", error_name(error)));
     }
 
     /// C3: fetched offsets equal a replay of the completed writes.

@@ -156,6 +156,8 @@ impl Script {
     }
 }
 
-fn code(result: &Result<(), Error>) -> &'static str {
-    result.as_ref().map_or_else(Error::code, |()| "ok")
+fn code(result: &Result<(), Error>) -> String {
+    result
+        .as_ref()
+        .map_or_else(crate::error_name, |()| "ok".to_owned())
 }
