@@ -157,7 +157,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "cluster/peer/src/membership/swim/superseded.rs",
         find: "id.process() <= known.process",
         replace: "id.process() < known.process",
-        caught_by: &["G1"],
+        caught_by: &["V6"],
         why: "a node stays down for its peers although the catalog has registered its boot",
     },
     Mutant {
@@ -165,7 +165,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "cluster/peer/src/membership/identity.rs",
         find: "self > adversary",
         replace: "self < adversary",
-        caught_by: &["M3", "G1"],
+        caught_by: &["M3", "V6"],
         why: "a restarted node stays down for the peers that knew its previous boot",
     },
 ];

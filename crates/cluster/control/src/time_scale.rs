@@ -22,7 +22,6 @@ pub(crate) struct TimeScale {
 }
 
 impl TimeScale {
-    /// No scaling.
     pub(crate) const LAN: Self = Self {
         clock: UNIT,
         rpc: UNIT,
@@ -52,12 +51,10 @@ impl TimeScale {
         scale(duration, UNIT, self.clock)
     }
 
-    /// Scales an RPC timeout.
     pub(crate) fn timeout(self, duration: Duration) -> Duration {
         scale(duration, self.rpc, UNIT)
     }
 
-    /// Packs both factors for storage in an atomic.
     pub(crate) const fn to_bits(self) -> u64 {
         (self.clock as u64) << 32 | self.rpc as u64
     }
@@ -105,13 +102,17 @@ mod tests {
         ];
         for (voters, all, election, heartbeat, answer) in cases {
             let time_scale = TimeScale::of(&timings, millis(voters), millis(all));
-            let told = [
+            let scaled = [
                 time_scale.stretch(timings.election_min),
                 time_scale.stretch(timings.heartbeat),
                 time_scale.timeout(timings.heartbeat),
             ];
-            let told = told.map(|duration| duration.as_millis());
-            assert_eq!(told, [election, heartbeat, answer], "{voters} ms, {all} ms");
+            let scaled = scaled.map(|duration| duration.as_millis());
+            assert_eq!(
+                scaled,
+                [election, heartbeat, answer],
+                "{voters} ms, {all} ms"
+            );
             assert_eq!(TimeScale::from_bits(time_scale.to_bits()), time_scale);
             let back = time_scale.shrink(time_scale.stretch(millis(1000)));
             assert!(back.abs_diff(millis(1000)) < Duration::from_micros(1));

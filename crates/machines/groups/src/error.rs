@@ -4,7 +4,6 @@ use thiserror::Error;
 
 use crate::{MemberId, NameError};
 
-/// The reason why the coordinator refused a request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Error {
     #[error("{0}")]
@@ -26,12 +25,10 @@ pub enum Error {
     InconsistentProtocol,
     #[error("the session timeout is out of bounds")]
     InvalidSessionTimeout,
-    /// The group has reached its limit on members or on their metadata size.
     #[error("the group is full")]
     GroupFull,
     #[error("the node has as many groups as it may")]
     TooManyGroups,
-    /// A member's subscription or protocols, or a leader's assignment, is over its limit.
     #[error("a subscription or assignment is over its limit")]
     TooLarge,
     /// The client must rejoin with this member id, which is reserved for one session timeout.
@@ -54,30 +51,4 @@ pub enum Error {
     /// The write failed. The change may or may not survive a restart.
     #[error("the change could not be stored")]
     NotPersisted,
-}
-
-impl Error {
-    /// Returns a stable, machine-readable name for the error.
-    #[must_use]
-    pub const fn code(&self) -> &'static str {
-        match self {
-            Self::InvalidName(_) => "invalid_name",
-            Self::UnknownMember => "unknown_member",
-            Self::IllegalGeneration => "illegal_generation",
-            Self::RebalanceInProgress => "rebalance_in_progress",
-            Self::FencedInstance => "fenced_instance",
-            Self::InconsistentProtocol => "inconsistent_protocol",
-            Self::InvalidSessionTimeout => "invalid_session_timeout",
-            Self::GroupFull => "group_full",
-            Self::TooManyGroups => "too_many_groups",
-            Self::TooLarge => "too_large",
-            Self::MemberIdRequired(_) => "member_id_required",
-            Self::GroupNotEmpty => "group_not_empty",
-            Self::GroupNotFound => "group_not_found",
-            Self::NotOwner => "not_owner",
-            Self::MetadataTooLarge => "metadata_too_large",
-            Self::TooManyCommits => "too_many_commits",
-            Self::NotPersisted => "not_persisted",
-        }
-    }
 }

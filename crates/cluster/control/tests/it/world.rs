@@ -60,14 +60,18 @@ impl World {
         }
     }
 
-    /// Starts nodes `1..=count`, with node 1 as the founder, and waits for convergence.
     pub(crate) async fn of(count: u16) -> Self {
         let mut world = Self::new();
-        for id in 1..=count {
-            world.start(id).await.unwrap();
-        }
-        world.converge(count.into()).await;
+        world.start_all(count).await;
         world
+    }
+
+    /// Starts nodes `1..=count`, with node 1 as the founder, and waits for convergence.
+    pub(crate) async fn start_all(&mut self, count: u16) {
+        for id in 1..=count {
+            self.start(id).await.unwrap();
+        }
+        self.converge(count.into()).await;
     }
 
     /// Waits until every node sees the expected number of voters for a cluster of `nodes`, and the same catalog.
@@ -109,11 +113,6 @@ impl World {
         control.crash();
         self.shared.running.lock().remove(&id);
         outcome.map_err(|error| error.to_string())
-    }
-
-    /// Opens a second process that claims to be node `id`.
-    pub(crate) async fn open_beside(&self, id: u16, store: Arc<dyn Store>) -> Control {
-        self.open(id, store).await
     }
 
     /// Asks node `other` to register `control` as `id`.
@@ -191,7 +190,6 @@ impl World {
         }
     }
 
-    /// Simulates a power failure of the node.
     pub(crate) fn kill(&mut self, id: u16) {
         let node = self.nodes.get_mut(&id).unwrap();
         if let Some(control) = node.control.take() {
@@ -214,6 +212,11 @@ impl World {
 
     pub(crate) fn set_round_trip(&self, round_trip: Duration) {
         *self.shared.latency.lock() = round_trip / 2;
+    }
+
+    pub(crate) fn cut_both_ways(&self, one: u16, other: u16, is_cut: bool) {
+        self.cut(one, other, is_cut);
+        self.cut(other, one, is_cut);
     }
 
     /// Sets the failure detector's opinion of a node.
@@ -246,7 +249,6 @@ impl World {
         *self.shared.canned.lock() = Some((request.into(), answer.into()));
     }
 
-    /// Returns the number of messages delivered to each node.
     pub(crate) fn arrived(&self) -> BTreeMap<u16, u64> {
         self.shared.arrived.lock().clone()
     }
@@ -273,7 +275,6 @@ impl World {
         self.leader().unwrap()
     }
 
-    /// Waits until all running nodes have the same catalog at the same index.
     pub(crate) async fn until_equal(&self) {
         self.until("all nodes have the same catalog", 30, || {
             let mut seen = self
@@ -307,7 +308,6 @@ fn deps(port: &Arc<Port>) -> ControlDeps {
     }
 }
 
-/// Returns a command that creates the topic `t<n>`.
 pub(crate) fn topic(n: u32) -> Command {
     let mut id = [0; 16];
     id[..4].copy_from_slice(&n.to_be_bytes());
@@ -323,7 +323,6 @@ pub(crate) fn topic(n: u32) -> Command {
     }
 }
 
-/// Returns the first allocated producer id.
 pub(crate) fn first_of(outcome: &Outcome) -> u64 {
     match outcome {
         Outcome::ProducerIds { first, .. } => *first,

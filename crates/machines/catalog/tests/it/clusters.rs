@@ -106,7 +106,6 @@ pub(crate) fn topic(catalog: &Catalog, id: u8) -> &Topic {
     catalog.topic_by_id(topic_id(id)).unwrap()
 }
 
-/// Returns the command that declares a node's current disk lost.
 pub(crate) fn forget(catalog: &Catalog, id: u16, lose_partitions: bool) -> Command {
     Command::ForgetDisk {
         id: NodeId(id),
@@ -121,4 +120,9 @@ pub(crate) fn fence(catalog: &Catalog, id: u16, fenced: bool) -> Command {
         incarnation: node(catalog, id).incarnation,
         fenced,
     }
+}
+
+pub(crate) fn set_fenced(catalog: &mut Catalog, id: u16, fenced: bool) {
+    let command = fence(catalog, id, fenced);
+    applied(catalog, &command);
 }

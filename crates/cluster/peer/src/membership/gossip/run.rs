@@ -24,7 +24,6 @@ const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 const EXCHANGES_MAX: usize = 32;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The task's outputs and dependencies.
 pub(super) struct TaskContext {
     pub(super) publish: watch::Sender<Arc<MemberView>>,
     pub(super) counters: Arc<Mutex<GossipCounters>>,
@@ -162,7 +161,6 @@ impl GossipTask {
         }
     }
 
-    /// Feeds an input to the state machine and executes its outputs.
     fn input(&mut self, input: Input) {
         let now = self.shared.clock.now();
         self.swim.handle(now, input);
@@ -177,8 +175,8 @@ impl GossipTask {
                 Output::Changed => changed = true,
                 Output::Challenged { by } => {
                     if let Some(suppressed) = self.challenges.permit() {
-                        tracing::warn!(incarnation = %by.incarnation, address = %by.address, suppressed,
-                            "gossip says that another process was registered as this node; asking the others");
+                        tracing::warn!(incarnation = %by.incarnation, address = %by.address, kept_back = suppressed,
+                            "gossip says that another process was registered as this node; checking with another node");
                     }
                 }
             }
