@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 use crate::output::Output;
 
-/// The output buffer grows in steps of this size.
 const STEP_BYTES: usize = 64 * 1024;
 
 #[derive(Debug)]

@@ -20,7 +20,6 @@ const LZ4_FRAME_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 
 /// Compresses `input` as Kafka clients do: gzip and zstd at their default levels, snappy in xerial framing, LZ4 as one
 /// frame of independent 64 KiB blocks.
-#[must_use]
 #[expect(
     clippy::expect_used,
     reason = "writing to memory fails only when there is none left"

@@ -30,7 +30,6 @@ struct LargeBatch {
     _memory: Hold,
 }
 
-/// One reader's reference to an [`LargeBatch`] batch.
 struct SharedRecords(Arc<LargeBatch>);
 
 impl AsRef<[u8]> for SharedRecords {

@@ -44,7 +44,6 @@ pub fn records_nonblocking(batch: &Batch) -> Option<Result<Records, DecompressEr
 
 /// Builds a compressed batch, or returns `None` if there are no records. The batch stays uncompressed if compression
 /// does not shrink it.
-#[must_use]
 pub fn build(builder: BatchBuilder, compression: Compression) -> Option<Batch> {
     builder.build_with(compression, |payload| compress(compression, payload))
 }

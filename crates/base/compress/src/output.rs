@@ -10,7 +10,6 @@ use system::os::NATIVE;
 /// Buffers above this size are mapped.
 const LARGE_BYTES: usize = 4 << 20;
 
-/// An append-only buffer with a size limit.
 #[derive(Debug)]
 pub(crate) struct Output {
     room: Buffer,
@@ -38,7 +37,6 @@ impl Output {
         self.length
     }
 
-    /// Returns the bytes left before the limit.
     pub(crate) const fn left(&self) -> usize {
         self.max - self.length
     }

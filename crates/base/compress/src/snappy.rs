@@ -26,7 +26,6 @@ const BLOCK_BYTES: usize = 32 * 1024;
 /// The highest possible compression ratio: the densest snappy element encodes 64 bytes in 3.
 const EXPANSION_MAX: usize = 22;
 
-/// Compresses `input` in xerial framing.
 #[expect(
     clippy::expect_used,
     reason = "a block of 32 KiB is within snappy's limits"

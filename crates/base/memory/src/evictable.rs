@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 
 use crate::pool::{Hold, Pool, Reclaimable};
 
-/// A value that its pool may evict.
 #[derive(Debug)]
 pub struct Evictable<T> {
     value: Arc<Mutex<Option<(T, Hold)>>>,
@@ -72,7 +71,6 @@ impl Pool {
 
 impl<T> Evictable<T> {
     /// Creates an already evicted value.
-    #[must_use]
     pub fn gone() -> Self {
         Self {
             value: Arc::default(),

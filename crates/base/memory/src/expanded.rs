@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use crate::Plan;
 use crate::pool::{Hold, Pool, PoolRegistry};
 
-/// The interval between attempts to reserve memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// After this wait the pool's limit is exceeded, so that readers make progress.
 const TIMEOUT: Duration = Duration::from_secs(5);

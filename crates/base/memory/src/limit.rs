@@ -12,7 +12,6 @@ pub struct Limit {
     pub source: Source,
 }
 
-/// The origin of a memory limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     /// The cgroup of a container or a systemd service.
@@ -21,7 +20,6 @@ pub enum Source {
     AddressSpace,
     /// `ulimit -d`, which also counts most mapped but unused memory.
     Data,
-    /// The machine's physical memory.
     Machine,
 }
 
@@ -44,7 +42,6 @@ impl Limit {
     };
 
     /// Returns the current limit, or [`Self::ALL`] if the system reports none.
-    #[must_use]
     pub fn now() -> Self {
         Self::smallest([
             (NATIVE.control_group_memory(), Source::ControlGroup),

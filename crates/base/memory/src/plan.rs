@@ -24,7 +24,6 @@ pub struct Plan {
     pub requests: usize,
     /// Responses that clients have not read yet.
     pub answers: usize,
-    /// Decompressed batches.
     pub expanded: usize,
     /// Appends that wait for the local disk.
     pub appends: usize,
@@ -45,14 +44,11 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the plan for the current limit of this process.
-    #[must_use]
     pub fn now() -> Self {
         Self::of(Limit::now())
     }
 
     /// Scales all budgets to `limit`.
-    #[must_use]
     pub fn of(limit: Limit) -> Self {
         let bytes = usable(limit).min(ALL);
         let part = |all: usize, least: usize| {
@@ -76,7 +72,6 @@ impl Plan {
     }
 
     /// Returns a warning for the operator if the limit is too low.
-    #[must_use]
     pub fn shortage(&self) -> Option<String> {
         let Limit { bytes, source } = self.limit;
         let needed = match source {
@@ -118,7 +113,6 @@ pub struct Memory {
 }
 
 impl Memory {
-    #[must_use]
     pub fn new(plan: Plan) -> Self {
         let (requests, answers) = (Pool::new(plan.requests), Pool::new(plan.answers));
         expanded::begin(&plan, &answers);

@@ -59,7 +59,6 @@ struct Holder {
     memory: Arc<dyn Reclaimable>,
 }
 
-/// Memory that a pool can reclaim.
 pub(crate) trait Reclaimable: Send + Sync {
     /// Frees the memory, or signals its owner to free it.
     fn reclaim(&self);
@@ -81,7 +80,6 @@ pub struct Hold {
 
 impl Pool {
     /// Creates a pool of `bytes_max` bytes. A larger reservation takes the whole pool.
-    #[must_use]
     pub fn new(bytes_max: usize) -> Self {
         Self(Arc::new(PoolState {
             bytes_max: bytes_max.max(1),
@@ -95,25 +93,20 @@ impl Pool {
         }))
     }
 
-    #[must_use]
     pub fn bytes_max(&self) -> usize {
         self.0.bytes_max
     }
 
-    /// Returns the bytes currently reserved.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.0.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of holders whose memory can be reclaimed.
     #[cfg(test)]
     pub(crate) fn holders(&self) -> usize {
         self.0.holders.lock().all.len()
     }
 
     /// Returns the number of live [`Evictable`](crate::Evictable) values, evicted or not.
-    #[must_use]
     pub fn keepers(&self) -> usize {
         self.0.keepers.load(Ordering::Relaxed)
     }
@@ -127,7 +120,6 @@ impl Pool {
     }
 
     /// Returns the number of evictions so far.
-    #[must_use]
     pub fn taken_back(&self) -> u64 {
         self.0.taken_back.load(Ordering::Relaxed)
     }
@@ -166,7 +158,6 @@ impl Pool {
         self.take_sparing(bytes, None).await
     }
 
-    /// Like [`Self::take`], with a timeout.
     pub async fn take_within(&self, bytes: usize, timeout: Duration) -> Result<Hold, Full> {
         if let Some(hold) = self.take_now(bytes) {
             return Ok(hold);
@@ -262,7 +253,6 @@ impl Pool {
         number
     }
 
-    /// Restarts the tenure of a holder.
     pub(crate) fn renew(&self, number: u64) {
         if let Some(holder) = self.0.holders.lock().all.get_mut(&number) {
             holder.since = Instant::now();
@@ -323,7 +313,6 @@ impl Holders {
 }
 
 impl Hold {
-    #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
     }

@@ -44,7 +44,6 @@ impl Reclaimable for EvictionSignal {
 
 impl Pool {
     /// Starts an upload, which cannot be evicted before `tenure` has passed.
-    #[must_use]
     pub fn upload(&self, tenure: Duration) -> Upload {
         Upload {
             pool: self.clone(),
@@ -56,7 +55,6 @@ impl Pool {
 }
 
 impl Upload {
-    #[must_use]
     pub const fn bytes(&self) -> usize {
         self.memory.bytes()
     }

@@ -22,7 +22,6 @@ pub struct OriginEpoch(u32);
 
 impl OriginEpoch {
     /// Returns the epoch for a node that boots at `now` and whose highest known log end is `end`.
-    #[must_use]
     pub fn after(end: Offset, now: Timestamp) -> Self {
         let seconds = u64::try_from(now.as_millis() / 1000 - FIRST_SECOND).unwrap_or(0);
         let used = end.get().div_ceil(OFFSETS_PER_EPOCH);
@@ -30,12 +29,10 @@ impl OriginEpoch {
         Self(seconds.max(used).min(EPOCH_MAX) as u32)
     }
 
-    #[must_use]
     pub fn first_offset(self) -> Offset {
         Offset::new(u64::from(self.0) << EPOCH_BITS).unwrap_or(Offset::MAX)
     }
 
-    #[must_use]
     pub const fn get(self) -> u32 {
         self.0
     }
@@ -48,8 +45,6 @@ impl fmt::Display for OriginEpoch {
 }
 
 impl Offset {
-    /// Returns true if this offset is on an epoch boundary of an origin log.
-    #[must_use]
     pub const fn begins_epoch(self) -> bool {
         self.get().is_multiple_of(OFFSETS_PER_EPOCH)
     }

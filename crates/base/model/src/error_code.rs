@@ -15,7 +15,6 @@ macro_rules! error_codes {
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
             /// Returns the code as it appears in responses.
-            #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)*
@@ -23,7 +22,6 @@ macro_rules! error_codes {
             }
 
             /// Parses a code from a response. Returns `None` for a code that this release does not know.
-            #[must_use]
             pub fn parse(text: &str) -> Option<Self> {
                 match text {
                     $($text => Some(Self::$variant),)*
@@ -113,7 +111,6 @@ error_codes! {
 
 impl ErrorCode {
     /// Returns true if the node cannot serve the request now, but may later. Over HTTP these codes have the status 503.
-    #[must_use]
     pub const fn is_transient(self) -> bool {
         use ErrorCode::*;
         matches!(

@@ -12,12 +12,10 @@ macro_rules! identity {
         pub struct $name([u8; 16]);
 
         impl $name {
-            #[must_use]
             pub const fn from_bytes(bytes: [u8; 16]) -> Self {
                 Self(bytes)
             }
 
-            #[must_use]
             pub const fn as_bytes(&self) -> &[u8; 16] {
                 &self.0
             }

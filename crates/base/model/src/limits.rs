@@ -9,7 +9,6 @@ const MIB: usize = 1024 * KIB;
 // -- names --------------------------------------------------------------------
 
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
-/// Maximum length of a group, consumer or instance name.
 pub const GROUP_NAME_BYTES_MAX: usize = 249;
 
 // -- records and batches ------------------------------------------------------
@@ -20,7 +19,6 @@ pub const BATCH_BYTES_MAX: usize = 16 * MIB;
 pub const BATCH_BYTES_DEFAULT: usize = MIB + 64 * KIB;
 /// The lowest batch size limit that a topic may set.
 pub const MESSAGE_BYTES_LIMIT_MIN: usize = 128;
-/// Maximum decompressed size of a batch.
 pub const BATCH_DECOMPRESSED_BYTES_MAX: usize = 64 * MIB;
 pub const BATCH_RECORDS_MAX: usize = 1 << 20;
 pub const RECORD_HEADERS_MAX: usize = 1024;
@@ -32,7 +30,6 @@ pub const PRODUCERS_PER_PARTITION_MAX: usize = 10_000;
 pub const PRODUCER_REPLAY_BYTES_MAX: u64 = 256 << 20;
 /// Producer ids that a node reserves from the catalog at once.
 pub const PRODUCER_IDS_PER_BLOCK: u32 = 1_000;
-/// Maximum clients that a node tracks as publishers of one topic.
 pub const PUBLISHERS_PER_TOPIC_MAX: usize = 32;
 /// Maximum publishers that a node tracks across all topics.
 pub const PUBLISHERS_REMEMBERED_MAX: usize = 10_000;
@@ -43,7 +40,6 @@ pub const PARTITIONS_PER_TOPIC_MAX: u32 = 10_000;
 pub const PARTITIONS_PER_NODE_MAX: usize = 200_000;
 /// Maximum partitions in a node's store, including those of internal and gossip topics, which bypass placement.
 pub const PARTITIONS_STORED_MAX: usize = PARTITIONS_PER_NODE_MAX + 20_000;
-/// Bounds for the segment size of a topic.
 pub const SEGMENT_BYTES_MIN: u64 = 64 * 1024;
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 pub const SEGMENT_BYTES_DEFAULT: u64 = 256 << 20;
@@ -61,7 +57,6 @@ pub const SEGMENT_FILES_OPEN_MAX: usize = 16_384;
 pub const JOURNAL_FILE_BYTES: u64 = 32 << 20;
 /// Maximum journal files. Appends wait while all files hold unflushed records.
 pub const JOURNAL_FILES_MAX: usize = 24;
-/// Maximum size of one group commit.
 pub const GROUP_COMMIT_BYTES_MAX: usize = 4 * MIB;
 /// Maximum bytes accepted but not yet durable, across all partitions that a node leads.
 pub const APPEND_BYTES_IN_FLIGHT_MAX: usize = 64 * MIB;
@@ -70,31 +65,24 @@ pub const UNFLUSHED_BYTES_MAX: usize = 64 * MIB;
 
 // -- encryption at rest -------------------------------------------------------
 
-/// Maximum keys in a key ring. An old key is needed for as long as records encrypted with it are retained.
 pub const STORAGE_KEYS_MAX: usize = 64;
-/// Maximum size of a key ring's text.
 pub const STORAGE_KEY_TEXT_BYTES_MAX: usize = 16 * KIB;
 
 // -- reading ------------------------------------------------------------------
 
-/// Maximum records in a poll response.
 pub const POLL_RECORDS_MAX: usize = 10_000;
-/// Default record limit of a poll.
 pub const POLL_RECORDS_DEFAULT: usize = 500;
 /// Maximum size of a fetch response. A larger first batch is still returned whole.
 pub const FETCH_BYTES_MAX: usize = 8 * MIB;
 /// Size of the tail cache across all partitions. It holds recent batches for readers at the end of a log.
 pub const TAIL_CACHE_BYTES_MAX: usize = 16 * MIB;
-/// Size of the tail cache of one partition.
 pub const TAIL_CACHE_BYTES_PER_PARTITION_MAX: usize = 2 * MIB;
-/// Size of the cache of partially read batches.
 pub const PARTIAL_BATCH_CACHE_BYTES_MAX: usize = 32 * MIB;
 /// Maximum bytes of decompressed batches in use.
 pub const EXPANDED_BYTES_MAX: usize = 256 * MIB;
 /// Maximum concurrent disk reads per node. Further reads are queued.
 pub const DISK_READS_MAX: usize = 32;
 pub const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(300);
-/// Default timeout of a long poll.
 pub const POLL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 pub const CURSOR_TEXT_BYTES_MAX: usize = 256 * KIB;
 /// Maximum length of a cursor that fits into a request head beside the other headers. A longer cursor goes in the body.
@@ -104,7 +92,6 @@ pub const CURSOR_IN_HEAD_BYTES_MAX: usize = 15 * KIB;
 
 pub const GROUPS_MAX: usize = 100_000;
 pub const GROUP_MEMBERS_MAX: usize = 10_000;
-/// Maximum topics that one member subscribes to.
 pub const GROUP_TOPICS_PER_MEMBER_MAX: usize = 1_000;
 pub const SESSION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 pub const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(1800);
@@ -117,7 +104,6 @@ pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
 pub const LATE_COMMIT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum consumers per group that are remembered for late commits beyond [`SESSION_TIMEOUT_MAX`].
 pub const LATE_CONSUMERS_MAX: usize = 1_000;
-/// Maximum assignment protocols that one member offers.
 pub const GROUP_PROTOCOLS_PER_MEMBER_MAX: usize = 64;
 /// Maximum size of one member's subscription and protocols.
 pub const GROUP_MEMBER_BYTES_MAX: usize = 256 * KIB;
@@ -129,11 +115,9 @@ pub const GROUP_COMMITS_MAX: usize = 200_000;
 pub const COMMIT_POSITIONS_IN_FLIGHT_MAX: usize = 100_000;
 /// Maximum heartbeat interval of a member that waits for records.
 pub const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
-/// Maximum size of the metadata of an offset commit.
 pub const COMMIT_METADATA_BYTES_MAX: usize = 4 * KIB;
 /// The groups log is compacted when it exceeds both this size and four times its live data.
 pub const GROUPS_LOG_BYTES_MAX: u64 = 16 << 20;
-/// Segment size of the groups log.
 pub const GROUPS_LOG_SEGMENT_BYTES: u64 = 4 << 20;
 /// Default retention of an empty group's committed offsets.
 pub const COMMIT_RETENTION_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -148,7 +132,6 @@ pub const PEER_APPEND_BYTES_IN_FLIGHT_MAX: usize = 64 * MIB;
 pub const PEER_APPEND_BYTES_PER_NODE_MAX: usize = 16 * MIB;
 /// Maximum time that a fetch from another broker waits for records. That broker then fetches again.
 pub const PEER_FETCH_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Maximum size of a response between brokers.
 pub const PEER_ANSWER_BYTES_MAX: usize = 60 * MIB;
 /// Maximum bytes of responses to other brokers that are being read or wait to be sent. Further responses wait.
 pub const PEER_ANSWER_BYTES_IN_FLIGHT_MAX: usize = 128 * MIB;
@@ -162,21 +145,17 @@ pub const GROUPS_PARTITIONS: u32 = 32;
 // -- the HTTP door ------------------------------------------------------------
 
 pub const HTTP_BODY_BYTES_MAX: usize = 32 * MIB;
-/// Maximum nesting depth of a JSON body.
 pub const JSON_DEPTH_MAX: usize = 64;
-/// Time that a client has to send a request's headers.
 pub const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 * KIB;
 /// Maximum concurrent requests on one HTTP/2 connection. Clients queue further ones, or open another connection.
 pub const HTTP2_STREAMS_MAX: u32 = 160;
 /// Maximum streaming gRPC calls on one HTTP/2 connection. The remaining streams are reserved for unary calls.
 pub const HTTP2_STREAMING_CALLS_MAX: usize = 128;
-/// Maximum concurrent client connections.
 pub const HTTP_CONNECTIONS_MAX: usize = 16_000;
 /// Extra connections, beyond the maximum, that serve only health checks.
 pub const HTTP_CONNECTIONS_RESERVED: usize = 16;
 /// Returns how many of `connections` may wait for records. The rest is reserved for short requests.
-#[must_use]
 pub const fn http_readers_among(connections: usize) -> usize {
     connections - connections / 16
 }
@@ -218,18 +197,14 @@ pub const TOKEN_NAME_BYTES_MAX: usize = 64;
 /// Maximum cached successful logins per node, and maximum tracked clients with failed logins.
 pub const LOGINS_REMEMBERED_MAX: usize = 65_536;
 pub const TLS_FILE_BYTES_MAX: usize = MIB;
-/// Maximum access rules.
 pub const ACLS_MAX: usize = 10_000;
-/// Maximum encoded size of a catalog command.
 pub const COMMAND_BYTES_MAX: usize = 64 * KIB;
-/// Maximum encoded size of the catalog.
 pub const CATALOG_BYTES_MAX: usize = 128 * MIB;
 
 // -- Raft ---------------------------------------------------------------------
 
 pub const VOTERS_MAX: usize = 5;
 /// Returns the number of voters for this many nodes. It is odd, because an even count tolerates no additional failure.
-#[must_use]
 pub const fn voters_among(nodes: usize) -> usize {
     let most = if nodes < VOTERS_MAX {
         nodes
@@ -244,7 +219,6 @@ const _: () = assert!(voters_among(4) == 3 && voters_among(5) == 5 && voters_amo
 pub const PROPOSALS_REMEMBERED_MAX: usize = 1024;
 /// Maximum total size of the remembered proposal results.
 pub const PROPOSALS_REMEMBERED_BYTES_MAX: usize = MIB;
-/// Maximum snapshot bytes per call.
 pub const SNAPSHOT_CHUNK_BYTES: usize = MIB;
 /// Maximum size of a snapshot: the catalog and the state stored with it.
 pub const SNAPSHOT_BYTES_MAX: usize = CATALOG_BYTES_MAX + 2 * MIB;
@@ -271,7 +245,6 @@ pub const PEER_GUEST_FRAME_BYTES_MAX: usize = 64 * KIB;
 pub const PEER_ANSWER_BYTES_QUEUED_MAX: usize = PEER_FRAME_BYTES_MAX;
 /// Above this many queued response bytes, a connection drops all but small responses.
 pub const PEER_ANSWER_BYTES_KEPT_MAX: usize = 2 * PEER_FRAME_BYTES_MAX;
-/// Maximum inbound connections from other nodes.
 pub const PEER_CONNECTIONS_MAX: usize = 4_096;
 /// Maximum inbound connections that are not authenticated yet.
 pub const PEER_HANDSHAKES_MAX: usize = 256;
@@ -286,7 +259,6 @@ pub const PEER_HANDSHAKE_BYTES_MAX: usize = 64 * KIB;
 pub const PEER_HANDSHAKE_MESSAGE_BYTES_MAX: usize = KIB;
 /// Maximum length of an error reason sent to another node.
 pub const PEER_REASON_BYTES_MAX: usize = 512;
-/// Maximum length of the release version that a node announces.
 pub const RELEASE_BYTES_MAX: usize = 32;
 /// Maximum addresses for which connections or failed attempts are remembered.
 pub const PEER_TARGETS_MAX: usize = 4_096;
@@ -305,7 +277,6 @@ pub const DATAGRAM_RECEIVED_BYTES_MAX: usize = 1_400;
 pub const DATAGRAM_SENDERS_MAX: usize = 16_384;
 /// Maximum members in a full state exchange between two nodes: one per possible node id.
 pub const MEMBERS_PER_EXCHANGE_MAX: usize = 1 << 16;
-/// Maximum queued requests to the membership task.
 pub const MEMBERSHIP_REQUESTS_MAX: usize = 1_024;
 
 // -- finding peers ------------------------------------------------------------

@@ -36,7 +36,6 @@ impl ClusterId {
     }
 
     /// Returns the relation of `other` to this cluster.
-    #[must_use]
     pub fn lineage(self, other: Self) -> Lineage {
         let ((ours, our_count, _), (theirs, their_count, _)) = (parts(self), parts(other));
         if self == other {

@@ -11,14 +11,12 @@ pub struct NodeId(pub u16);
 
 impl NodeId {
     /// Formats the id in binary, at least `width` digits wide.
-    #[must_use]
     pub const fn binary(self, width: usize) -> Binary {
         Binary { id: self, width }
     }
 
     /// Formats the id as a command-line argument that parses back to the same id. Plain decimal does not: `100` parses
     /// as binary 4.
-    #[must_use]
     pub const fn argument(self) -> Argument {
         Argument(self)
     }
@@ -30,7 +28,6 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The `Display` adapter returned by [`NodeId::binary`].
 #[derive(Debug, Clone, Copy)]
 pub struct Binary {
     id: NodeId,
@@ -43,7 +40,6 @@ impl fmt::Display for Binary {
     }
 }
 
-/// The `Display` adapter returned by [`NodeId::argument`].
 #[derive(Debug, Clone, Copy)]
 pub struct Argument(NodeId);
 
@@ -98,19 +94,15 @@ pub struct Site {
 }
 
 impl Site {
-    /// The whole hypercube.
     pub const EVERYWHERE: Self = Self {
         first: 0,
         free_bits: 16,
     };
 
-    #[must_use]
     pub fn contains(self, id: NodeId) -> bool {
         self.ids().contains(&id.0)
     }
 
-    /// Returns the range of ids in the site.
-    #[must_use]
     pub fn ids(self) -> core::ops::RangeInclusive<u16> {
         let free = u16::MAX.checked_shr(16 - u32::from(self.free_bits));
         self.first..=self.first | free.unwrap_or(0)

@@ -13,7 +13,6 @@ impl Offset {
     pub const MAX: Self = Self(i64::MAX as u64);
 
     /// Returns `None` above [`Offset::MAX`].
-    #[must_use]
     pub const fn new(value: u64) -> Option<Self> {
         if value <= Self::MAX.0 {
             Some(Self(value))
@@ -23,7 +22,6 @@ impl Offset {
     }
 
     /// Converts from the signed wire format. Returns `None` if the value is negative.
-    #[must_use]
     pub const fn from_wire(value: i64) -> Option<Self> {
         if value < 0 {
             None
@@ -32,12 +30,10 @@ impl Offset {
         }
     }
 
-    #[must_use]
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    #[must_use]
     pub const fn to_wire(self) -> i64 {
         // Cannot wrap: every constructor keeps the value at or below i64::MAX.
         self.0.cast_signed()
@@ -52,7 +48,6 @@ impl Offset {
         }
     }
 
-    /// Adds `count`, saturating at [`Offset::MAX`].
     #[must_use]
     pub const fn saturating_add(self, count: u64) -> Self {
         match self.checked_add(count) {
@@ -62,7 +57,6 @@ impl Offset {
     }
 
     /// Returns the distance from `earlier` to this offset, saturating at 0.
-    #[must_use]
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

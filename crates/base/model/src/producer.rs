@@ -9,7 +9,6 @@ const RANDOM_IDS_START: u64 = 1 << 52;
 
 impl ProducerId {
     /// Creates an id from 52 random bits, which makes collisions negligible.
-    #[must_use]
     pub const fn drawn(random: u64) -> Self {
         Self(RANDOM_IDS_START | random >> 12)
     }
@@ -29,7 +28,6 @@ impl Sequence {
     const MODULUS: u64 = 1 << 31;
 
     /// Converts from the signed wire format. Returns `None` if the value is negative.
-    #[must_use]
     pub const fn from_wire(value: i32) -> Option<Self> {
         if value < 0 {
             None
@@ -38,14 +36,12 @@ impl Sequence {
         }
     }
 
-    #[must_use]
     pub const fn to_wire(self) -> i32 {
         self.0.cast_signed()
     }
 
     /// Returns true if this number follows `other`, allowing for wraparound. The two must be less than 2³⁰ apart, as
     /// in-flight batches are.
-    #[must_use]
     pub const fn is_after(self, other: Self) -> bool {
         let distance = self.0.wrapping_sub(other.0) & i32::MAX.cast_unsigned();
         distance != 0 && distance < 1 << 30

@@ -29,7 +29,6 @@ pub struct Rng {
 }
 
 impl Rng {
-    #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }
     }
@@ -84,7 +83,6 @@ impl Rng {
         self.below(100) < percent
     }
 
-    /// Returns a random item, or `None` if there are none.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         let index = self.below(items.len() as u64);
         items.get(usize::try_from(index).ok()?)
@@ -95,7 +93,6 @@ impl Rng {
 /// about half of the output bits.
 ///
 /// This function must never change: replica placement and membership fingerprints depend on it.
-#[must_use]
 pub const fn mix(mut value: u64) -> u64 {
     value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     value = (value ^ (value >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);

@@ -38,7 +38,6 @@ pub struct Delivered {
 
 impl Record {
     /// Returns the approximate size in memory and on the wire, for limits and budgets.
-    #[must_use]
     pub fn size(&self) -> usize {
         let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers: usize = self

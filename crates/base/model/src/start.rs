@@ -5,7 +5,6 @@ use ::time::{Date, Month};
 
 use crate::{Offset, Timestamp};
 
-/// The start position of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartAt {
     /// The oldest retained record.
@@ -32,7 +31,6 @@ const UNITS: [(&str, i64); 5] = [
 
 /// Parses a start position, or returns `None` unless `text` has one of the forms in [`STARTS`]. A space may replace
 /// the `+` of a UTC offset, because URL decoding turns an unescaped `+` into a space.
-#[must_use]
 pub fn parse_start(text: &str, now: Timestamp) -> Option<StartAt> {
     match text {
         "earliest" => return Some(StartAt::Earliest),

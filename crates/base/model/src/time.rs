@@ -3,7 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 
-/// The source of time. Tests and the simulator bring their own.
+/// The source of time, which tests and the simulator replace.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// Returns the monotonic time, for deadlines.
     fn now(&self) -> Instant;
@@ -19,7 +19,6 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
 /// across processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Uptime {
-    /// The machine's boot id.
     pub boot: [u8; 16],
     pub since: Duration,
 }
@@ -31,23 +30,18 @@ pub struct Instant(u64);
 impl Instant {
     pub const ZERO: Self = Self(0);
 
-    #[must_use]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    #[must_use]
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// Returns the time elapsed since `earlier`, saturating at zero.
-    #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// Adds `duration`, saturating.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
@@ -62,17 +56,14 @@ pub struct Timestamp(i64);
 
 impl Timestamp {
     /// Returns `None` if `millis` is negative.
-    #[must_use]
     pub const fn from_millis(millis: i64) -> Option<Self> {
         if millis < 0 { None } else { Some(Self(millis)) }
     }
 
-    #[must_use]
     pub const fn as_millis(self) -> i64 {
         self.0
     }
 
-    /// Adds `duration`, saturating.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);

@@ -45,7 +45,6 @@ pub enum Mode {
 
 impl Mode {
     /// Returns the name used in all APIs.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -62,25 +61,20 @@ pub struct TopicName(String);
 pub const PREDECESSOR_PREFIX: &str = "__was.";
 
 impl TopicName {
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Returns true for names reserved for Hark, which begin with two underscores.
-    #[must_use]
     pub fn is_internal(&self) -> bool {
         self.0.starts_with("__")
     }
 
     /// Returns true for user topics and their predecessors.
-    #[must_use]
     pub fn holds_user_records(&self) -> bool {
         !self.is_internal() || self.is_predecessor()
     }
 
-    /// Returns true if the name is that of a topic that a successor has replaced.
-    #[must_use]
     pub fn is_predecessor(&self) -> bool {
         self.0.starts_with(PREDECESSOR_PREFIX)
     }

@@ -23,7 +23,6 @@ pub struct Registry {
     secrets: Vec<String>,
 }
 
-/// Adds these secrets to those that [`redacted`] masks.
 pub fn register(registry: Registry) {
     let mut process = PROCESS.write().unwrap_or_else(PoisonError::into_inner);
     process.secrets.extend(registry.secrets);

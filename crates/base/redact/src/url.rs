@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use crate::MASK;
 
-/// Masks the passwords of the URLs in a text.
 pub fn without_passwords(text: &str) -> Cow<'_, str> {
     if !(text.contains("://") && text.contains('@')) {
         return Cow::Borrowed(text);

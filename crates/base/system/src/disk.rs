@@ -19,7 +19,6 @@ pub struct DiskSpace {
     pub free_bytes: u64,
 }
 
-/// A directory tree on a disk.
 pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>>;

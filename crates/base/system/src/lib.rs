@@ -21,7 +21,6 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    #[must_use]
     pub fn new() -> Self {
         Self {
             origin: std::time::Instant::now(),
@@ -52,7 +51,6 @@ impl Clock for SystemClock {
     }
 }
 
-/// The operating system's random source.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OsEntropy;
 

@@ -20,7 +20,6 @@ use model::Uptime;
 /// The best implementation for this operating system.
 #[cfg(target_os = "linux")]
 pub const NATIVE: &dyn Platform = &linux::Linux;
-/// The best implementation for this operating system.
 #[cfg(not(target_os = "linux"))]
 pub const NATIVE: &dyn Platform = PORTABLE;
 /// The implementation that needs nothing specific to Linux.
@@ -70,10 +69,8 @@ pub trait Platform: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Turns transparent huge pages off for this process.
     fn disable_huge_pages(&self) {}
 
-    /// Asks for huge pages in a mapping.
     fn prefer_huge_pages(&self, _pages: &MmapMut) {}
 
     /// Returns the kernel's limit on open files for each process, where `RLIMIT_NOFILE` does not show it.
@@ -102,7 +99,6 @@ pub trait Platform: fmt::Debug + Send + Sync {
     /// Returns the processor time of a process, in user and system mode.
     fn process_time(&self, pid: u32) -> Option<Duration>;
 
-    /// Returns the memory use of a process.
     fn process_memory(&self, pid: u32) -> Option<MemoryUse>;
 }
 

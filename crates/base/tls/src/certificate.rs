@@ -18,9 +18,8 @@ use x509_cert::{Version, attr::AttributeTypeAndValue};
 /// The user that a client certificate names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
-    /// The common name (CN); none if the certificate has none, or several that are no directory path.
+    /// The common name (CN). `None` if the certificate has none, or has several that do not form a directory path.
     pub name: Option<String>,
-    /// The end of the validity period.
     pub expires: Timestamp,
 }
 
@@ -31,11 +30,9 @@ pub enum Purpose {
     Client,
 }
 
-/// A parsed certificate.
 #[derive(Debug, Clone)]
 pub struct Certificate {
     pub der: CertificateDer<'static>,
-    /// Its common name and expiry.
     pub subject: Subject,
     /// Its subject alternative names that are host names or IP addresses.
     pub hosts: Vec<String>,
@@ -94,8 +91,6 @@ struct PublicKey<'a> {
 }
 
 impl Subject {
-    /// Reads the subject of a certificate in DER.
-    #[must_use]
     pub fn of(certificate: &[u8]) -> Option<Self> {
         Some(Certificate::parse(certificate)?.subject)
     }

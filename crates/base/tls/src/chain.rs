@@ -42,7 +42,6 @@ impl Chain {
         }
     }
 
-    /// Returns the leaf and its issuers.
     pub(crate) fn path(&self) -> impl Iterator<Item = &Certificate> {
         [&self.leaf].into_iter().chain(&self.issuers)
     }
@@ -50,7 +49,6 @@ impl Chain {
 
 impl Subject {
     /// Returns the subject of a chain that a handshake has just verified. It expires with its first intermediate to expire.
-    #[must_use]
     pub fn of_chain(presented: &[CertificateDer<'_>]) -> Option<Self> {
         let (leaf, others) = presented.split_first()?;
         let now = Timestamp::default().after(Duration::from_secs(UnixTime::now().as_secs()));

@@ -59,7 +59,6 @@ pub fn client_config(
 
 impl Identity {
     /// Returns the reasons for which a server may refuse this client certificate. A TLS alert does not carry them.
-    #[must_use]
     pub fn problems_as_client(&self) -> Vec<String> {
         let mut report = Report::default();
         if let Ok(own) = self.read() {

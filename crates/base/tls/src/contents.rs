@@ -19,7 +19,6 @@ const FIELD_0: Tag = Tag::ContextSpecific {
     number: TagNumber(0),
 };
 
-/// The contents of a file with certificates or keys.
 #[derive(Default)]
 pub struct Contents {
     /// The certificates, in the order of the file.
@@ -48,7 +47,6 @@ pub(crate) enum Other {
 
 impl Contents {
     /// Reads PEM in any text encoding, DER, or either of them in base64.
-    #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         let (mut contents, text) = (Self::default(), files::text::ascii(bytes));
         let decoded = pem::decode(&text);

@@ -12,7 +12,6 @@ use crate::verifier::reason;
 const CLIENT_CERTIFICATE_REFUSED: &str = "it refuses the client certificate";
 
 /// Explains to a client what is wrong with its server, if TLS is the cause of this error.
-#[must_use]
 pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
     Some(match cause(error)? {
         rustls::Error::InvalidCertificate(why) => {
@@ -50,7 +49,6 @@ pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
 }
 
 /// Describes why a certificate was refused, as the rest of a sentence that begins with "the certificate".
-#[must_use]
 pub fn describe(why: &CertificateError) -> String {
     use CertificateError as Why;
     match why {

@@ -15,7 +15,6 @@ use crate::chain::Chain;
 use crate::contents::{Contents, Other};
 use crate::key::PrivateKey;
 
-/// The reason why TLS cannot be used with some files.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct TlsError(pub(crate) String);
@@ -83,14 +82,11 @@ impl Identity {
 }
 
 impl KeyedChain {
-    /// Returns the certificate of the key.
-    #[must_use]
     pub const fn leaf(&self) -> &Certificate {
         &self.chain.leaf
     }
 
     /// Returns the certificates in the order in which TLS sends them.
-    #[must_use]
     pub fn certificates(&self) -> Vec<CertificateDer<'static>> {
         let all = self.chain.path().chain(&self.chain.others);
         all.map(|it| it.der.clone()).collect()
@@ -115,7 +111,6 @@ impl Authorities {
     }
 
     /// Returns the certificates in the order of the file.
-    #[must_use]
     pub fn certificates(&self) -> &[Certificate] {
         &self.certificates
     }

@@ -35,7 +35,6 @@ const NAMES: [(&str, &str); 17] = [
     ("2.16.840.1.101.3.4.3.2", "DSA and SHA-256"),
 ];
 
-/// An unencrypted private key.
 pub(crate) enum PrivateKey {
     /// The secret number of an elliptic curve key. The certificate supplies the curve and the public point, so it does not
     /// matter how the key file encodes them, or whether it does.

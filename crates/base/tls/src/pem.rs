@@ -11,7 +11,6 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-/// One PEM block.
 pub(crate) struct Block<'a> {
     pub(crate) label: &'a str,
     /// The line on which it begins, from 1.

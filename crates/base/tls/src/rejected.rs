@@ -6,7 +6,6 @@ use rustls::AlertDescription as Alert;
 
 use crate::explain::cause;
 
-/// The certificate that made a handshake fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RejectedCertificate {
     Server,
@@ -16,7 +15,6 @@ pub enum RejectedCertificate {
 }
 
 /// Returns which certificate caused a client's connection error, if any did.
-#[must_use]
 pub fn rejected_certificate(error: &(dyn Error + 'static)) -> Option<RejectedCertificate> {
     match cause(error)? {
         rustls::Error::InvalidCertificate(_) => Some(RejectedCertificate::Server),

@@ -73,20 +73,16 @@ impl Report {
         self.defects.push(warning);
     }
 
-    /// Returns the earliest expiry of all certificates.
-    #[must_use]
     pub fn expires(&self) -> Option<Timestamp> {
         self.periods.iter().map(|period| period.expires).min()
     }
 
     /// Returns the reasons for which a peer may refuse the certificates at the time `now`.
-    #[must_use]
     pub fn problems(&self, now: Timestamp) -> Vec<String> {
         self.within(now, Duration::ZERO)
     }
 
     /// Returns the problems, and the certificates that expire within two weeks.
-    #[must_use]
     pub fn warnings(&self, now: Timestamp) -> Vec<String> {
         self.within(now, EXPIRY_NOTICE)
     }

@@ -16,7 +16,6 @@ use crate::{Authorities, Fingerprint, Identity, Purpose, Report, TlsError, provi
 const REMEDY: &str =
     "replace the file; `hark init --hosts HOST --renew` renews a certificate that it has made";
 
-/// The files that a node needs for TLS.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerFiles {
     pub identity: Identity,
@@ -95,14 +94,11 @@ impl ServerTls {
         }
     }
 
-    /// Returns the configuration for the next connection.
-    #[must_use]
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.0.current.read().config)
     }
 
     /// Returns the report on the node's chain and on the authorities of clients.
-    #[must_use]
     pub fn report(&self) -> Arc<Report> {
         Arc::clone(&self.0.current.read().report)
     }

@@ -1,6 +1,7 @@
-//! Verifies servers against a file of authorities. A server may also show one of those certificates itself.
+//! Verifies servers against a file of authorities. A server may also present one of those certificates itself.
 //!
-//! `openssl req -x509` marks a self-signed certificate as an authority. rustls refuses that as a server's, and curl does not.
+//! `openssl req -x509` marks a self-signed certificate as an authority. rustls rejects that from a server; curl does
+//! not.
 
 use std::sync::Arc;
 

@@ -85,7 +85,6 @@ impl Batch {
 
     /// Returns true for a Kafka control batch, whose record keys hold a version and a type below 100. Hark's control
     /// batches ([`Gap`](crate::Gap), [`EpochStart`](crate::EpochStart)) have higher types.
-    #[must_use]
     pub fn is_kafka_control(&self) -> bool {
         let header = self.header;
         let span = header.last_offset.since(header.base_offset) + 1;
@@ -116,12 +115,10 @@ impl Batch {
         Self { bytes, header }
     }
 
-    #[must_use]
     pub const fn header(&self) -> BatchHeader {
         self.header
     }
 
-    #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -167,7 +164,6 @@ impl Batch {
         self
     }
 
-    /// Sets the control bit.
     #[must_use]
     pub(crate) fn into_control(mut self) -> Self {
         self.header.is_control = true;
@@ -177,7 +173,6 @@ impl Batch {
         self
     }
 
-    /// Sets the last offset delta of a control batch.
     #[must_use]
     pub(crate) fn spanning(mut self, last_offset_delta: i32) -> Self {
         let span = u64::from(last_offset_delta.unsigned_abs());
@@ -189,7 +184,6 @@ impl Batch {
     }
 
     /// Returns the records section as stored, which may be compressed.
-    #[must_use]
     pub fn payload(&self) -> Bytes {
         let signature = if self.header.is_signed {
             SIGNATURE_BYTES
@@ -201,7 +195,6 @@ impl Batch {
 
     /// Iterates over `payload`, which is this batch's payload after decompression. Yields offsets and zero-copy records
     /// with absolute timestamps.
-    #[must_use]
     pub const fn records_in(&self, payload: Bytes) -> Records {
         Records::new(self.header, payload)
     }

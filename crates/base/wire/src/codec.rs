@@ -59,13 +59,10 @@ pub enum Fault {
     Truncated,
     #[error("{0} bytes are left over")]
     TrailingBytes(usize),
-    /// An unknown version of the named format.
     #[error("version {1} of {0} is not known here")]
     Version(&'static str, u8),
-    /// An unknown variant of the named enum.
     #[error("{0} has no variant {1}")]
     Tag(&'static str, u8),
-    /// A value that the named type does not allow.
     #[error("invalid {0}")]
     Invalid(&'static str),
 }

@@ -55,7 +55,6 @@ pub struct Cursor {
 impl Cursor {
     /// Creates a cursor from positions in any order. The last position for a partition wins. Partition indexes must be
     /// below [`PARTITIONS_PER_TOPIC_MAX`], or the encoded cursor will not parse.
-    #[must_use]
     pub fn new(
         topic: TopicId,
         positions: impl IntoIterator<Item = (PartitionIndex, Offset)>,
@@ -68,7 +67,6 @@ impl Cursor {
     }
 
     /// Returns the cursor for the start of a topic that does not exist yet.
-    #[must_use]
     pub const fn awaiting() -> Self {
         Self {
             topic: NO_TOPIC,
@@ -77,24 +75,19 @@ impl Cursor {
     }
 
     /// Returns true if the topic did not exist when the cursor was created.
-    #[must_use]
     pub fn awaits_topic(&self) -> bool {
         self.topic == NO_TOPIC
     }
 
-    #[must_use]
     pub const fn topic(&self) -> TopicId {
         self.topic
     }
 
-    /// Returns the positions, sorted by partition.
-    #[must_use]
     pub fn positions(&self) -> &[(PartitionIndex, Offset)] {
         &self.positions
     }
 
     /// Returns the position in one partition. Partitions that were added after the cursor was created have none.
-    #[must_use]
     pub fn position(&self, partition: PartitionIndex) -> Option<Offset> {
         let found = self
             .positions
@@ -105,7 +98,6 @@ impl Cursor {
             .map(|(_, offset)| *offset)
     }
 
-    /// Sets or inserts the position in one partition.
     pub fn set(&mut self, partition: PartitionIndex, offset: Offset) {
         let found = self
             .positions
@@ -120,8 +112,6 @@ impl Cursor {
         }
     }
 
-    /// Encodes the cursor as a string that `parse` accepts.
-    #[must_use]
     pub fn encode(&self) -> String {
         let text = self.encode_as(VERSION);
         if text.len() <= CURSOR_IN_HEAD_BYTES_MAX {

@@ -27,8 +27,6 @@ pub struct EpochStart {
 }
 
 impl EpochStart {
-    /// Encodes this value as a control batch.
-    #[must_use]
     pub fn into_batch(self, now: Timestamp) -> Option<Batch> {
         let mut value = Vec::with_capacity(VALUE_BYTES);
         value.put_u8(VERSION);
@@ -44,7 +42,6 @@ impl EpochStart {
     }
 
     /// Decodes a batch. Returns `None` if it does not start an epoch.
-    #[must_use]
     pub fn read(batch: &Batch) -> Option<Self> {
         let header = batch.header();
         if !header.is_control || header.compression != crate::Compression::None {

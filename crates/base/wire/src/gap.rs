@@ -25,7 +25,6 @@ impl Gap {
     pub const OFFSETS_MAX: u64 = 1 << 31;
 
     /// Encodes the gap as a control batch. Returns `None` if the range is empty or too long.
-    #[must_use]
     pub fn to_batch(&self) -> Option<Batch> {
         let Range { start, end } = self.offsets;
         let more = end.get().checked_sub(start.get())?.checked_sub(1)?;
@@ -42,7 +41,6 @@ impl Gap {
     }
 
     /// Decodes a batch. Returns `None` if it is not a gap.
-    #[must_use]
     pub fn read(batch: &Batch) -> Option<Self> {
         let header = batch.header();
         if !header.is_control || header.compression != Compression::None {
@@ -58,7 +56,6 @@ impl Gap {
 
     /// Trims a gap that straddles `from` so that it starts there, and returns other batches unchanged. Replicas compact
     /// independently, so one replica's log may end inside another's gap.
-    #[must_use]
     pub fn rest(batch: Batch, from: Offset) -> Batch {
         if batch.header().base_offset >= from {
             return batch;

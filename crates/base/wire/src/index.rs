@@ -24,20 +24,17 @@ pub const INDEX_ENTRY_BYTES: usize = 24;
 
 const CHECKSUM_BYTES: usize = 4;
 
-/// The index entry of one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexEntry {
     /// The largest record timestamp in the segment up to and including this batch. A search by time can therefore start
     /// at the last entry below that time.
     pub timestamp: Timestamp,
-    /// The base offset of the batch.
     pub offset: Offset,
     /// The byte position of the batch in the segment file.
     pub position: u32,
 }
 
 impl IndexEntry {
-    #[must_use]
     pub fn encode(&self) -> [u8; INDEX_ENTRY_BYTES] {
         let mut bytes = [0; INDEX_ENTRY_BYTES];
         let mut out = bytes.as_mut_slice();
@@ -48,7 +45,6 @@ impl IndexEntry {
         bytes
     }
 
-    /// Reads and checks one entry.
     pub fn decode(bytes: &[u8; INDEX_ENTRY_BYTES]) -> Result<Self, IndexError> {
         let mut input = checked(bytes)?;
         Ok(Self {

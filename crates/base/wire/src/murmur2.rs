@@ -8,7 +8,6 @@ const MULTIPLIER: u32 = 0x5bd1_e995;
 const SHIFT: u32 = 24;
 
 /// Hashes `bytes`. The result is signed, as in Kafka's Java client.
-#[must_use]
 pub fn murmur2(bytes: &[u8]) -> i32 {
     // Keys are far shorter than 4 GiB, and the algorithm uses only the low 32 bits of the length.
     let mut hash = SEED ^ bytes.len() as u32;
@@ -30,7 +29,6 @@ pub fn murmur2(bytes: &[u8]) -> i32 {
 }
 
 /// Returns the partition for a key, or partition 0 if `partitions` is 0.
-#[must_use]
 pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionIndex {
     let positive = murmur2(key).cast_unsigned() & 0x7fff_ffff;
     PartitionIndex(positive.checked_rem(partitions).unwrap_or(0))

@@ -118,7 +118,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Undoes [`crate::varint::zigzag`].
 const fn unzigzag(raw: u64) -> i64 {
     (raw >> 1).cast_signed() ^ -(raw & 1).cast_signed()
 }

@@ -34,7 +34,6 @@ pub struct SegmentHeader {
     pub seal: Seal,
 }
 
-/// The encryption of a segment's batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Seal {
     Plain,
@@ -46,7 +45,6 @@ pub enum Seal {
 }
 
 impl SegmentHeader {
-    #[must_use]
     pub fn encode(&self) -> [u8; SEGMENT_HEADER_BYTES] {
         let (flags, key_id) = match self.seal {
             Seal::Plain => (0, 0),
@@ -66,7 +64,6 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Reads and checks the header at the front of `bytes`.
     pub fn decode(bytes: &[u8]) -> Result<Self, SegmentHeaderError> {
         let found = bytes.len();
         let head = bytes

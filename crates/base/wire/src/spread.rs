@@ -18,7 +18,6 @@ pub struct Spread {
 
 impl Spread {
     /// Creates a partitioner that starts at partition `first % partitions`.
-    #[must_use]
     pub fn new(partitions: u32, first: u64) -> Self {
         let partitions = partitions.max(1);
         Self {

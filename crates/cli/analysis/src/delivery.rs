@@ -8,7 +8,6 @@ use crate::Ranges;
 use crate::event::Duty;
 use crate::tally::{Id, ReceivedFromSender, Receiver, Tally, add};
 
-/// The result for one sender and one receiver.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Delivery {
     pub sender: String,

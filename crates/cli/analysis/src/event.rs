@@ -13,7 +13,6 @@ pub const FORMAT: u32 = 1;
 #[serde(rename_all = "snake_case")]
 pub enum Event {
     Start(Start),
-    /// A sender started.
     Sender {
         /// The sender's id within the run.
         sender: u32,
@@ -22,7 +21,6 @@ pub enum Event {
     },
     /// A receiver fixed its start position in the topic.
     Receiver(Receiver),
-    /// A batch was acknowledged.
     Acknowledged(Acknowledged),
     /// A sender stopped with unacknowledged messages. Each may be stored at most once.
     Unacknowledged {
@@ -46,12 +44,10 @@ pub enum Event {
     /// The run injected a fault into a node.
     Fault {
         at: u64,
-        /// A human-readable description.
         what: String,
     },
     /// The run detected a problem of its own.
     Problem {
-        /// A human-readable description.
         what: String,
     },
     End {
@@ -62,7 +58,6 @@ pub enum Event {
 /// The first event of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// The writer's [`FORMAT`].
     pub format: u32,
     pub at: u64,
     /// The run id, which every message of the run contains.
@@ -74,13 +69,11 @@ pub struct Start {
     pub setup: String,
 }
 
-/// See [`Event::Receiver`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
     pub at: u64,
     /// The receiver's id within the run.
     pub receiver: u32,
-    /// The display name.
     pub name: String,
     pub duty: Duty,
 }
@@ -99,10 +92,8 @@ pub enum Duty {
     All,
 }
 
-/// See [`Event::Acknowledged`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acknowledged {
-    /// Time of the acknowledgement.
     pub at: u64,
     /// Time of the first attempt.
     pub since: u64,
@@ -119,7 +110,6 @@ pub struct Acknowledged {
     pub waits: Vec<u64>,
 }
 
-/// See [`Event::Received`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Received {
     pub at: u64,
@@ -139,7 +129,6 @@ pub struct Received {
     pub waits: Vec<u64>,
 }
 
-/// See [`Event::Strange`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Strange {
     pub receiver: u32,

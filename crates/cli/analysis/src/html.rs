@@ -13,7 +13,6 @@ const ROWS_MAX: usize = 2_000;
 const POINTS_PER_NINE: u8 = 12;
 
 impl Report {
-    /// Renders the report as HTML.
     pub fn html(&self) -> String {
         let class = match self.verdict {
             Verdict::Correct => "correct",

@@ -10,7 +10,6 @@ const WAIT_MAX: u64 = 3_600_000_000;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LatencyHistogram(Option<Histogram<u64>>);
 
-/// Latency percentiles in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Percentiles {
     pub p50: f64,

@@ -25,7 +25,6 @@ impl Ranges {
         added.end - added.start - known
     }
 
-    /// Returns the number of integers in the set.
     pub fn count(&self) -> u64 {
         self.runs().map(|run| run.end - run.start).sum()
     }

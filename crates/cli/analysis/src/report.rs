@@ -40,7 +40,6 @@ pub struct Report {
     pub(crate) waits: [LatencyHistogram; 2],
 }
 
-/// The overall result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -99,7 +98,6 @@ pub(crate) struct ReceiverRow {
 }
 
 impl Tally {
-    /// Builds the report from all events so far.
     pub fn report(&self) -> Report {
         let began = self.runs.values().map(|it| it.start.at).min().unwrap_or(0);
         let ended = self.runs.values().map(|it| it.last).max().unwrap_or(0);

@@ -8,7 +8,6 @@ use crate::timeline::Point;
 /// Maximum width of the throughput sparkline, in characters.
 const SPARKS_MAX: usize = 60;
 
-/// A table with a title.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Section {
     pub title: String,
@@ -44,7 +43,6 @@ impl Report {
         counts.chain(self.problems.iter().cloned()).collect()
     }
 
-    /// Returns the main figures as (label, value) pairs.
     pub fn summary(&self) -> Vec<(&'static str, String)> {
         let rate = format!(
             "{} messages, {} per second, {:.2} MiB/s",

@@ -18,7 +18,6 @@ const EXAMPLES_MAX: usize = 10;
 /// A run id, and a sender or receiver id within that run.
 pub(crate) type Id = (u32, u32);
 
-/// The accumulated events of one or more runs.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// The name of the log being read. `current` is the id of its current run.
@@ -99,7 +98,6 @@ pub(crate) struct ReceivedFromSender {
 }
 
 impl Tally {
-    /// Sets the name of the log that the following events come from.
     pub fn begin_log(&mut self, name: &str) {
         name.clone_into(&mut self.log);
         self.current = None;

@@ -5,7 +5,6 @@ use super::event::{Acknowledged, Duty, Event, FORMAT, Received, Receiver, Start,
 use super::*;
 
 const SECOND: u64 = 1_000_000;
-/// Start time of the first run.
 const T: u64 = 1_800_000_000 * SECOND;
 
 fn start(run: u32, topic: &str) -> Event {

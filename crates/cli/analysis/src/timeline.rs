@@ -29,7 +29,6 @@ pub(crate) struct Flow {
     waits: LatencyHistogram,
 }
 
-/// One bucket in the report.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Point {
     /// The bucket's midpoint, relative to the start of the first run.
@@ -51,7 +50,6 @@ impl Default for Timeline {
 }
 
 impl Timeline {
-    /// Returns the bucket that contains `time`.
     pub(crate) fn at(&mut self, time: u64) -> &mut Step {
         self.steps.entry(time / self.step).or_default();
         while self

@@ -96,7 +96,6 @@ enum Benchmark {
     All,
 }
 
-/// State shared by all benchmarks of one run.
 #[derive(Debug)]
 struct Session {
     dir: PathBuf,
@@ -137,7 +136,6 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     Ok(())
 }
 
-/// Fails early if the results file's directory does not exist.
 fn check_parent_exists(file: &Path) -> Outcome {
     match file.parent() {
         Some(parent) if parent != Path::new("") && !parent.is_dir() => Err(Failure::config(
@@ -185,7 +183,6 @@ async fn all(session: &mut Session) -> Outcome {
     grow::run(session, &defaults()?).await
 }
 
-/// Returns a benchmark's default arguments.
 fn defaults<A: Args>() -> Outcome<A> {
     let command = A::augment_args(clap::Command::new("defaults").no_binary_name(true));
     let matches = command.try_get_matches_from(std::iter::empty::<&str>());
@@ -215,7 +212,6 @@ fn nonzero_duration(text: &str) -> Result<Span, String> {
     }
 }
 
-/// Formats a rate with a unit.
 fn rate(bytes_per_second: f64) -> String {
     format!("{}/s", Size(bytes_per_second as u64))
 }

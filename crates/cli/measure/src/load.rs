@@ -33,7 +33,6 @@ use crate::traffic::nodes::{self, Node};
 use crate::traffic::progress::Bar;
 use crate::traffic::{Traffic, random, sender};
 
-/// Time allowed for creating the topic.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]

@@ -110,7 +110,6 @@ struct Report {
     messages: Vec<Message>,
 }
 
-/// Statistics for one message.
 #[derive(Debug, Serialize)]
 struct Message {
     from: u32,

@@ -26,7 +26,6 @@ pub(crate) const SENDERS_MAX: u32 = 1_000;
 /// The duration of an unlimited run.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// State shared by the senders and receivers of one run.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     pub topic: TopicName,

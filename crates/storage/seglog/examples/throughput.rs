@@ -304,7 +304,6 @@ fn read_all(store: &LogStore, max_bytes: usize, from: Offset) -> usize {
     }
 }
 
-/// Measures reads of freshly appended batches.
 fn tail(store: &LogStore, batch: &Batch) {
     let (size, records) = (batch.header().size, u64::from(batch.header().record_count));
     let (mut bytes, mut time) = (0, Duration::ZERO);

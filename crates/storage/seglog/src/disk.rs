@@ -23,7 +23,6 @@ pub fn lock_directory(disk: &dyn Disk) -> Result<(), StoreError> {
     })
 }
 
-/// Returns the error for a directory that was created by another engine, named `engine`.
 pub(crate) fn wrong_engine(disk: &dyn Disk, engine: &str) -> StoreError {
     StoreError::Format(format!(
         "{} holds a log made with --store {engine}; start with that, or choose another --data \

@@ -37,7 +37,6 @@ pub struct FrameHead {
     pub last_offset: Offset,
     pub max_timestamp: Timestamp,
     pub size: usize,
-    /// True if the frame is encrypted.
     pub sealed: bool,
 }
 
@@ -91,12 +90,10 @@ impl Frame {
         }
     }
 
-    #[must_use]
     pub const fn head(&self) -> &FrameHead {
         &self.head
     }
 
-    /// Returns the id of the encryption key, or `None` for a plain frame.
     pub(crate) const fn key_id(&self) -> Option<KeyId> {
         match &self.body {
             Body::Plain(_) => None,
@@ -104,7 +101,6 @@ impl Frame {
         }
     }
 
-    #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         match &self.body {
             Body::Plain(batch) => batch.bytes(),
@@ -150,7 +146,6 @@ impl FrameHead {
     }
 
     /// Returns the offset after the last record.
-    #[must_use]
     pub const fn next_offset(&self) -> Offset {
         self.last_offset.saturating_add(1)
     }

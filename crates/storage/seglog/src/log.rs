@@ -127,7 +127,6 @@ impl Log {
         recover::open(disk, options.checked(), sealer)
     }
 
-    /// See [`crate::Store::find_time`].
     pub fn find_time(
         &self,
         partition: PartitionId,
@@ -137,7 +136,6 @@ impl Log {
     }
 
     /// Implements [`crate::Store::written`] with the modification times of the segment files.
-    #[must_use]
     pub fn written(&self, partition: PartitionId) -> Vec<(Offset, Timestamp)> {
         let Some(known) = self.partition(partition) else {
             return Vec::new();
@@ -151,7 +149,6 @@ impl Log {
         written.collect()
     }
 
-    /// See [`crate::Store::bounds`].
     pub fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError> {
         Ok(self.readable(partition)?.state.lock().bounds())
     }
@@ -162,12 +159,10 @@ impl Log {
     }
 
     /// Returns the ids of all partitions, sorted.
-    #[must_use]
     pub fn partitions(&self) -> Vec<PartitionId> {
         self.partitions.read().keys().copied().collect()
     }
 
-    #[must_use]
     pub fn health(&self) -> Health {
         if let Some(reason) = self.poison.reason() {
             return Health::Failed(reason);
@@ -179,7 +174,6 @@ impl Log {
         }
     }
 
-    /// Returns the sequence number of the first group that the checkpoint does not cover.
     fn covered(&self) -> u64 {
         self.covered.load(Ordering::Acquire)
     }

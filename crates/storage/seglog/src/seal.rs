@@ -50,7 +50,6 @@ pub struct Sealer {
 
 impl Sealer {
     /// Returns the id of the key that encrypts.
-    #[must_use]
     pub const fn current(&self) -> KeyId {
         self.current
     }
@@ -117,7 +116,6 @@ impl fmt::Debug for Sealer {
 #[error("the system gave no random bytes to encrypt with")]
 pub struct SealError;
 
-/// A failure to decrypt a stored frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum OpenError {
     #[error("encrypted with key {0}, which was not given")]

@@ -152,7 +152,6 @@ pub(crate) const fn follows(base: Offset, end: Offset) -> bool {
 /// The offsets that a partition holds: `start..end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// The log start offset.
     pub start: Offset,
     /// The offset after the last durable record.
     pub end: Offset,
@@ -171,7 +170,6 @@ pub struct Waits {
     pub space: Wait,
 }
 
-/// The count, total and maximum of one kind of wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Wait {
     pub count: u64,
@@ -223,7 +221,6 @@ impl PartitionSettings {
 
     /// Returns the size at which a segment rolls. Retention removes only whole segments, so they must be small relative
     /// to [`Self::retention_bytes`].
-    #[must_use]
     pub fn segment_bytes_max(&self) -> u64 {
         let share = self.retention_bytes.map_or(u64::MAX, |bytes| {
             Self::SEGMENT_SHARE_BYTES_MIN.max(bytes / Self::SEGMENT_SHARE)
@@ -242,7 +239,6 @@ impl Default for PartitionSettings {
     }
 }
 
-/// The ability of a store to accept appends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
     Ok,
@@ -262,7 +258,6 @@ pub enum AppendError {
     /// The batch exceeds what the engine's configuration can store.
     #[error("the batch takes {bytes} bytes, at most {bytes_max} can be stored")]
     TooLarge { bytes: usize, bytes_max: usize },
-    /// No space left; retry later.
     #[error("the disk is full")]
     Full,
     /// The store is poisoned or closed.
@@ -295,10 +290,8 @@ pub enum StoreError {
     Damaged(String),
     #[error("unsupported format: {0}")]
     Format(String),
-    /// No space left; retry later.
     #[error("the disk is full")]
     Full,
-    /// The store is poisoned or closed.
     #[error("the store has stopped: {0}")]
     Stopped(String),
     #[error("{0}")]

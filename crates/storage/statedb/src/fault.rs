@@ -5,14 +5,12 @@ use std::io;
 use rusqlite::{Error, ErrorCode, ffi};
 
 /// Returns true if a change failed because the disk is full. The change was rolled back and can be retried.
-#[must_use]
 pub fn is_full(error: &Error) -> bool {
     error.sqlite_error_code() == Some(ErrorCode::DiskFull)
 }
 
 /// Returns true if a change may have failed because of a quota, which SQLite reports only as a failed write or open.
 /// The caller should then [probe for free space](files::durable::has_room).
-#[must_use]
 pub fn may_be_full(error: &Error) -> bool {
     let code = error.sqlite_error().map(|error| error.extended_code);
     matches!(
@@ -29,7 +27,6 @@ pub(crate) fn full(error: &Error) -> Error {
     )
 }
 
-/// Converts an I/O error to the corresponding SQLite error.
 pub(crate) fn of_io(error: io::Error) -> Error {
     let code = match files::durable::is_full(&error) {
         true => ffi::SQLITE_FULL,

@@ -92,7 +92,6 @@ impl StateDb {
     }
 
     /// Returns the connection, for reads.
-    #[must_use]
     pub const fn connection(&self) -> &Connection {
         &self.connection
     }

@@ -13,7 +13,6 @@ const AMPLE_BYTES: u64 = 64 << 20;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// The reserve file of a database, which is deleted when a change needs its space.
 #[derive(Debug)]
 pub(crate) struct Reserve {
     path: PathBuf,

@@ -60,7 +60,6 @@ impl Cluster {
         &mut self.nodes[id]
     }
 
-    /// Returns the running nodes with their ids.
     pub fn running(&self) -> impl Iterator<Item = (usize, &Node)> + Clone {
         let nodes = self.nodes.iter().enumerate();
         nodes.filter(|(_, node)| node.process().is_ok())
@@ -72,7 +71,6 @@ impl Cluster {
         node.ok_or_else(|| Failure::failed("no node runs"))
     }
 
-    /// Returns the first running node.
     pub fn any(&self) -> Outcome<&Node> {
         self.nth(0)
     }
@@ -95,7 +93,6 @@ impl Cluster {
         self.agreed_among(&running).await
     }
 
-    /// Like [`Self::agreed`], but only for the nodes in `ids`.
     pub async fn agreed_among(&self, ids: &BTreeSet<usize>) -> Outcome<usize> {
         self.until(|| self.controller_of(ids)).await
     }

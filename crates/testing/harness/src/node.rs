@@ -59,7 +59,6 @@ impl Node {
         self.options(["--id", &format!("0d{id}"), "--peers", peers]);
     }
 
-    /// Returns the command that starts the node.
     pub fn command(&self) -> Command {
         let mut serve = self.program.command();
         serve
@@ -82,7 +81,6 @@ impl Node {
         process.ok_or_else(|| Failure::failed("the node does not run"))
     }
 
-    /// Returns the exit status if the process has exited.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.process.as_mut()?.0.try_wait().ok()?
     }
@@ -116,7 +114,6 @@ impl Node {
         }
     }
 
-    /// Starts the process, and waits until it is ready.
     pub async fn up(&mut self) -> Outcome {
         self.start()?;
         self.ready().await
@@ -142,7 +139,6 @@ impl Node {
         Err(self.failure("did not end"))
     }
 
-    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.process = None;
     }

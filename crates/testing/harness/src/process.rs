@@ -32,7 +32,6 @@ pub struct Process(pub Child);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detached {
     pid: i32,
-    /// See [`system::os::Platform::process_start`].
     started: u64,
 }
 
@@ -44,7 +43,6 @@ impl Program {
         }
     }
 
-    /// Returns the binary of the current process.
     pub fn current() -> Outcome<Self> {
         let path = std::env::current_exe();
         path.map(Self::at).while_doing("find this program")

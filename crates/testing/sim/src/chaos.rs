@@ -20,7 +20,6 @@ const STEPS: usize = 400;
 /// Regression seeds: each one once found a bug.
 pub const KNOWN_SEEDS: [u64; 8] = [132, 361, 1048, 5508, 20023, 1_003_915, 3_090_981, 2844];
 
-/// Counters for one seed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ChaosReport {
     /// Power cuts and restarts survived.
@@ -51,7 +50,6 @@ impl Rewrites {
     }
 }
 
-/// The fault kinds that a seed enables.
 #[derive(Debug)]
 struct Faults {
     rewrites: Rewrites,
@@ -81,7 +79,6 @@ impl Faults {
     }
 }
 
-/// Runs one seed.
 pub fn run(seed: u64) -> Result<ChaosReport, Violation> {
     live(&mut Driver::new(seed)?, seed)
 }

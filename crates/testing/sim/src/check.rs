@@ -27,10 +27,8 @@ pub(crate) const S8: &str = "S8";
 /// Liveness: after the disk was full, the store accepts appends again as soon as there is space.
 pub(crate) const S10: &str = "S10";
 
-/// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant's id.
     pub invariant: &'static str,
     pub detail: String,
 }
@@ -59,7 +57,6 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Returns a violation of `invariant` unless `holds` is true.
 pub(crate) fn ensure(
     holds: bool,
     invariant: &'static str,

@@ -19,12 +19,10 @@ use crate::plan::{self, SLOTS, Step};
 /// Percentage of crashes after which the recovered store gets additional checks.
 const DEEPER_PERCENT: u64 = 8;
 
-/// Parameters of a crash test.
 #[derive(Debug, Clone, Copy)]
 pub struct CrashRun {
     /// Determines the workload and which writes survive each crash.
     pub seed: u64,
-    /// Number of workload steps.
     pub steps: usize,
     /// Number of shards, for parallel runs or sampling. A run crashes at the operations where `number % parts == part`.
     pub parts: u64,
@@ -37,20 +35,17 @@ pub struct CrashRun {
 pub struct CrashReport {
     /// Operations at which the power was cut.
     pub crash_points: u64,
-    /// Stores recovered and checked.
     pub recoveries: u64,
     /// Appends acked in the workload.
     pub acks: u64,
 }
 
-/// State shared with the disk observer.
 #[derive(Debug, Default)]
 struct Progress {
     report: CrashReport,
     violation: Option<Violation>,
 }
 
-/// Runs the workload and checks recovery at every selected crash point.
 pub fn explore(run: CrashRun) -> Result<CrashReport, Violation> {
     let progress = Arc::new(Mutex::new(Progress::default()));
     let mut driver = Driver::over(SimDisk::new(run.seed));

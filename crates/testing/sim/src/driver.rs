@@ -38,7 +38,6 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Opens a store on an empty disk.
     pub(crate) fn new(seed: u64) -> Result<Self, Violation> {
         let mut driver = Self::over(SimDisk::new(seed));
         driver.open()?;
@@ -90,7 +89,6 @@ impl Driver {
         self.history.lock().verdict()
     }
 
-    /// Returns whether the store has stopped and needs [`Driver::restart`].
     pub(crate) fn has_stopped(&self) -> bool {
         self.history.lock().stopped || self.log.as_ref().is_none_or(engine::has_stopped)
     }
@@ -123,7 +121,6 @@ impl Driver {
         }
     }
 
-    /// Calls `act` if the log is open.
     pub(crate) fn with_open<T: Default>(
         &self,
         act: impl FnOnce(&Log) -> Result<T, Violation>,

@@ -17,7 +17,6 @@ use crate::plan::{self, Step};
 /// Length of each file's prefix in which every byte gets a flip, because it holds headers and tables.
 const FRONT_BYTES: u64 = 128;
 
-/// Outcomes of the bit flips.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FlipReport {
     pub flips: u64,
@@ -25,14 +24,11 @@ pub struct FlipReport {
     pub refused: u64,
     /// Flips that a read reported as damage.
     pub reported: u64,
-    /// Flips with no effect.
     pub harmless: u64,
 }
 
-/// The state of the store before the flip.
 #[derive(Debug, Clone, Copy)]
 enum State {
-    /// Closed cleanly.
     Closed,
     /// Killed after writing the idle mark, with records still in the journal.
     Killed,

@@ -134,7 +134,6 @@ impl History {
         end
     }
 
-    /// Records that the truncation completed.
     pub(crate) fn truncate(&mut self, place: usize) {
         let partition = self.at(place);
         partition.new_end = None;
@@ -275,7 +274,6 @@ impl History {
             })
     }
 
-    /// Returns the appends that have not completed.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &Entry> {
         let entries = self
             .partitions

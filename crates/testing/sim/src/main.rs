@@ -309,7 +309,6 @@ fn every_epoch(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs every scripted scenario with each seed.
 fn every_script(args: &Args) -> Result<(), String> {
     for seed in args.seed..args.seed.saturating_add(args.seeds) {
         for script in whole::SCRIPTS {

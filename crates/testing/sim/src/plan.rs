@@ -51,11 +51,9 @@ pub(crate) enum Step {
         slot: usize,
         percent: u64,
     },
-    /// Closes the store cleanly and opens it again.
     Reopen,
 }
 
-/// Returns the first `count` steps of `seed`.
 pub(crate) fn steps(seed: u64, count: usize) -> Vec<Step> {
     let mut rng = Rng::new(seed);
     // Start with two partitions, so that early steps have an effect.

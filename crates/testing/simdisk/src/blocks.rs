@@ -11,7 +11,6 @@ use super::world::World;
 
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
-/// The copy-on-write state of a file's blocks.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Blocks {
     /// Blocks written since the last sync. Until the next sync they are overwritten in place.
@@ -23,7 +22,6 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    /// Returns the size of the old blocks that are not freed yet.
     pub(super) const fn held_bytes(&self) -> u64 {
         self.held * BLOCK_BYTES
     }
@@ -56,7 +54,6 @@ impl World {
         }
     }
 
-    /// Removes the reflink copy.
     pub(super) fn forget_copies(&mut self) {
         self.copied_blocks = 0;
         for node in self.nodes.values_mut() {

@@ -23,7 +23,6 @@ impl Crash {
     pub const ALL: [Self; 4] = [Self::LoseAll, Self::KeepAll, Self::Torn, Self::Reordered];
 
     /// Returns the name used on the command line.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::LoseAll => "lose-all",

@@ -57,7 +57,6 @@ struct Machine {
 }
 
 impl SimDisk {
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self::from_world(World::new(seed))
     }
@@ -105,7 +104,6 @@ impl SimDisk {
         self.machine.world.lock().heal();
     }
 
-    #[must_use]
     pub fn has_faults(&self) -> bool {
         self.machine.world.lock().has_faults()
     }
@@ -116,7 +114,6 @@ impl SimDisk {
     }
 
     /// Returns the total size of all files, including preallocated space.
-    #[must_use]
     pub fn used(&self) -> u64 {
         self.machine.world.lock().used()
     }
@@ -132,18 +129,15 @@ impl SimDisk {
         self.machine.world.lock().copy_all_files();
     }
 
-    /// Removes the reflink copy.
     pub fn forget_copies(&self) {
         self.machine.world.lock().forget_copies();
     }
 
-    /// Sets the simulated duration of a sync.
     pub fn set_sync_cost(&self, cost: Duration) {
         self.machine.world.lock().set_sync_cost(cost);
     }
 
     /// Returns the simulated time spent in disk operations.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.machine.world.lock().elapsed()
     }
@@ -154,31 +148,25 @@ impl SimDisk {
     }
 
     /// Returns the path and length of each file, sorted by path.
-    #[must_use]
     pub fn files(&self) -> Vec<(String, u64)> {
         self.machine.world.lock().files()
     }
 
     /// Returns the cached contents of a file.
-    #[must_use]
     pub fn contents(&self, path: &str) -> Option<Vec<u8>> {
         self.machine.world.lock().contents(path)
     }
 
     /// Counts the open handles of files whose paths end with `suffix`.
-    #[must_use]
     pub fn open_files(&self, suffix: &str) -> usize {
         self.machine.world.lock().open_files(suffix)
     }
 
     /// Returns the number of operations so far, which is also the number of the next one.
-    #[must_use]
     pub fn op_count(&self) -> u64 {
         self.machine.world.lock().op_count()
     }
 
-    /// Returns the operation log, starting at operation `from`.
-    #[must_use]
     pub fn ops_since(&self, from: u64) -> Vec<Op> {
         self.machine.world.lock().ops_since(from)
     }

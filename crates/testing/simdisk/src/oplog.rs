@@ -21,12 +21,10 @@ pub struct Op {
     pub data: Arc<[u8]>,
     /// The number of bytes read or written.
     pub len: u64,
-    /// The error returned to the caller.
     pub error: Option<ErrorKind>,
 }
 
 impl Op {
-    #[must_use]
     pub const fn ok(&self) -> bool {
         self.error.is_none()
     }
@@ -52,14 +50,10 @@ pub enum OpKind {
 }
 
 impl OpKind {
-    /// Returns true if the operation modifies the disk.
-    #[must_use]
     pub const fn changes(self) -> bool {
         !matches!(self, Self::Open | Self::List | Self::Lock | Self::Read)
     }
 
-    /// Returns the name used in traces.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Open => "open",

@@ -48,7 +48,6 @@ pub(super) struct NameChange {
 }
 
 impl FileNode {
-    /// Creates a file with these durable bytes.
     pub(super) fn found(durable: Vec<u8>) -> Self {
         Self {
             cached: durable.clone(),
@@ -57,7 +56,6 @@ impl FileNode {
         }
     }
 
-    /// Returns the disk space that the file takes.
     pub(super) fn allocated(&self) -> u64 {
         self.reserved.max(self.cached.len() as u64)
     }
@@ -68,7 +66,6 @@ impl FileNode {
         self.pending.push(change);
     }
 
-    /// Makes every change durable.
     pub(super) fn sync(&mut self) {
         self.blocks.free_old();
         for change in self.pending.drain(..) {
@@ -90,7 +87,6 @@ impl FileNode {
 }
 
 impl DirNode {
-    /// Creates a directory with these durable entries.
     pub(super) fn found(durable: BTreeMap<String, Inode>) -> Self {
         Self {
             cached: durable.clone(),
@@ -105,7 +101,6 @@ impl DirNode {
         self.pending.push(change);
     }
 
-    /// Makes every change durable.
     pub(super) fn sync(&mut self) {
         for change in self.pending.drain(..) {
             change.apply(&mut self.durable);
@@ -149,13 +144,11 @@ pub(super) fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }
 
-/// Returns the components of a path.
 pub(super) fn names(path: &str) -> impl Iterator<Item = &str> {
     path.split('/')
         .filter(|name| !name.is_empty() && *name != ".")
 }
 
-/// Converts a position or length to an index.
 pub(super) fn index(value: u64) -> io::Result<usize> {
     usize::try_from(value).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))
 }

@@ -33,21 +33,18 @@ pub(super) struct World {
     rng: Rng,
 }
 
-/// A pending injected failure.
 struct Fault {
     kind: OpKind,
     part: String,
     skip: u64,
 }
 
-/// The outcome of fault injection for an operation.
 enum Verdict {
     Proceed,
     /// The operation fails with an I/O error.
     Fail,
     /// The power fails during the operation: it takes effect, but returns an error.
     Interrupted,
-    /// The machine is off.
     Off,
 }
 
@@ -217,7 +214,6 @@ impl World {
         found
     }
 
-    /// Returns all reachable files by path.
     fn linked(&self) -> BTreeMap<String, &FileNode> {
         let mut files = BTreeMap::new();
         let mut open = vec![(String::new(), ROOT)];

@@ -1,6 +1,5 @@
 //! Parses the manual's table of required rights, so that tests can compare it with the code.
 
-/// One row of the table.
 #[derive(Debug)]
 pub struct RequiredRights {
     /// The first column, such as "create a topic".
@@ -13,7 +12,6 @@ pub struct RequiredRights {
 ///
 /// # Panics
 /// If the table is missing.
-#[must_use]
 pub fn required_rights() -> Vec<RequiredRights> {
     let manual = std::fs::read_to_string("../../../docs/security.md").unwrap_or_default();
     let table = manual.lines().skip_while(|line| *line != "| to | needs |");

@@ -10,7 +10,6 @@ use std::process::{Command, Output};
 
 /// The environment variable that passes the mount point to the child process.
 const MOUNT_POINT_VARIABLE: &str = "HARK_TEST_SMALL_DISK";
-/// The child's exit code if mounting fails.
 const NOT_MOUNTED: i32 = 77;
 const IMAGE_BYTES: u64 = 320 << 20;
 

@@ -35,7 +35,6 @@ pub fn read_unless_empty(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Returns the path of the temporary file, `NAME.new`.
 fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     let name = path.file_name().ok_or(ErrorKind::InvalidInput)?;
     let mut new = OsString::from(name);
@@ -76,7 +75,6 @@ fn finish(path: &Path, new: &Path, written: io::Result<()>) -> io::Result<()> {
     sync_directory_of(path)
 }
 
-/// Syncs the directory that contains `path`.
 pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
     let parent = path.parent();
     let parent = parent.filter(|parent| !parent.as_os_str().is_empty());

@@ -5,7 +5,6 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 /// Returns true if the error means a full disk or an exceeded quota.
-#[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -8,9 +8,7 @@ use std::path::Path;
 use rustix::process::geteuid;
 use thiserror::Error;
 
-/// The permission bits of other users.
 const OTHERS: u32 = 0o007;
-/// The permission bits of the group and of other users.
 const ALL_BUT_OWNER: u32 = 0o077;
 
 /// A warning that all users can access a directory meant for secrets.

@@ -8,14 +8,12 @@ use zeroize::Zeroizing;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The byte order of UTF-16.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Utf16 {
     Little,
     Big,
 }
 
-/// The error for UTF-16 input where only UTF-8 is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IsUtf16;
 
@@ -30,7 +28,6 @@ pub enum NotText {
 }
 
 /// Strips one leading byte order mark.
-#[must_use]
 pub fn without_byte_order_mark(text: &str) -> &str {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
@@ -69,7 +66,6 @@ pub fn decoded(bytes: &[u8]) -> Result<String, NotText> {
 /// Returns the ASCII characters of a text in any encoding, and drops all others.
 ///
 /// This is for formats such as PEM, whose files are concatenated from parts in UTF-8, UTF-16 and Latin-1.
-#[must_use]
 pub fn ascii(bytes: &[u8]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(bytes.len()));
     let kept = bytes.iter().filter(|byte| matches!(byte, 1..0x80));
@@ -90,7 +86,6 @@ impl Utf16 {
         }
     }
 
-    /// Combines two bytes into a code unit.
     pub(crate) const fn unit(self, pair: &[u8]) -> u16 {
         match (self, pair) {
             (Self::Little, [low, high]) | (Self::Big, [high, low]) => {

@@ -18,7 +18,6 @@ const ACL_GROUP: u16 = 8;
 /// Enough for 127 entries. A longer ACL is ignored.
 const ACL_BYTES_MAX: usize = 1024;
 
-/// The error for a secret file that other users can access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Exposed {
     /// Every user of the machine.

@@ -4,7 +4,6 @@ use std::io::{self, ErrorKind, Read};
 
 use super::encoding::Utf16;
 
-/// Bytes of UTF-16 that are decoded per read.
 const BLOCK_BYTES: usize = 64 * 1024;
 
 /// A reader that converts UTF-16 to UTF-8, and passes all other input through unchanged.
@@ -56,7 +55,6 @@ impl<R: Read> Utf8Reader<R> {
         })
     }
 
-    #[must_use]
     pub const fn is_utf_16(&self) -> bool {
         self.utf_16.is_some()
     }

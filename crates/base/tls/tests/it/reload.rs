@@ -8,7 +8,6 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use tempfile::TempDir;
 use tls::{Identity, ServerFiles, ServerTls};
 
-/// A certificate and its key.
 struct Issued {
     pem: String,
     key: KeyPair,

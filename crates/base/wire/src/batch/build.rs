@@ -26,13 +26,11 @@ pub struct BatchBuilder {
 
 impl BatchBuilder {
     /// `now` is the timestamp of records that carry none.
-    #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self::with_capacity(now, 0, BATCH_BYTES_MAX)
     }
 
     /// Creates a builder for a batch of at most `max` bytes, and preallocates `payload` bytes for records.
-    #[must_use]
     pub fn with_capacity(now: Timestamp, payload: usize, max: usize) -> Self {
         let bytes_max = max.min(BATCH_BYTES_MAX);
         let mut bytes = Vec::with_capacity(HEADER_BYTES + payload.min(bytes_max));
@@ -87,30 +85,25 @@ impl BatchBuilder {
     }
 
     /// Returns the current size in bytes, including the header.
-    #[must_use]
     pub const fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    #[must_use]
     pub const fn record_count(&self) -> u32 {
         self.record_count
     }
 
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.record_count == 0
     }
 
     /// Returns the uncompressed batch with offset 0 and epoch 0, or `None` if there are no records.
-    #[must_use]
     pub fn build(self) -> Option<Batch> {
         self.finish(Compression::None)
     }
 
     /// Like [`Self::build`], but compresses the records with `compress`. The batch stays uncompressed if that does not
     /// shrink it.
-    #[must_use]
     pub fn build_with(
         mut self,
         compression: Compression,

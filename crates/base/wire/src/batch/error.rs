@@ -11,7 +11,6 @@ use crate::reader::ReadFault;
 pub enum BatchError {
     #[error("the batch needs {needed} bytes, there are {found}")]
     Truncated { needed: usize, found: usize },
-    /// More bytes follow where exactly one batch was expected.
     #[error("{0} bytes follow the batch")]
     TrailingBytes(usize),
     /// The length field is negative or smaller than a header.

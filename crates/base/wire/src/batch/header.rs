@@ -22,7 +22,6 @@ pub(super) const CONTROL_BIT: u16 = 0b0010_0000;
 /// Hark's extension to Kafka's attributes. Only nodes see signed batches.
 pub(super) const SIGNED_BIT: u16 = 0b1000_0000_0000_0000;
 const KNOWN_BITS: u16 = CODEC_BITS | APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | SIGNED_BIT;
-/// The size of the signature that follows the records of a signed batch.
 pub const SIGNATURE_BYTES: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +65,6 @@ pub struct Producer {
     pub id: ProducerId,
     /// At most 2¹⁵ − 1 on the wire.
     pub epoch: ProducerEpoch,
-    /// Sequence of the first record.
     pub base_sequence: Sequence,
 }
 
@@ -298,7 +296,6 @@ impl Fields {
     }
 }
 
-/// Converts an epoch to the wire format, saturating.
 pub(super) fn wire_epoch(epoch: LeaderEpoch) -> i32 {
     i32::try_from(epoch.0).unwrap_or(i32::MAX)
 }

@@ -36,7 +36,6 @@ pub struct Records {
     payload: Bytes,
     /// The position of the next record in the payload.
     at: usize,
-    /// The index of the next record.
     index: u32,
     ended: bool,
 }
@@ -53,7 +52,6 @@ impl Records {
     }
 
     /// Returns the size of the payload. Each record is a slice that keeps the whole payload in memory.
-    #[must_use]
     pub const fn payload_len(&self) -> usize {
         self.payload.len()
     }

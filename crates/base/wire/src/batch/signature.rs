@@ -11,7 +11,6 @@ use super::{Batch, rewritten, with_checksum};
 /// The byte ranges of the base offset, and of the leader epoch with the magic byte.
 const COVERED_HEAD: [core::ops::Range<usize>; 2] = [0..8, PREFIX_BYTES..17];
 
-/// A signature and the bytes that it covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Signature<'a> {
     /// The signed byte ranges, in order.
@@ -37,7 +36,6 @@ impl Batch {
         self.resized(bytes.freeze())
     }
 
-    #[must_use]
     pub fn signature(&self) -> Option<Signature<'_>> {
         let (records, signature) = self.bytes.split_last_chunk()?;
         self.header.is_signed.then(|| Signature {

@@ -23,7 +23,6 @@ pub struct Reader<'a, F> {
 
 impl<'a, F: Format> Reader<'a, F> {
     /// Creates a reader that copies values of type [`Bytes`].
-    #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self {
             rest: bytes,
@@ -34,7 +33,6 @@ impl<'a, F: Format> Reader<'a, F> {
     }
 
     /// Creates a reader whose values of type [`Bytes`] are slices of `bytes`.
-    #[must_use]
     pub fn shared(bytes: &'a Bytes) -> Self {
         Self {
             shared: Some(bytes),
@@ -84,7 +82,6 @@ impl<'a, F: Format> Reader<'a, F> {
         self.raw(length).map(|taken| self.keep(taken))
     }
 
-    /// Reads all remaining bytes.
     pub fn rest(&mut self) -> Bytes {
         let rest = core::mem::take(&mut self.rest);
         self.keep(rest)
@@ -106,12 +103,10 @@ impl<'a, F: Format> Reader<'a, F> {
         self.text()?.parse().map_err(|_| self.invalid("name"))
     }
 
-    /// Reads a length or a count.
     pub fn count(&mut self) -> Result<usize, DecodeError> {
         self.get().map(|count: u32| count as usize)
     }
 
-    /// Reads `count` items.
     pub fn items<T: Coded<F>>(&mut self, count: usize) -> Result<Vec<T>, DecodeError> {
         if count > self.rest.len() {
             return Err(self.error(Fault::Truncated));
@@ -124,13 +119,10 @@ impl<'a, F: Format> Reader<'a, F> {
         Ok(items)
     }
 
-    #[must_use]
     pub const fn remaining(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// Returns the number of bytes read so far.
-    #[must_use]
     pub const fn position(&self) -> usize {
         self.length - self.rest.len()
     }
@@ -144,14 +136,10 @@ impl<'a, F: Format> Reader<'a, F> {
         }
     }
 
-    /// Returns the error for an invalid `what` at the current position.
-    #[must_use]
     pub const fn invalid(&self, what: &'static str) -> DecodeError {
         self.error(Fault::Invalid(what))
     }
 
-    /// Returns the error for an unknown variant of `what` at the current position.
-    #[must_use]
     pub const fn unknown(&self, what: &'static str, tag: u8) -> DecodeError {
         self.error(Fault::Tag(what, tag))
     }

@@ -6,7 +6,6 @@ use core::marker::PhantomData;
 use super::{Coded, Format};
 use crate::varint;
 
-/// An encoder that appends to a buffer.
 #[derive(Debug)]
 pub struct Writer<F>(Vec<u8>, PhantomData<F>);
 
@@ -17,12 +16,10 @@ impl<F> Default for Writer<F> {
 }
 
 impl<F: Format> Writer<F> {
-    /// Encodes one value.
     pub fn encode(value: &impl Coded<F>) -> Vec<u8> {
         Self::default().put(value).finish()
     }
 
-    #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self(Vec::with_capacity(bytes), PhantomData)
     }

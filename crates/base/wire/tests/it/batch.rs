@@ -9,7 +9,6 @@ use wire::{Batch, BatchHeader};
 
 use crate::sample::{at, batch_of, changed, small_batch, text, with_crc};
 
-/// Formats a hex dump with 16 bytes per line.
 fn dump(bytes: &[u8]) -> String {
     let line = |chunk: &[u8]| {
         let hex: Vec<_> = chunk.iter().map(|byte| format!("{byte:02x}")).collect();

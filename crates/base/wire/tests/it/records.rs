@@ -12,7 +12,6 @@ fn z(value: i8) -> u8 {
     ((value << 1) ^ (value >> 7)).cast_unsigned()
 }
 
-/// Prefixes a record body with its length.
 fn sized(body: &[u8]) -> Vec<u8> {
     let mut record = vec![z(i8::try_from(body.len()).unwrap())];
     record.extend_from_slice(body);

@@ -18,7 +18,6 @@ use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
 
-/// Number of concurrent topic creations.
 const AT_ONCE: u32 = 16;
 /// The smallest cluster that tolerates one failure.
 const NODES_TO_KILL_ONE: u16 = 3;

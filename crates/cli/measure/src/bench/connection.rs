@@ -82,7 +82,6 @@ impl Connection {
     }
 }
 
-/// Serializes an HTTP/1.1 request.
 pub(super) fn request(method: &str, target: &str, content_type: &str, body: &[u8]) -> Bytes {
     let length = body.len();
     let head = format!(

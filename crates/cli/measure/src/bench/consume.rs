@@ -88,7 +88,6 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     Ok(())
 }
 
-/// Read throughput through the broker and from plain files.
 struct FlushedReads {
     hark: Pace,
     files: Pace,

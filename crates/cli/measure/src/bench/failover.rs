@@ -113,7 +113,6 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     Ok(())
 }
 
-/// Outage durations.
 #[derive(Debug)]
 struct Waits {
     all: LatencyHistogram,

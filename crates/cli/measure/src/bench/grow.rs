@@ -16,7 +16,6 @@ use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 use super::{Session, count_bar, nonzero_size};
 
-/// Number of connections used to create topics.
 const CONNECTIONS: usize = 16;
 const TOPICS: &str = "grow";
 
@@ -103,7 +102,6 @@ async fn wait_all_in_sync(cluster: &Cluster, topics: u32) -> Outcome {
     Ok(())
 }
 
-/// Results of the publishes during replication.
 #[derive(Debug)]
 struct Writes {
     times: LatencyHistogram,

@@ -53,7 +53,6 @@ pub(super) struct HttpArgs {
     partitions: u32,
 }
 
-/// Parameters of a bulk publish.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Flood<'a> {
     pub topic: &'a str,

@@ -166,7 +166,6 @@ async fn create_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<S
     Ok(cluster.nth(leader)?.http)
 }
 
-/// Reports the background client's rate, and warns if it missed its target.
 fn report_rate(report: &mut Report, rate: f64, wanted: Size) {
     let share = rate / wanted.0 as f64;
     let mut beside = format!("{:.0} % of {}", 100.0 * share, super::rate(wanted.0 as f64));

@@ -8,7 +8,6 @@ use wire::{Batch, BatchBuilder};
 
 use super::machine::noise;
 
-/// Size of each record's value.
 pub(super) const RECORD_BYTES: usize = 1024;
 
 pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outcome<TopicName> {

@@ -53,7 +53,6 @@ pub(super) struct SmallWrites {
 impl SmallWrites {
     const BYTES: usize = 16 << 20;
 
-    /// Creates a temporary file under `dir`.
     pub(super) fn new(dir: &Path) -> Outcome<Self> {
         let scratch = Scratch::new(dir)?;
         let file = prewritten(scratch.path(), Self::BYTES).while_doing("measure the disk")?;

@@ -61,7 +61,6 @@ pub(super) struct Load {
     pub in_flight: usize,
 }
 
-/// The results of a produce run.
 #[derive(Debug)]
 pub(super) struct Rates {
     /// Bytes per second over the whole run.

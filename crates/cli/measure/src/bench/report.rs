@@ -51,13 +51,11 @@ impl Report {
         report
     }
 
-    /// Adds a row with a rate.
     pub(super) fn rate(&mut self, name: &str, bytes_per_second: f64, beside: impl Into<String>) {
         let shown = super::rate(bytes_per_second);
         self.push(name, bytes_per_second, "bytes/s", shown, beside);
     }
 
-    /// Adds a row with a duration.
     pub(super) fn millis(&mut self, name: &str, millis: f64, beside: impl Into<String>) {
         let shown = if millis < 10.0 {
             format!("{millis:.3} ms")
@@ -67,13 +65,11 @@ impl Report {
         self.push(name, millis, "ms", shown, beside);
     }
 
-    /// Adds a row with a size.
     pub(super) fn bytes(&mut self, name: &str, bytes: f64, beside: impl Into<String>) {
         let shown = terminal::units::Size(bytes as u64).to_string();
         self.push(name, bytes, "bytes", shown, beside);
     }
 
-    /// Adds a row with a count.
     pub(super) fn count(&mut self, name: &str, count: u64) {
         self.push(name, count as f64, "", count.to_string(), "");
     }
@@ -122,7 +118,6 @@ impl LatencyHistogram {
         let _ = self.0.record_correct(time, micros(every));
     }
 
-    /// Merges another histogram into this one.
     pub(crate) fn add(&mut self, other: &Self) {
         // Cannot fail: both have the same bounds.
         let _same_bounds = self.0.add(&other.0);

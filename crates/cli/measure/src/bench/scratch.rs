@@ -16,7 +16,6 @@ pub(super) struct Scratch {
 }
 
 impl Scratch {
-    /// Creates the top-level directory of a run.
     pub(super) fn outer(parent: &Path) -> Outcome<Self> {
         Self::make(parent, false)
     }

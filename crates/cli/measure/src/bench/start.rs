@@ -17,7 +17,6 @@ use super::{Session, at_least_one, nonzero_size};
 /// Idle time before a node's memory is sampled.
 const IDLE: Duration = Duration::from_secs(2);
 const TOPIC: &str = "start";
-/// Number of connections used to fill the log.
 const CONNECTIONS: u32 = 4;
 
 #[derive(Debug, Clone, Args)]

@@ -99,7 +99,6 @@ impl LoadArgs {
         checked_size(self.size.unwrap_or(least), text)
     }
 
-    /// Returns the run's message limit, if any.
     pub(super) fn count(&self) -> Option<u64> {
         let has_no_end = self.duration.is_none() && self.senders > 0;
         self.count.or_else(|| has_no_end.then_some(COUNT_DEFAULT))
@@ -120,7 +119,6 @@ impl LoadArgs {
         })
     }
 
-    /// Describes the options for the report.
     pub(super) fn setup(&self) -> Outcome<String> {
         let (sends, size) = (self.senders > 0, Size(self.size()? as u64));
         let parts = [

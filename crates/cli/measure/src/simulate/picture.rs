@@ -13,7 +13,6 @@ const RADIUS: f64 = 440.0;
 
 type Point = (f64, f64);
 
-/// Renders the picture as SVG.
 pub(super) fn draw(swarm: &Swarm, origin: Peer, spread: &Outcome) -> String {
     let count = spread.paths.len();
     let hops = spread.hops_max();

@@ -34,7 +34,6 @@ pub(crate) struct Series {
     pub partition: u32,
 }
 
-/// The header fields of a test message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Message {
     pub series: Series,
@@ -87,7 +86,6 @@ impl MessageTemplate {
         wire::partition_for_key(key, self.partitions)
     }
 
-    /// Encodes a message as a record.
     pub(crate) fn record(&self, key: String, message: &Message) -> Record {
         let mut value = Vec::with_capacity(self.size);
         let Message {
@@ -143,7 +141,6 @@ pub(crate) const fn size_min(text: &str) -> usize {
     SIZE_MIN + text.len()
 }
 
-/// Returns a record's key and value.
 pub(crate) fn texts<'a>(record: &'a RecordAnswer<'_>) -> (&'a str, &'a str) {
     (
         record.key.as_deref().unwrap_or_default(),
@@ -151,7 +148,6 @@ pub(crate) fn texts<'a>(record: &'a RecordAnswer<'_>) -> (&'a str, &'a str) {
     )
 }
 
-/// Returns whether `value` starts with the test message prefix.
 pub(crate) fn has_test_prefix(value: &str) -> bool {
     value
         .strip_prefix(MAGIC)

@@ -11,7 +11,6 @@ const NODES_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// The display name.
     pub name: String,
     url: ServerUrl,
     pub client: Client,

@@ -15,7 +15,6 @@ pub(crate) const RECORDS_PER_POLL: usize = 2_000;
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 /// After this long without progress, missing messages count as lost.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// The long-poll timeout.
 pub(crate) const POLL_WAIT: Duration = Duration::from_millis(500);
 /// Response timeout, after which the poll is retried on another node.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

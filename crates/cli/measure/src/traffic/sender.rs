@@ -48,16 +48,13 @@ struct Sender<'a> {
     due: Instant,
 }
 
-/// A sender's state for one partition.
 #[derive(Default)]
 struct PartitionProgress {
-    /// Number of messages generated.
     made: u64,
     /// Creation times of unacknowledged messages, by sequence number.
     waiting: BTreeMap<u64, u64>,
 }
 
-/// A batch and the result of sending it.
 struct Delivery {
     load: ClosedBatch,
     /// The time of the first attempt.

@@ -13,7 +13,6 @@ use crate::traffic::message::{Message, MessageTemplate, Series, texts};
 /// Maximum gaps tracked per series. Beyond that, the oldest gap counts as lost immediately.
 const GAPS_MAX: usize = 1_000;
 
-/// The messages that must exist, by series.
 #[derive(Debug, Default)]
 pub(super) struct ExpectedMessages(BTreeMap<Series, ExpectedSeries>);
 
@@ -32,14 +31,12 @@ struct Locations {
     sum: u64,
 }
 
-/// The checker for one reader's messages.
 #[derive(Debug)]
 pub(super) struct ReadChecker {
     shape: Rc<MessageTemplate>,
     pub reading: ReaderKind,
     /// The reader's id in the event log.
     pub receiver: u32,
-    /// Set for a gossip topic.
     logs: Option<Logs>,
     tracks: BTreeMap<Series, Track>,
     contents: BTreeMap<u32, Contents>,
@@ -79,7 +76,6 @@ enum Order {
     Forward,
     /// After a message with a higher number.
     Late,
-    /// A duplicate.
     Again,
 }
 

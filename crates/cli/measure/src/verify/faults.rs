@@ -25,7 +25,6 @@ use local::forming;
 use local::{LocalCluster, LocalNode};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time allowed for a node to exit after a signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time that a node stays killed or paused.
@@ -53,7 +52,6 @@ impl Fault {
     }
 }
 
-/// A fault that was injected.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct InjectedFault {
     /// Time since the start of the run.

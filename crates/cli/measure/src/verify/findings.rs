@@ -6,7 +6,6 @@ use serde::Serialize;
 
 /// Maximum number of records counted per problem kind.
 const COUNTED_MAX: usize = 100_000;
-/// Maximum number of records shown per problem kind.
 const EXAMPLES_MAX: usize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -42,7 +41,6 @@ pub(super) struct Location {
     pub number: Option<u64>,
 }
 
-/// The kind of reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReaderKind {
     /// Follows the topic while the writers run.
@@ -108,7 +106,6 @@ impl Findings {
         true
     }
 
-    /// Returns the total over all kinds.
     pub(super) fn count(&self) -> usize {
         self.0.values().map(BTreeMap::len).sum()
     }

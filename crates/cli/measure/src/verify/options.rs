@@ -136,7 +136,6 @@ impl VerifyArgs {
         }
     }
 
-    /// Validates the options.
     pub(super) fn check(&self) -> Outcome {
         checked_size(self.size, "")?;
         let wrong = [

@@ -53,7 +53,6 @@ impl Outages {
     }
 }
 
-/// Serializes a duration as whole milliseconds.
 pub(super) fn millis<S: serde::Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_u64(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
 }

@@ -25,7 +25,6 @@ struct Reader<'a> {
     /// Index of the node in use, selected at `since`.
     current: usize,
     since: Instant,
-    /// The consumer name, for a group member.
     consumer: Option<String>,
     cursor: Option<String>,
     /// Shared by all members of a group.

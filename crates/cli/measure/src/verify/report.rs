@@ -16,7 +16,6 @@ use crate::bench::LatencyHistogram;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
-    /// True if no problem was found.
     pub ok: bool,
     /// True if a signal stopped the writers early.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -51,7 +50,6 @@ pub(super) struct Report {
     faults: Vec<InjectedFault>,
 }
 
-/// The parameters of a run.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct Layout {
     pub writers: u32,
@@ -59,7 +57,6 @@ pub(super) struct Layout {
     /// True for a gossip topic, which has one log per node instead of partitions.
     pub is_gossiped: bool,
     pub replication_factor: u16,
-    /// Message size in bytes.
     pub size: u64,
     /// The seed of the fault schedule.
     #[serde(skip_serializing_if = "Option::is_none")]

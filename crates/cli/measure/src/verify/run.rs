@@ -28,7 +28,6 @@ pub(super) struct Run {
     pub state: RefCell<State>,
 }
 
-/// The results collected so far.
 #[derive(Debug)]
 pub(super) struct State {
     pub written: ExpectedMessages,
@@ -48,9 +47,7 @@ pub(super) struct State {
 
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub(super) struct Counts {
-    /// Messages generated.
     pub made: u64,
-    /// Messages acknowledged.
     pub acknowledged: u64,
     /// Size of the acknowledged batches.
     pub bytes: u64,

@@ -81,7 +81,6 @@ pub(super) async fn remove(name: &str, context: &Context) {
     }
 }
 
-/// Returns the consumer name of member `id`.
 pub(super) fn consumer(id: usize) -> String {
     format!("member-{id}")
 }

@@ -106,7 +106,6 @@ fn make_directory(path: &Path) -> io::Result<PathBuf> {
     Ok(root)
 }
 
-/// Counts the directories in `path` that do not exist yet.
 fn missing(path: &Path) -> usize {
     path.ancestors()
         .take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists())

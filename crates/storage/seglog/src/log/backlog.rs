@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::group::JournalPosition;
 use super::partition::Partition;
 
-/// A committed group that waits to be flushed.
 pub(super) struct CommittedGroup {
     pub(super) sequence: u64,
     /// The position after the group. The next group starts there, or in another file.

@@ -32,7 +32,6 @@ const SYNCS_AT_ONCE_MAX: usize = 64;
 /// A sanity limit, far above the size of any real checkpoint.
 const CHECKPOINT_BYTES_MAX: u64 = 1 << 31;
 
-/// The state of the last checkpoint.
 pub(super) struct CheckpointState {
     pub(super) generation: u64,
     pub(super) journal: u64,
@@ -43,7 +42,6 @@ pub(super) struct CheckpointState {
     pub(super) warm: Vec<CachedFile>,
 }
 
-/// A synced segment file and its synced length.
 pub(super) struct CachedFile {
     file: Arc<dyn DiskFile>,
     bytes: u64,

@@ -11,7 +11,6 @@ use super::queue::{Change, Item, RejectScope};
 use super::waits::Blocker;
 use super::{Log, Progress};
 
-/// The size limits of the next group.
 struct Limits {
     /// Bytes left in the journal file.
     room: u64,

@@ -25,7 +25,6 @@ struct TicketState {
 }
 
 impl Ticket {
-    /// Returns a ticket that has already succeeded.
     fn completed() -> Self {
         let ticket = Self::default();
         ticket.complete(Ok(()));

@@ -41,7 +41,6 @@ impl Files {
         }
     }
 
-    /// Returns the segment's file, opening it if necessary.
     pub(super) fn get(&self, segment: &Arc<Segment>) -> io::Result<Arc<dyn DiskFile>> {
         if let Some(file) = segment.open_file() {
             return Ok(file);

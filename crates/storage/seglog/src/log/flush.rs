@@ -46,13 +46,11 @@ impl FlushState {
     }
 }
 
-/// A segment with unsynced writes.
 pub(super) struct DirtySegment {
     pub(super) segment: Arc<Segment>,
     pub(super) file: Arc<dyn DiskFile>,
 }
 
-/// A segment and its file, open for writing.
 type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
 
 /// The groups that one flush step writes.

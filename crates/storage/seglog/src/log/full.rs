@@ -17,7 +17,6 @@ use super::poison::Failure;
 use super::queue::{Item, RejectScope};
 use super::waits::Blocker;
 
-/// The placeholder file that holds the reserved space.
 const RESERVE_FILE: &str = "reserve";
 const UNFINISHED: &str = "reserve.new";
 
@@ -127,7 +126,6 @@ impl Log {
         }
     }
 
-    /// Deletes the reserve file.
     pub(super) fn release_reserve(&self) -> Result<(), Failure> {
         self.reserve_released.store(true, Ordering::Relaxed);
         let freed = self.disk.remove(RESERVE_FILE);

@@ -56,12 +56,9 @@ const CREATE: u8 = 2;
 const DROP: u8 = 3;
 const START: u8 = 4;
 
-/// The location of a group in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct JournalPosition {
-    /// Number of the journal file.
     pub(super) file: u32,
-    /// The byte position in that file.
     pub(super) position: u32,
 }
 
@@ -74,7 +71,6 @@ pub(super) struct GroupHead {
     pub(super) entries: u32,
 }
 
-/// One entry in a group's table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct GroupEntry {
     pub(super) partition: PartitionId,
@@ -160,7 +156,6 @@ impl GroupHead {
         GROUP_HEADER_BYTES as u64 + self.entries as u64 * GROUP_ENTRY_BYTES as u64
     }
 
-    /// Returns the position after this group.
     pub(super) const fn end(&self) -> JournalPosition {
         JournalPosition {
             file: self.place.file,
@@ -170,7 +165,6 @@ impl GroupHead {
 }
 
 impl GroupEntry {
-    /// Returns the entry for a queued change.
     pub(super) fn of(partition: PartitionId, change: &Change) -> Self {
         let change = match change {
             Change::Append(stored) => EntryChange::Append(stored.header),

@@ -12,7 +12,6 @@ use super::stored::StoredHeader;
 
 /// The minimum distance between entries, in bytes of the segment.
 const STEP: u64 = 64 * 1024;
-/// The file position of a segment's first batch.
 pub(super) const FIRST_BATCH: u64 = SEGMENT_HEADER_BYTES as u64;
 
 /// The in-memory index of a segment, which may cover only its newer part.
@@ -120,7 +119,6 @@ impl Index {
         self.entries.iter().flat_map(IndexEntry::encode).collect()
     }
 
-    /// Returns the maximum size of the index file for a segment of `segment_bytes` bytes.
     pub(super) const fn file_bytes_max(segment_bytes: u64) -> u64 {
         (segment_bytes / STEP + 2) * INDEX_ENTRY_BYTES as u64
     }

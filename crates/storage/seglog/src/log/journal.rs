@@ -47,7 +47,6 @@ pub(super) fn number(name: &str) -> Option<u32> {
     name.strip_suffix(".journal")?.parse().ok()
 }
 
-/// The journal's writer.
 pub(super) struct Journal {
     disk: Arc<dyn Disk>,
     id: u64,
@@ -76,18 +75,15 @@ struct RingFile {
     last: u64,
 }
 
-/// The space available for the next group.
 pub(super) enum Space {
     Bytes(u64),
     /// No space until a checkpoint frees a file.
     None,
 }
 
-/// The result of writing and syncing a group.
 pub(super) struct WrittenGroup {
     pub(super) sequence: u64,
     pub(super) end: JournalPosition,
-    /// True if the group is the first in its file.
     pub(super) begins_file: bool,
     /// True if this group crossed the threshold for preallocating the next file.
     pub(super) needs_next_file: bool,
@@ -300,7 +296,6 @@ impl Journal {
             .try_for_each(|number| self.disk.remove(&path(*number)))
     }
 
-    /// Recomputes the file limit from the free disk space.
     fn update_file_limit(&mut self) -> usize {
         self.files_allowed = match self.disk.free_bytes() {
             Ok(Some(free)) => {
@@ -318,7 +313,6 @@ impl Journal {
         self.file_bytes - self.position
     }
 
-    /// Returns true if a group of these items fits into the current file.
     pub(super) fn has_room_for(&self, items: &[Item]) -> bool {
         let frames = items.iter().map(Item::frame_bytes).sum();
         group_bytes(items.len(), frames) <= self.left()

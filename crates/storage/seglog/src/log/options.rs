@@ -73,12 +73,10 @@ impl LogOptions {
         self.unflushed_bytes_max / 2
     }
 
-    /// Returns the share of the open-file limit for flushing.
     pub(super) const fn written_files_max(&self) -> usize {
         self.open_files_max / 2
     }
 
-    /// Returns the share of the open-file limit for readers.
     pub(super) const fn read_files_max(&self) -> usize {
         self.open_files_max - self.written_files_max()
     }

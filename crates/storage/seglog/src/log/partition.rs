@@ -37,7 +37,6 @@ struct QueuePosition {
 /// The durable state of a partition, which readers see.
 pub(super) struct State {
     pub(super) settings: PartitionSettings,
-    /// The log start offset.
     pub(super) start: Offset,
     /// The offset after the last durable record.
     pub(super) end: Offset,
@@ -51,7 +50,6 @@ pub(super) struct State {
     pub(super) has_directory: bool,
 }
 
-/// An unflushed batch and the sequence number of its journal group.
 pub(super) struct TailEntry {
     pub(super) sequence: u64,
     pub(super) stored: StoredBatch,

@@ -25,7 +25,6 @@ impl Poison {
         self.0.get_or_init(|| reason);
     }
 
-    /// Returns the error with which appends fail.
     pub(super) fn error(&self) -> AppendError {
         AppendError::Stopped(self.reason().unwrap_or_default())
     }
@@ -35,7 +34,6 @@ impl Poison {
     }
 }
 
-/// An I/O failure in a step.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The disk is full. No data is lost, and the step can be retried.

@@ -52,14 +52,12 @@ impl Log {
     }
 }
 
-/// A queued change and its completion callback.
 pub(super) struct Item {
     pub(super) partition: Arc<Partition>,
     pub(super) change: Change,
     pub(super) done: Option<Done>,
 }
 
-/// A change to one partition.
 #[derive(Debug)]
 pub(super) enum Change {
     Append(StoredBatch),
@@ -81,7 +79,6 @@ impl Item {
     }
 }
 
-/// The queued changes, and whether new ones are accepted.
 #[derive(Default)]
 pub(super) struct Queue {
     items: VecDeque<Item>,
@@ -101,7 +98,6 @@ pub(super) enum RejectScope {
 }
 
 impl Queue {
-    /// Fails if new changes are currently rejected.
     pub(super) fn check_open(&self) -> Result<(), AppendError> {
         match &self.refusal {
             Some(reason) => Err(reason.clone()),
@@ -114,7 +110,6 @@ impl Queue {
         self.items.push_back(item);
     }
 
-    /// Returns the frame size of the first item, or `None` if the queue is empty.
     pub(super) fn first_frame_bytes(&self) -> Option<usize> {
         self.items.front().map(Item::frame_bytes)
     }

@@ -16,7 +16,6 @@ use super::{Log, LogStore};
 
 /// Extra bytes for a read that starts at an index entry, which may precede the wanted batch.
 const INDEX_SLACK_BYTES: usize = 64 * 1024;
-/// The upper limit for one read from a segment.
 const READ_BYTES_MAX: usize = 32 << 20;
 
 /// The location of the batch at an offset.
@@ -34,7 +33,6 @@ enum Source {
     Missing(Offset),
 }
 
-/// A failed segment read.
 enum Fault {
     Damaged { resume_at: Offset },
     Io(io::Error),
@@ -58,7 +56,6 @@ impl Reader for LogStore {
 }
 
 impl Log {
-    /// See [`crate::Reader::read`].
     pub fn read(
         &self,
         partition: PartitionId,

@@ -381,7 +381,6 @@ impl Log {
     }
 }
 
-/// A group read from the journal.
 struct Group {
     /// The whole group, including its header.
     bytes: Bytes,

@@ -19,14 +19,12 @@ use super::poison::Failure;
 use super::segment::Segment;
 use super::stored::{StoredBatch, StoredHeader};
 
-/// The size of each write to the new file.
 const WRITE_BYTES: u64 = 1 << 20;
 
 /// On a full disk, the active segment is rolled early only from this size, or from a quarter of the segment size if
 /// that is less.
 const ENDED_BYTES_MIN: u64 = 1 << 20;
 
-/// A compacted segment and the segments that it replaces.
 struct CompactedSegment {
     partition: Arc<Partition>,
     offsets: Range<Offset>,
@@ -60,7 +58,6 @@ impl Log {
         Ok(finished.collect())
     }
 
-    /// See [`crate::Store::replace`].
     pub fn replace(
         &self,
         partition: PartitionId,

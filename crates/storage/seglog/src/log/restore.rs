@@ -27,7 +27,6 @@ struct Hole {
 }
 
 impl Log {
-    /// See [`crate::Store::damage_around`].
     pub fn damage_around(
         &self,
         partition: PartitionId,
@@ -41,7 +40,6 @@ impl Log {
             .map_err(|error| ReadError::Io(error.to_string()))
     }
 
-    /// See [`crate::Store::restore`].
     pub fn restore(&self, partition: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError> {
         let known = self
             .partition(partition)

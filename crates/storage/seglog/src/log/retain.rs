@@ -12,7 +12,6 @@ use super::partition::{Partition, State, directory};
 use super::segment::Segment;
 use crate::RetentionCutoff;
 
-/// Files that wait to be removed.
 #[derive(Default)]
 pub(super) struct Garbage {
     segments: Vec<Arc<Segment>>,
@@ -60,7 +59,6 @@ impl Garbage {
 }
 
 impl RemovableFiles {
-    /// Returns true if the segment with this base offset is to be removed.
     pub(super) fn has_segment(&self, (partition, base): (PartitionId, Offset)) -> bool {
         let is_it = |it: &Arc<Segment>| it.partition == partition && it.base == base;
         self.segments.iter().any(is_it)
@@ -97,7 +95,6 @@ impl Log {
         }
     }
 
-    /// Advances the log start offset.
     pub(super) fn move_start(&self, partition: &Partition, start: Offset) {
         let mut state = partition.state.lock();
         state.start = state.start.max(start);

@@ -25,7 +25,6 @@ const LEFTOVER_BYTES_MAX: usize = 256 * 1024;
 pub(super) struct Scan {
     file: Arc<dyn DiskFile>,
     seed: Seed,
-    /// Offsets that the segment holds.
     offsets: Range<Offset>,
     /// The valid length of the file.
     end: u64,
@@ -65,7 +64,6 @@ impl Scan {
         self
     }
 
-    /// Preloads the buffer with the bytes at `position`.
     pub(super) fn with(mut self, position: u64, bytes: Bytes) -> Self {
         (self.buffer, self.buffer_at) = (bytes, position);
         self

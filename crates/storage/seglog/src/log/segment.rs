@@ -56,7 +56,6 @@ struct SegmentState {
     hint: Option<(Offset, u64)>,
 }
 
-/// The size, end offset and largest timestamp of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Extent {
     /// The valid length of the file.
@@ -66,7 +65,6 @@ pub(super) struct Extent {
     pub(super) max_timestamp: Timestamp,
 }
 
-/// The base offset and generation that make up a segment's file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SegmentName {
     pub(super) base: Offset,
@@ -74,7 +72,6 @@ pub(super) struct SegmentName {
 }
 
 impl SegmentName {
-    /// Returns the file name with this suffix.
     fn file(self, suffix: &str) -> String {
         let base = self.base.get();
         match self.generation {
@@ -95,7 +92,6 @@ impl SegmentName {
 }
 
 impl Segment {
-    /// Creates the in-memory state for a segment file with this extent.
     pub(super) fn new(partition: PartitionId, base: Offset, extent: Extent) -> Self {
         let state = SegmentState {
             extent,
@@ -135,7 +131,6 @@ impl Segment {
         self.needs_directory_sync.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns the extent of an empty segment.
     pub(super) fn empty(base: Offset) -> Extent {
         Extent {
             bytes: FIRST_BATCH,
@@ -228,7 +223,6 @@ impl Segment {
         Some(unsent)
     }
 
-    /// Writes batches with their stored headers at `position`.
     pub(super) fn write_at(
         &self,
         file: &dyn DiskFile,
@@ -265,7 +259,6 @@ impl Segment {
         }
     }
 
-    /// Starts a scan over the segment's current extent.
     pub(super) fn scan(self: &Arc<Self>, files: &Files, want: usize) -> io::Result<Scan> {
         let file = files.get(self)?;
         let extent = self.extent();

@@ -19,7 +19,6 @@ pub struct Stats {
 
 impl Log {
     /// Returns current statistics. May wait for a commit in progress.
-    #[must_use]
     pub fn stats(&self) -> Stats {
         let covered = self.covered();
         let mut stats = Stats {

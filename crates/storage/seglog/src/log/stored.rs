@@ -30,7 +30,6 @@ pub(super) type StoredHeaderBytes = [u8; STORED_HEADER_BYTES];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StoredHeader {
-    /// Bytes of the frame.
     pub(super) length: u32,
     pub(super) base: Offset,
     pub(super) last: Offset,
@@ -83,7 +82,6 @@ impl StoredHeader {
         bytes
     }
 
-    /// Decodes a header. Returns `None` if it is corrupt.
     pub(super) fn decode(bytes: &StoredHeaderBytes, seed: Seed) -> Option<Self> {
         let mut input = bytes.as_slice();
         let checksum = input.get_u32();
@@ -121,7 +119,6 @@ impl StoredHeader {
     }
 }
 
-/// A frame with its header, in memory.
 #[derive(Debug, Clone)]
 pub(super) struct StoredBatch {
     pub(super) header: StoredHeader,

@@ -87,7 +87,6 @@ fn settings(segment_bytes: u64) -> PartitionSettings {
     }
 }
 
-/// A log on a simulated disk.
 struct Rig {
     disk: SimDisk,
     log: Log,
@@ -154,7 +153,6 @@ impl Rig {
         assert_eq!(self.log.checkpoint_step(), Progress::Worked);
     }
 
-    /// Simulates a power cut and reopens the log.
     fn crash(self, how: Crash) -> Self {
         let disk = self.disk.crash(how, 99);
         drop(self.log);

@@ -21,7 +21,6 @@ use super::{Log, LogOptions, Progress, Stats};
 
 /// The time that the flush thread waits for more batches, so that one write flushes many.
 const FLUSH_DELAY: Duration = Duration::from_millis(10);
-/// The retry interval on a full disk.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum interval between checkpoints, if anything has changed.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
@@ -30,7 +29,6 @@ const PREALLOCATION_PAUSE_FACTOR: u32 = 3;
 /// An effectively infinite timeout.
 const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 
-/// The log engine with its background threads.
 #[derive(Debug)]
 pub struct LogStore {
     pub(super) log: Arc<Log>,
@@ -39,7 +37,6 @@ pub struct LogStore {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// The shutdown flag of each thread.
 #[derive(Debug, Default)]
 struct StopFlags {
     commit: AtomicBool,
@@ -49,7 +46,6 @@ struct StopFlags {
 }
 
 impl LogStore {
-    /// Opens the log with [`Log::open`], and starts its threads.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: LogOptions,
@@ -72,7 +68,6 @@ impl LogStore {
         Ok(store)
     }
 
-    #[must_use]
     pub fn stats(&self) -> Stats {
         self.log.stats()
     }

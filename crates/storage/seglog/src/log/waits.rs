@@ -13,18 +13,15 @@ pub(super) enum Blocker {
     Flushing,
     /// No journal file is free before the next checkpoint.
     Journal,
-    /// The disk is full.
     Space,
 }
 
-/// The wait statistics since the log was opened.
 #[derive(Debug, Default)]
 pub(super) struct WaitCounts(Mutex<WaitState>);
 
 #[derive(Debug, Default)]
 struct WaitState {
     waits: Waits,
-    /// The current blocker of the next group.
     blocker: Option<Blocker>,
     since: Option<Instant>,
 }

@@ -193,7 +193,6 @@ fn load(disk: &dyn Disk) -> Result<Option<Vec<Entry>>, StoreError> {
     };
     let len = usize::try_from(file.len().map_err(unreadable)?).unwrap_or(usize::MAX);
     if len == 0 {
-        // Treat an empty file as missing.
         return Ok(None);
     }
     if len > FILE_BYTES_MAX || len % (2 * ENTRY_BYTES) != 0 {
@@ -253,7 +252,6 @@ fn list(entries: &[Entry]) -> String {
     ids.join(" and key ")
 }
 
-/// Returns the error for encrypted records without a `KEY_CHECK` file.
 fn lost(what_to_do: &str) -> StoreError {
     refuse(format!(
         "{KEY_CHECK_FILE} is missing in the data directory, and {what_to_do}"

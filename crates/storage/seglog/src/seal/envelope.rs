@@ -55,7 +55,6 @@ pub(crate) struct Head {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) key_id: KeyId,
     pub(crate) max_timestamp: Timestamp,
-    /// Bytes of the whole envelope.
     pub(crate) size: usize,
 }
 
@@ -126,7 +125,6 @@ impl Envelope {
         &self.bytes
     }
 
-    /// Returns true if the head matches the batch's header.
     pub(super) fn describes(&self, batch: &Batch) -> bool {
         self.head == head_of(batch, self.head.key_id)
     }

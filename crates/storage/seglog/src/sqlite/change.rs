@@ -11,7 +11,6 @@ use super::schema::{VERSION_OF_GAPS, insert_batch, save_partition};
 use super::state::{Partition, SharedState};
 use crate::{Frame, PartitionSettings};
 
-/// A change other than an append.
 #[derive(Debug)]
 pub(super) enum Change {
     /// Creates partitions, or updates their settings.
@@ -20,7 +19,6 @@ pub(super) enum Change {
         settings: PartitionSettings,
     },
     Drop(Vec<PartitionId>),
-    /// Advances log start offsets.
     MoveStarts(Vec<NewStart>),
     /// Truncates or resets a partition to end at `end`.
     SetEnd {

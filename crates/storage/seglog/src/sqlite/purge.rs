@@ -6,7 +6,6 @@ use rusqlite::{Connection, OptionalExtension};
 
 use super::Fault;
 
-/// The maximum rows per chunk.
 const PIECE_ROWS_MAX: i64 = 4096;
 /// The approximate maximum bytes per chunk.
 const PIECE_BYTES_MAX: i64 = 4 << 20;
@@ -40,7 +39,6 @@ impl Purge {
         self.keys.is_empty()
     }
 
-    /// Deletes one chunk.
     pub(super) fn step(&mut self, connection: &Connection) -> Result<(), Fault> {
         let Some(key) = self.keys.first().copied() else {
             return Ok(());

@@ -18,7 +18,6 @@ use crate::{FinishedPart, Frame, ReadError, Sealer};
 /// The maximum number of idle connections. Concurrent reads open more as needed.
 const IDLE_MAX: usize = 8;
 
-/// A pool of read connections.
 pub(super) struct Readers {
     path: PathBuf,
     sharing: Sharing,
@@ -26,7 +25,6 @@ pub(super) struct Readers {
     idle: Mutex<Option<Vec<Connection>>>,
 }
 
-/// A failed scan.
 enum ScanError {
     /// The batch at this offset is corrupt or missing.
     At(Offset),
@@ -189,7 +187,6 @@ impl Readers {
         self.with(|connection| query(connection).map_err(Fault::read_error))
     }
 
-    /// Runs `read` with a pooled connection.
     fn with<T>(
         &self,
         read: impl FnOnce(&Connection) -> Result<T, ReadError>,
@@ -210,7 +207,6 @@ impl Readers {
     }
 }
 
-/// A read of consecutive batches.
 struct Scan<'a> {
     partition: PartitionId,
     place: &'a PartitionView,

@@ -65,7 +65,6 @@ impl Reserve {
         }
     }
 
-    /// Deletes the reserve file.
     pub(super) fn release(&self, disk: &dyn Disk) -> io::Result<()> {
         disk.remove(RESERVE_FILE)
     }

@@ -173,7 +173,6 @@ pub(super) fn visit_samples(
     show().map_err(|fault| fault.store_error("open the log"))
 }
 
-/// Loads all partitions with their bounds.
 pub(super) fn load(
     connection: &Connection,
 ) -> Result<BTreeMap<PartitionId, Partition>, StoreError> {

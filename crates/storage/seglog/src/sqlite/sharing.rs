@@ -12,7 +12,6 @@ use crate::Disk;
 /// SQLite's preallocation covers all blocks only if they have at least this size.
 const BLOCK_BYTES_MIN: u64 = 4096;
 
-/// The processes that can open the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sharing {
     AnyProcess,
@@ -33,7 +32,6 @@ impl Sharing {
         }
     }
 
-    /// Returns the name of the SQLite VFS to use.
     pub(super) const fn vfs(self) -> &'static str {
         match self {
             Self::AnyProcess => "unix",
@@ -42,7 +40,6 @@ impl Sharing {
         }
     }
 
-    /// Returns the open flags for a read connection.
     pub(super) fn reading(self) -> OpenFlags {
         match self {
             Self::AnyProcess => OpenFlags::SQLITE_OPEN_READ_ONLY,

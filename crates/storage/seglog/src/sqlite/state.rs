@@ -33,13 +33,11 @@ pub(super) struct State {
     closing: bool,
 }
 
-/// The in-memory state of a partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Partition {
     /// The partition's row key. A recreated partition gets a new key.
     pub(super) key: i64,
     pub(super) settings: PartitionSettings,
-    /// The log start offset.
     pub(super) start: Offset,
     /// The offset after the last durable record.
     pub(super) end: Offset,
@@ -49,13 +47,11 @@ pub(super) struct Partition {
     pub(super) dropping: bool,
 }
 
-/// A queued job for the writer.
 pub(super) enum Job {
     Append(Append),
     Change(Change, Reply),
 }
 
-/// The channel on which the writer reports the result of a change.
 pub(super) type Reply = Sender<Result<(), StoreError>>;
 
 pub(super) struct Append {
@@ -74,7 +70,6 @@ pub(super) struct PartitionView {
     pub(super) settings: PartitionSettings,
 }
 
-/// The writer's next task.
 pub(super) enum Work {
     /// Commits these appends in one transaction.
     Group(Vec<Append>),
@@ -177,7 +172,6 @@ impl SharedState {
         known.map(|(id, _)| *id).collect()
     }
 
-    /// Returns a snapshot of a partition for a read.
     pub(super) fn place(&self, partition: PartitionId) -> Result<PartitionView, ReadError> {
         let state = self.lock();
         let found = state
@@ -317,7 +311,6 @@ impl SharedState {
 }
 
 impl State {
-    /// Sets the `dropping` flag of these partitions.
     pub(super) fn mark(&mut self, partitions: &[PartitionId], dropping: bool) {
         for id in partitions {
             if let Some(place) = self.partitions.get_mut(id) {

@@ -12,7 +12,6 @@ mod partitions;
 mod read;
 mod retention;
 
-/// Runs each of these functions for each engine.
 macro_rules! suite {
     ($($module:ident :: $($test:ident),+;)+) => {
         suite!(@engine log, Log, false, false, $($module :: $($test),+;)+);

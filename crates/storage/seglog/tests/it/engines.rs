@@ -26,7 +26,6 @@ pub(crate) fn once_unlocked<S>(open: impl Fn() -> Result<S, StoreError>) -> Resu
     }
 }
 
-/// An engine configuration under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Engine {
     pub(crate) kind: Kind,

@@ -38,7 +38,6 @@ impl TestStore {
         }
     }
 
-    /// Creates a store with partition 0.
     pub(crate) fn with_partition(engine: Engine) -> Self {
         let bench = Self::new(engine);
         bench
@@ -133,7 +132,6 @@ pub(crate) fn queue(
     store.append(partition, batch, done).map(|()| receiver)
 }
 
-/// Waits for the result of an append.
 pub(crate) fn acked(receiver: &Receiver<Result<(), AppendError>>) -> Result<(), AppendError> {
     receiver.recv_timeout(TIMEOUT).expect("done was not called")
 }
@@ -158,7 +156,6 @@ pub(crate) fn values(values: &[&str]) -> Batch {
     values_at(1_000, values)
 }
 
-/// Like [`values`], with a timestamp.
 pub(crate) fn values_at(millis: i64, values: &[&str]) -> Batch {
     let mut builder = BatchBuilder::new(at(millis));
     for value in values {
@@ -189,7 +186,6 @@ pub(crate) fn next_of(batch: &Batch) -> Offset {
     batch.header().last_offset.checked_add(1).unwrap()
 }
 
-/// Returns the record values of a batch.
 pub(crate) fn texts(batch: &Batch) -> Vec<String> {
     let records = batch.records_in(batch.payload());
     let value = |record: Record| String::from_utf8(record.value.unwrap().to_vec()).unwrap();

@@ -303,7 +303,6 @@ impl<'a> User<'a> {
     }
 }
 
-/// A reflink copy or snapshot of the data directory.
 struct ReflinkCopy {
     path: PathBuf,
     file_system: FileSystem,

@@ -9,7 +9,6 @@ use super::{S2, S3, S7, Violation, ensure};
 use crate::engine::{self, Log};
 use crate::history::{Entry, History, Outcome, PartitionHistory, Presence};
 
-/// The full contents of a store.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct StoreContents {
     pub(crate) partitions: Vec<PartitionContents>,
@@ -74,7 +73,6 @@ fn unreadable(id: PartitionId, at: Offset, error: &ReadError) -> Violation {
     Violation::new(S3, format!("{id} at {at} cannot be read: {error}"))
 }
 
-/// Returns the offset after the batch's last record.
 pub(crate) fn end_of(batch: &Batch) -> Offset {
     batch.header().last_offset.saturating_add(1)
 }

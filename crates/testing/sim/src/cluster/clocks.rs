@@ -17,7 +17,6 @@ pub(super) struct Clocks {
     drift: i64,
     /// Sum of the monotonic clock's forward jumps.
     jumped: Duration,
-    /// Offset of the wall clock, in milliseconds.
     wall_offset_ms: i64,
 }
 
@@ -28,12 +27,10 @@ impl Clocks {
         self.jumped = Duration::ZERO;
     }
 
-    /// Jumps the monotonic clock forward.
     pub(super) fn leap(&mut self, ahead: Duration) {
         self.jumped += ahead;
     }
 
-    /// Sets the wall clock's offset.
     pub(super) const fn set_wall_offset(&mut self, off_ms: i64) {
         self.wall_offset_ms = off_ms;
     }
@@ -59,7 +56,6 @@ impl Clocks {
         self.shows(now).since(scaled(then, self.parts(), PARTS))
     }
 
-    /// Converts true time to a reading of the wall clock.
     pub(super) fn wall(&self, now: Instant) -> Timestamp {
         let passed = now.since(Instant::ZERO).as_millis();
         let millis = EPOCH_MS + self.wall_offset_ms + i64::try_from(passed).unwrap_or(0);

@@ -43,7 +43,6 @@ pub(super) struct BootHistory {
     pub(super) ancestors: Vec<BootId>,
 }
 
-/// A command with its result and the catalog before and after.
 pub(super) struct Step<'a> {
     pub(super) before: &'a Catalog,
     pub(super) command: &'a Command,

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use model::Rng;
 
-/// The index of a machine.
 pub(super) type Machine = usize;
 
 /// Loss, duplication and delay on links that are not cut.
@@ -61,7 +60,6 @@ pub(super) enum NetworkFault {
     Ring,
     /// All links are slow and lossy.
     Bad(Quality),
-    /// No fault.
     Good,
 }
 
@@ -106,7 +104,6 @@ impl Links {
         self.cut.contains(&(from, to))
     }
 
-    /// Returns whether the link is up in both directions.
     pub(super) fn are_connected(&self, a: Machine, b: Machine) -> bool {
         !self.is_cut(a, b) && !self.is_cut(b, a)
     }
@@ -118,7 +115,6 @@ impl Links {
     }
 }
 
-/// Fault injection.
 impl Links {
     pub(super) fn heal(&mut self) {
         self.cut.clear();

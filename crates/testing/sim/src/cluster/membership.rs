@@ -47,7 +47,6 @@ enum Event {
     Wake(Process),
     Deliver(Machine, Input),
     Answer(Process, Input),
-    /// A call times out.
     CallTimeout(u64),
 }
 
@@ -136,7 +135,6 @@ impl GossipNetwork {
         self.input(now, process, Input::MemberList(members), links);
     }
 
-    /// Returns the time of the next event.
     pub(super) fn next(&self) -> Option<Instant> {
         self.queue.keys().next().map(|(at, _)| *at)
     }

@@ -18,7 +18,6 @@ use world::World;
 
 const FAULT_PHASE: Duration = Duration::from_secs(60);
 
-/// Counters for one seed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PureReport {
     /// Committed commands.
@@ -31,7 +30,6 @@ pub struct PureReport {
     pub refused: u64,
 }
 
-/// Runs one seed.
 pub fn run(seed: u64) -> Result<PureReport, Violation> {
     let mut world = World::new(seed);
     live(&mut world)?;
@@ -39,7 +37,6 @@ pub fn run(seed: u64) -> Result<PureReport, Violation> {
 }
 
 /// Returns the events of one seed, one per line. The trace is deterministic.
-#[must_use]
 pub fn trace(seed: u64) -> String {
     let mut world = World::new(seed);
     let end = live(&mut world).map_or_else(|violation| violation.to_string(), |()| String::new());

@@ -40,10 +40,8 @@ use crate::Violation;
 
 const FAULT_PHASE: Duration = Duration::from_secs(40);
 
-/// Counters for one seed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Process starts.
     pub starts: u64,
     /// Acknowledged batches.
     pub acknowledged: u64,
@@ -51,7 +49,6 @@ pub struct Report {
     pub leaders: u64,
     /// Leader changes requested by the operator.
     pub handovers: u64,
-    /// Nodes removed from the cluster.
     pub removed: u64,
     /// Disks replaced with empty ones.
     pub replaced: u64,
@@ -67,7 +64,6 @@ pub struct Report {
     pub convergence: Duration,
 }
 
-/// The workload to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scenario {
     Replicated,
@@ -76,13 +72,11 @@ enum Scenario {
     Access,
 }
 
-/// Runs one seed.
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Replicated, live).0
 }
 
 /// Returns the events of one seed, one per line. The trace is deterministic.
-#[must_use]
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Replicated, live))
 }

@@ -9,7 +9,6 @@ use model::{Instant, Rng};
 pub(super) struct RandomTimer(Instant);
 
 impl RandomTimer {
-    /// Creates a timer that is due immediately.
     pub(super) const fn now(now: Instant) -> Self {
         Self(now)
     }

@@ -37,10 +37,8 @@ const FAULT_PHASE: Duration = Duration::from_secs(45);
 const FORM: Duration = Duration::from_secs(6);
 const CLIENTS: u64 = 3;
 
-/// Counters for one seed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WholeReport {
-    /// Process starts.
     pub starts: u64,
     /// Processes that the cluster rejected.
     pub refused: u64,
@@ -52,17 +50,14 @@ pub struct WholeReport {
     pub acknowledged: u64,
     /// Distinct leaders, by term and node.
     pub leaders: u64,
-    /// Leadership transfers.
     pub transfers: u64,
     pub faults: Faults,
 }
 
-/// Runs one seed.
 pub fn run(seed: u64) -> Result<WholeReport, Violation> {
     simulate(seed, 3, false, live).0
 }
 
-/// Runs a scripted scenario with one seed.
 pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
     let played = simulate(seed, script.nodes, false, async |world: &World| {
         script.play(world).await
@@ -72,7 +67,6 @@ pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
 }
 
 /// Returns the events and messages of one seed, one per line. The trace is deterministic.
-#[must_use]
 pub fn trace(seed: u64) -> String {
     let (lived, trace) = simulate(seed, 3, true, live);
     let end = lived.map_or_else(
@@ -147,7 +141,6 @@ impl World {
 }
 
 impl world::State {
-    /// Writes every node's status to the trace.
     fn note_statuses(&mut self) {
         let serving = self
             .serving()

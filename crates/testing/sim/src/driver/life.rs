@@ -36,7 +36,6 @@ impl Driver {
         Ok(())
     }
 
-    /// Closes the store cleanly.
     pub(crate) fn close(&mut self) {
         if let Some(log) = self.log.take() {
             log.close();

@@ -20,7 +20,6 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// Samples the running nodes.
     pub(super) fn of(cluster: &Cluster) -> Outcome<Self> {
         let mut usage = Self {
             loopback_bytes: NATIVE.loopback_bytes(),

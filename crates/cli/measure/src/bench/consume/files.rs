@@ -12,7 +12,6 @@ const READ_BYTES: usize = 4 << 20;
 #[derive(Debug)]
 pub(super) struct SegmentFile {
     path: PathBuf,
-    /// The base offset, parsed from the file name.
     pub base: Offset,
 }
 

@@ -18,7 +18,6 @@ use crate::bench::local::RECORD_BYTES;
 const BATCHES_PER_SECOND: u64 = 50;
 const MESSAGES_PER_BATCH_MAX: u64 = 16 * 1024;
 
-/// A client that publishes until it is stopped.
 #[derive(Debug)]
 pub(super) struct Neighbour {
     task: JoinHandle<Outcome>,
@@ -42,7 +41,6 @@ impl Neighbour {
         })
     }
 
-    /// Starts measuring the rate.
     pub(super) fn begin(&mut self) {
         self.since = (Instant::now(), self.published.load(Ordering::Relaxed));
     }
@@ -61,7 +59,6 @@ impl Neighbour {
     }
 }
 
-/// The request that is sent repeatedly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Batch {
     request: Bytes,

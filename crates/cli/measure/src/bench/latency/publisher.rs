@@ -14,7 +14,6 @@ use crate::bench::count_bar;
 use crate::bench::local::RECORD_BYTES;
 use crate::bench::report::LatencyHistogram;
 
-/// A client that repeatedly publishes one message over one connection.
 #[derive(Debug)]
 pub(super) struct Publisher {
     connection: Connection,

@@ -16,7 +16,6 @@ use super::shortage::with_descriptor;
 
 /// The alignment of file positions, lengths and buffers. It satisfies all known disks.
 const ALIGN: usize = 4096;
-/// The maximum size of one direct write.
 const PIECE_BYTES: usize = 4 << 20;
 
 /// A lazily opened `O_DIRECT` handle for a file.

@@ -29,7 +29,6 @@ pub(super) fn with_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io:
     }
 }
 
-/// Returns true if the process or the system is out of file descriptors.
 fn is_shortage(error: &io::Error) -> bool {
     let raw = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(raw, Some(Errno::MFILE | Errno::NFILE))

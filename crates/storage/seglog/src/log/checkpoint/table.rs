@@ -37,7 +37,7 @@ const MAGIC: &[u8; 8] = b"HARKCKPT";
 const VERSION: u16 = 1;
 /// The version for a store with compacted segments.
 const VERSION_OF_GENERATIONS: u16 = 2;
-/// The size of a segment takes the lower 48 bits, its generation the bits above.
+/// A segment's size takes the lower 48 bits of a field, and its generation the upper 16.
 const SIZE_BITS: u32 = 48;
 const CLEAN_BIT: u16 = 1;
 const HEADER_BYTES: usize = 64;
@@ -46,7 +46,6 @@ const PARTITION_BYTES: usize = 16 + 4 + 4 + SETTINGS_BYTES + 8 + 8;
 const SEGMENT_BYTES: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
 
-/// The contents of a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in super::super) struct Table {
     pub(in super::super) generation: u64,
@@ -75,7 +74,6 @@ pub(in super::super) struct SegmentRow {
 }
 
 impl Table {
-    /// Returns the checkpoint of a new, empty store.
     pub(in super::super) const fn fresh(journal: u64) -> Self {
         Self {
             generation: 0,

@@ -18,14 +18,12 @@ const PIECES: u64 = 32;
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
-/// A journal file that is being zero-filled.
 pub(in super::super) struct Preallocation {
     number: u32,
     file: Box<dyn DiskFile>,
     written: u64,
 }
 
-/// The state of the file after one piece.
 enum PreallocationStep {
     Piece(Preallocation),
     /// The file is zero-filled, and its name is durable.
@@ -116,7 +114,6 @@ impl Preallocation {
     }
 }
 
-/// Removes a partly filled journal file.
 pub(in super::super) fn remove_unfinished(disk: &dyn Disk) -> io::Result<()> {
     disk.remove(UNFINISHED)
 }

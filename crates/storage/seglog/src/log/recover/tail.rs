@@ -36,7 +36,6 @@ pub(super) struct Tail {
     files: Vec<(u32, u64)>,
 }
 
-/// The open journal files during the scan.
 struct Search<'a> {
     journal: u64,
     files: Vec<SearchFile>,
@@ -51,7 +50,6 @@ struct SearchFile {
     first: Option<GroupHead>,
 }
 
-/// A group with a valid header and table.
 struct ValidGroup {
     head: GroupHead,
     dropped: Vec<PartitionId>,

@@ -13,7 +13,6 @@ use crate::fixture::{TIMEOUT, TestStore, offset, partition, values};
 /// Large enough that a few values fill a part.
 const VALUE_BYTES: usize = 20_000;
 
-/// Returns a partition with several finished parts.
 fn filled(engine: Engine) -> (TestStore, Vec<Batch>, Vec<FinishedPart>) {
     let bench = TestStore::with_partition(engine);
     let all = (0..40).map(|n| {

@@ -5,7 +5,6 @@ use wire::Batch;
 use crate::engines::Engine;
 use crate::fixture::{TestStore, acked, at, offset, partition, queue, values, values_at};
 
-/// Appends a batch at the beginning of an epoch.
 fn begin(bench: &TestStore, epoch: u64, value: &str) -> Batch {
     let base = offset(epoch * OFFSETS_PER_EPOCH);
     let batch = values_at(epoch as i64, &[value]).placed_at(base, LeaderEpoch(0));

@@ -26,7 +26,6 @@ pub(super) struct MockRaft {
     pub(super) leader: Option<Process>,
     pub(super) voters: BTreeSet<RaftId>,
     pub(super) learners: BTreeSet<RaftId>,
-    /// Time at which the last leader was lost.
     lost_at: Instant,
     /// Time of the last leadership transfer.
     handed_at: Option<Instant>,
@@ -37,7 +36,6 @@ pub(super) struct MockRaft {
     heard: BTreeMap<RaftId, FollowerProgress>,
 }
 
-/// A follower's last response.
 #[derive(Debug, Clone, Copy)]
 struct FollowerProgress {
     at: Instant,
@@ -86,7 +84,6 @@ impl World {
         }
     }
 
-    /// Drops the leader and starts the election delay.
     fn lose_leader(&mut self) {
         self.agreement.leader = None;
         self.agreement.lost_at = self.now;
@@ -172,7 +169,6 @@ impl World {
         is_named && !disk.lacks && self.is_running(id) && self.is_admitted(id)
     }
 
-    /// Returns whether a process is connected to a majority of the voters.
     pub(super) fn has_quorum(&self, leader: Process) -> bool {
         let with = self.joined_voters(leader);
         with.len() * 2 > self.agreement.voters.len()
@@ -359,7 +355,6 @@ impl World {
         })
     }
 
-    /// Returns the admitted process with this Raft id.
     fn process_as(&self, raft_id: RaftId) -> Option<Process> {
         let mut ids = self.processes.keys().copied();
         ids.find(|id| self.raft_id(*id) == Some(raft_id) && self.is_admitted(*id))
@@ -383,7 +378,6 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether the process's node is registered and `Active`.
     fn is_active(&self, id: Process) -> bool {
         let node = self
             .raft_id(id)

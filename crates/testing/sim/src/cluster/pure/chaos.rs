@@ -45,7 +45,6 @@ impl FaultSchedule {
 }
 
 impl World {
-    /// Injects random faults for `time`.
     pub(super) fn storm(&mut self, time: Duration) -> Result<(), Violation> {
         let mut storm = FaultSchedule::draw(self);
         self.run(time, |world| world.storm_once(&mut storm))
@@ -67,7 +66,6 @@ impl World {
         Ok(())
     }
 
-    /// Proposes a random command through a random process.
     pub(super) fn one_command(&mut self) -> Result<(), Violation> {
         let ids: Vec<_> = self.processes.keys().copied().collect();
         let Some(id) = self.rng.pick(&ids).copied() else {

@@ -78,7 +78,6 @@ impl World {
         Ok(serving)
     }
 
-    /// Checks V3 and M1.
     fn v3_catalogs_converge(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
         for id in serving.values() {
             let Some(process) = self.processes.get(id) else {

@@ -65,7 +65,6 @@ impl Disk {
     }
 }
 
-/// A running or paused process.
 #[derive(Debug)]
 pub(super) struct PureProcess {
     pub(super) machine: Machine,

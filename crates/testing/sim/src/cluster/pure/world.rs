@@ -215,7 +215,6 @@ impl World {
         self.kill(id);
     }
 
-    /// Updates a process's member list from its catalog.
     pub(super) fn update_members(&mut self, id: Process) {
         let Some(process) = self.processes.get(&id) else {
             return;
@@ -224,7 +223,6 @@ impl World {
             .set_members(self.now, id, &process.catalog, &mut self.links);
     }
 
-    /// Returns a process's Raft id, or `None` if it has not joined.
     pub(super) fn raft_id(&self, id: Process) -> Option<RaftId> {
         let process = self.processes.get(&id)?;
         self.machines[process.machine].disk.member

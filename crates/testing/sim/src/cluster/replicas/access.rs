@@ -31,13 +31,11 @@ const TOKENS_IN_USE: usize = 3;
 /// Every token issued so far, with its user's number.
 type Tokens = Arc<Mutex<Vec<(u64, Token)>>>;
 
-/// Runs one seed from beginning to end.
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Access, live).0
 }
 
-/// Returns the events of one seed, one in each line.
-#[must_use]
+/// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Access, live))
 }

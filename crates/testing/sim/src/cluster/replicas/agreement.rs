@@ -17,7 +17,6 @@ use crate::check::{Violation, ensure};
 /// Interval of the controller's election and fencing checks.
 const BEAT: Duration = Duration::from_millis(100);
 
-/// The committed catalog and the current controller.
 #[derive(Debug)]
 pub(super) struct MockRaft {
     pub(super) newest: Arc<Catalog>,

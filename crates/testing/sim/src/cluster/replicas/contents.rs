@@ -17,7 +17,6 @@ use crate::check::{Violation, ensure};
 /// The unique id embedded in each workload batch.
 pub(super) type BatchNumber = u64;
 
-/// A durable batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StoredBatch {
     pub(super) base: Offset,
@@ -27,7 +26,6 @@ pub(super) struct StoredBatch {
     pub(super) number: BatchNumber,
 }
 
-/// The contents of one replica.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReplicaContents {
     pub(super) start: Offset,
@@ -36,7 +34,6 @@ pub(super) struct ReplicaContents {
     pub(super) batches: BTreeMap<Offset, StoredBatch>,
     /// The base offset of each batch.
     places: BTreeMap<BatchNumber, Offset>,
-    /// Number of truncations so far.
     pub(super) truncations: u64,
     /// Batches truncated since the last check.
     pub(super) truncated: Vec<StoredBatch>,
@@ -54,7 +51,6 @@ pub(super) struct Contents {
 /// Cluster-wide records against which each newly durable batch is checked.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Witness {
-    /// The machine that owns the disk.
     machine: Machine,
     epochs: Epochs,
     pub(super) origins: Origins,
@@ -143,7 +139,6 @@ impl ReplicaContents {
 }
 
 impl Witness {
-    /// Returns a handle for one machine's disk.
     pub(super) fn on(&self, machine: Machine) -> Self {
         Self {
             machine,

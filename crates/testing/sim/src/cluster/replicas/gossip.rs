@@ -23,13 +23,11 @@ const SUBSCRIBED_WITHIN: Duration = Duration::from_secs(10);
 /// Duration of publishing after the last fault.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// Runs one seed.
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Gossiped, live).0
 }
 
 /// Returns the events of one seed, one per line. The trace is deterministic.
-#[must_use]
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Gossiped, live))
 }

@@ -45,7 +45,6 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Allocates a unique batch number.
     pub(super) const fn next_batch(&mut self) -> BatchNumber {
         self.next_batch += 1;
         self.next_batch

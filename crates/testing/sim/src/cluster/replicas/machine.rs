@@ -42,7 +42,6 @@ pub(super) struct SimMachine {
     pub(super) is_cut_off: bool,
 }
 
-/// A handle to a process.
 #[derive(Debug, Clone)]
 pub(super) struct Process {
     pub(super) life: Life,

@@ -33,7 +33,6 @@ pub(super) struct Member {
     is_registered: Arc<AtomicBool>,
 }
 
-/// The outcome of a call to another node.
 enum CallOutcome {
     Answered(Bytes),
     /// No broker is listening on the machine.

@@ -29,13 +29,11 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The numbers of the acknowledged messages of each topic.
 type Acknowledged = BTreeMap<TopicName, BTreeSet<u64>>;
 
-/// Runs one seed from beginning to end.
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::NewTopics, live).0
 }
 
-/// Returns the events of one seed, one in each line.
-#[must_use]
+/// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::NewTopics, live))
 }

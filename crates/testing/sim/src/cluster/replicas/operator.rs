@@ -12,7 +12,6 @@ use super::machine::bytes;
 use super::publishers::Topic;
 use super::world::{State, World};
 
-/// Nodes are never removed below this count.
 const NODES_MIN: usize = 3;
 
 impl State {

@@ -19,7 +19,6 @@ use crate::batch::MARK;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The topic of the workload.
 #[derive(Debug, Clone)]
 pub(super) struct Topic {
     pub(super) name: TopicName,

@@ -49,7 +49,6 @@ impl FaultSchedule {
 }
 
 impl World {
-    /// Injects random faults for `time`.
     pub(super) async fn storm(&self, time: Duration) -> Result<(), Violation> {
         let mut storm = FaultSchedule::draw(self);
         let until = self.now().after(time);

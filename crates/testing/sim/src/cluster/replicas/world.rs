@@ -17,7 +17,6 @@ use super::machine::SimMachine;
 use super::{Report, Scenario, in_sync};
 use crate::Violation;
 
-/// Interval between invariant checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const EPOCH_MS: i64 = 1_700_000_000_000;
 

@@ -7,7 +7,6 @@ pub(super) type Vote = (u64, u64, bool);
 /// The term and node of a leader.
 pub(super) type Origin = (u64, u64);
 
-/// The payload of a Raft entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Payload {
     Blank,
@@ -89,7 +88,6 @@ pub(super) fn is_success(answer: &[u8]) -> bool {
     }
 }
 
-/// Decodes a stored log entry.
 pub(super) fn entry(bytes: &[u8]) -> Option<(Origin, Payload)> {
     let mut r = Reader::new(bytes);
     let (origin, _) = r.get::<Position>().ok()?;
@@ -105,7 +103,6 @@ pub(super) fn entry(bytes: &[u8]) -> Option<(Origin, Payload)> {
     Some((origin, payload))
 }
 
-/// Decodes a stored vote.
 pub(super) fn vote(bytes: &[u8]) -> Option<Vote> {
     read_vote(&mut Reader::new(bytes))
 }

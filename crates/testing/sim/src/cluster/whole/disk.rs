@@ -35,7 +35,6 @@ pub(super) struct Record {
 }
 
 impl WholeDisk {
-    /// Creates an empty disk with the given sync latency.
     pub(super) fn new(sync: Duration) -> Self {
         let disk = MemoryDisk::new();
         disk.set_sync_time(sync);
@@ -46,7 +45,6 @@ impl WholeDisk {
         }
     }
 
-    /// Opens the store for a new process.
     pub(super) fn open(&self) -> Arc<dyn Store> {
         let inner = self.disk.open();
         self.read_again();

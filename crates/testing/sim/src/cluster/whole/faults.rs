@@ -21,7 +21,6 @@ pub enum Fault {
     QueueFull,
     /// A disk's sync latency changed.
     SlowDisk,
-    /// A disk's writes failed.
     FailedDisk,
     LostDisk,
     /// A data directory was restored from an old backup.
@@ -38,13 +37,11 @@ pub enum Fault {
     Halves,
     /// A machine was isolated.
     Alone,
-    /// The controller was isolated.
     ControllerAlone,
     /// A machine could not receive.
     Deaf,
     /// A machine could not send.
     Mute,
-    /// One direction of a link was cut.
     OneWay,
     /// The network was partitioned, with one machine connected to both sides.
     Bridge,
@@ -54,9 +51,7 @@ pub enum Fault {
     BadLinks,
     /// A process started with a drifting monotonic clock.
     ClockDrift,
-    /// A monotonic clock jumped forward.
     Leap,
-    /// A wall clock jumped.
     WallClockJump,
 }
 
@@ -112,12 +107,10 @@ impl Fault {
     }
 }
 
-/// The number of occurrences of each fault.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Faults(BTreeMap<Fault, u64>);
 
 impl Faults {
-    #[must_use]
     pub fn count(&self, fault: Fault) -> u64 {
         self.0.get(&fault).copied().unwrap_or_default()
     }
@@ -126,7 +119,6 @@ impl Faults {
         *self.0.entry(fault).or_default() += 1;
     }
 
-    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         for (fault, count) in &other.0 {
             *self.0.entry(*fault).or_default() += count;

@@ -22,7 +22,6 @@ pub(super) struct WholeMachine {
     pub(super) clocks: Clocks,
 }
 
-/// A running or paused process.
 #[derive(Debug)]
 pub(super) struct WholeProcess {
     pub(super) machine: Machine,
@@ -51,7 +50,6 @@ pub(super) enum End {
 }
 
 impl WholeMachine {
-    /// Creates a machine with an empty disk and accurate clocks.
     pub(super) fn new(number: usize, sync: Duration) -> Self {
         Self {
             disk: WholeDisk::new(sync),

@@ -154,7 +154,6 @@ impl State {
             .any(|(_, control)| control.status().role == Role::Leader)
     }
 
-    /// Returns the controller's machine.
     pub(super) fn leading_machine(&self) -> Option<Machine> {
         let all: Vec<Machine> = (0..self.machines.len()).collect();
         self.leading_among(&all)

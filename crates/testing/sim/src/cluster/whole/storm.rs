@@ -55,7 +55,6 @@ impl FaultSchedule {
 }
 
 impl World {
-    /// Injects random faults for `time`.
     pub(super) async fn storm(&self, time: Duration) -> Result<(), Violation> {
         let mut storm = FaultSchedule::draw(self);
         if storm.copies {

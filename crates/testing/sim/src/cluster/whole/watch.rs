@@ -20,7 +20,6 @@ use crate::Violation;
 pub(super) struct Watch {
     now: Instant,
     pub(super) ledger: Ledger,
-    /// The committed entries, by index.
     pub(super) agreed: Vec<CommittedEntry>,
     /// Ids of applied proposals, for deduplication.
     proposals: BTreeSet<[u8; 16]>,
@@ -61,7 +60,6 @@ struct Transfer {
     known_to: BTreeSet<Process>,
 }
 
-/// A follower's replication progress, as acknowledged to a leader.
 #[derive(Debug)]
 struct FollowerProgress {
     leader: Origin,
@@ -71,7 +69,6 @@ struct FollowerProgress {
     asked: Instant,
 }
 
-/// The last observed state of a process.
 #[derive(Debug, Default)]
 struct ProcessObservation {
     term: u64,

@@ -55,7 +55,6 @@ struct Route {
     process: Process,
     control: Control,
     caller: RaftId,
-    /// The caller's boot id.
     boot: BootId,
 }
 
@@ -163,7 +162,6 @@ fn unreachable(why: impl ToString) -> NetworkError {
 }
 
 impl World {
-    /// Waits while a process is paused.
     async fn wait_for(&self, process: Process) {
         let pause = self.lock().pause_of(process);
         if pause.is_on() {
@@ -175,7 +173,6 @@ impl World {
 }
 
 impl State {
-    /// Returns whether the machine's process can queue another request.
     fn has_room(&mut self, machine: Machine) -> bool {
         let process = self.process_on(machine);
         let process = process.and_then(|id| self.processes.get(&id));

@@ -56,7 +56,6 @@ pub(super) struct State {
     pub(super) snapshot_after: u64,
     /// Sync latency of a healthy disk.
     pub(super) sync: Duration,
-    /// Enables clock drift.
     pub(super) are_clocks_off: bool,
     pub(super) report: WholeReport,
     pub(super) trace: String,

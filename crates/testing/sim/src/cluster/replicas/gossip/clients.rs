@@ -54,7 +54,6 @@ impl World {
         }
     }
 
-    /// Publishes without retries.
     pub(super) async fn publish_once(self, topic: Topic, machine: Machine) {
         let mut refusing = None;
         loop {
@@ -141,7 +140,6 @@ impl World {
         }
     }
 
-    /// Checks that each delivered record is the next record of its origin log.
     pub(super) fn g7_each_record_once_and_in_order(
         &self,
         topic: &Topic,
