@@ -102,7 +102,7 @@ pub enum TextFileError {
 mod tests {
     use super::*;
 
-    fn said(bytes: &[u8]) -> String {
+    fn message(bytes: &[u8]) -> String {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), bytes).unwrap();
         match read(file.path(), 20) {
@@ -131,7 +131,7 @@ mod tests {
             (vec![b' '; 20], "                    "),
         ];
         for (bytes, expected) in cases {
-            assert_eq!(said(&bytes), expected, "{bytes:?}");
+            assert_eq!(message(&bytes), expected, "{bytes:?}");
         }
     }
 

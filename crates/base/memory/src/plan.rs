@@ -178,9 +178,9 @@ mod tests {
             (895, Source::Data, true),
             (896, Source::Data, false),
         ];
-        for (mib, source, is_told) in rows {
-            let told = plan(mib, source).shortage();
-            assert_eq!(told.is_some(), is_told, "{mib} {told:?}");
+        for (mib, source, warns) in rows {
+            let warning = plan(mib, source).shortage();
+            assert_eq!(warning.is_some(), warns, "{mib} {warning:?}");
         }
     }
 }

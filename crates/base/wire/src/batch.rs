@@ -140,20 +140,6 @@ impl Batch {
         self
     }
 
-    /// Sets the log append time, which becomes the timestamp of all records. Recomputes the checksum, and copies only
-    /// if the buffer is shared.
-    #[must_use]
-    pub fn appended_at(mut self, now: Timestamp) -> Self {
-        self.header.timestamp_type = TimestampType::LogAppendTime;
-        self.header.max_timestamp = now;
-        let stamped = rewritten(self.bytes, |fields| {
-            fields.attributes |= APPEND_TIME_BIT;
-            fields.max_timestamp = now.as_millis();
-        });
-        self.bytes = with_checksum(stamped);
-        self
-    }
-
     /// Sets the producer. Recomputes the checksum, and copies only if the buffer is shared.
     #[must_use]
     pub fn produced_by(mut self, producer: Producer) -> Self {

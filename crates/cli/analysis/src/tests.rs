@@ -310,7 +310,7 @@ fn a_log_is_read_or_refused_with_its_cause() {
             |()| format!("{}\n", tally.report().acknowledged),
         )
     };
-    let said = [
+    let printed = [
         read(&[&log.replace('\n', "\r\n\r\n")]),
         read(&[&log[..log.len() - 9]]),
         read(&[&log.replacen("since", "", 1)]),
@@ -330,7 +330,7 @@ fn a_log_is_read_or_refused_with_its_cause() {
         it is no log that hark load or hark verify has written with --log
         it is no log that hark load or hark verify has written with --log
     "#]]
-    .assert_eq(&said.concat());
+    .assert_eq(&printed.concat());
 }
 
 #[test]

@@ -67,7 +67,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     let nodes = nodes::find(&context.client).await?;
     let log = Log::create(args.log.as_deref())?;
     context.client.keep_refreshing_servers();
-    let topic = topic::make(&args, &nodes, &context).await?;
+    let topic = topic::create(&args, &nodes, &context).await?;
     let name = topic.name.clone();
     let mut stop = StopSignal::new()?;
     let run = begin(&args, &topic, log)?;

@@ -11,9 +11,6 @@ use wire::{Batch, BatchError};
 
 use crate::seal::{self, Envelope, KeyId, OpenError, SealError, Sealer};
 
-/// The number of bytes that [`FrameHead::peek`] needs.
-pub const FRAME_HEAD_BYTES: usize = seal::ENVELOPE_HEAD_BYTES;
-
 const MAGIC_AT: usize = 16;
 const BATCH_MAGIC: u8 = 2;
 
@@ -136,7 +133,7 @@ impl From<Envelope> for Frame {
 }
 
 impl FrameHead {
-    /// Reads the head from the first [`FRAME_HEAD_BYTES`] bytes without verifying a checksum, for skipping over frames.
+    /// Reads the head at the start of `bytes` without verifying a checksum, for skipping over frames.
     pub fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         match magic(bytes)? {
             BATCH_MAGIC => Self::peek_batch(bytes),

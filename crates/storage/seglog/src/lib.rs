@@ -13,7 +13,7 @@ pub mod sqlite;
 mod store;
 
 pub use disk::{Disk, DiskFile, DiskSpace, RealDisk};
-pub use frame::{FRAME_HEAD_BYTES, Frame, FrameError, FrameHead};
+pub use frame::{Frame, FrameError, FrameHead};
 pub use log::{Log, LogOptions, LogStore, Progress};
 pub use seal::Sealer;
 pub use sqlite::{SqliteOptions, SqliteStore};

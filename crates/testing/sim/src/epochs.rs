@@ -26,7 +26,7 @@ struct Origin {
     /// The log end in the backup.
     backup: Offset,
     /// The log end on each neighbour.
-    copies: [Offset; NEIGHBOURS],
+    replicas: [Offset; NEIGHBOURS],
     /// The offset after the last record ever made visible.
     seen: Offset,
 }
@@ -42,7 +42,7 @@ pub fn run(seed: u64) -> Result<u32, Violation> {
         next: Offset::ZERO,
         synced: Offset::ZERO,
         backup: Offset::ZERO,
-        copies: [Offset::ZERO; NEIGHBOURS],
+        replicas: [Offset::ZERO; NEIGHBOURS],
         seen: Offset::ZERO,
     };
     let mut starts = 1;
@@ -77,7 +77,7 @@ pub fn run(seed: u64) -> Result<u32, Violation> {
 impl Origin {
     /// Starts a new epoch after the local log end and the log ends of the reachable neighbours.
     fn start(&mut self, random: &mut Rng) -> Result<(), Violation> {
-        let answers = self.copies.iter().filter(|_| random.below(2) == 0);
+        let answers = self.replicas.iter().filter(|_| random.below(2) == 0);
         let elsewhere = answers.max().copied().unwrap_or_default();
         let epoch = OriginEpoch::after(self.next.max(elsewhere), self.now);
         let first = epoch.first_offset();
@@ -105,7 +105,7 @@ impl Origin {
     /// Replicates the durable records to a random neighbour, which makes them visible.
     fn push(&mut self, random: &mut Rng) {
         let at = random.below(NEIGHBOURS as u64) as usize;
-        self.copies[at] = self.synced;
+        self.replicas[at] = self.synced;
         self.seen = self.seen.max(self.synced);
     }
 }

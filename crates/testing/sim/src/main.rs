@@ -28,7 +28,7 @@ replicas
         brokers with replicated partitions, COUNT seeds from N on
 quick-replicas
         a sample of replicas
-gossip  brokers with a gossiped topic, COUNT seeds from N on
+gossip  brokers with a gossip topic, COUNT seeds from N on
 new-topics
         brokers that create topics without a majority, COUNT seeds from N on
 access  brokers whose users lose their rights, COUNT seeds from N on
@@ -122,6 +122,18 @@ fn failed(violation: &Violation, command: &str) -> String {
     format!("{violation}\nreplay: cargo run -p sim -- {command}")
 }
 
+/// Runs the requested seeds, and stops at the first violation.
+fn run_seeds<R>(
+    args: &Args,
+    command: &str,
+    run: impl Fn(u64) -> Result<R, Violation>,
+) -> Result<Vec<R>, String> {
+    let replay = |seed| format!("{command} --seed {seed} --seeds 1");
+    (args.seed..args.seed.saturating_add(args.seeds))
+        .map(|seed| run(seed).map_err(|violation| failed(&violation, &replay(seed))))
+        .collect()
+}
+
 fn print_trace(args: &Args) -> Result<(), String> {
     let trace = match args.what.as_str() {
         "chaos" => chaos::trace(args.seed),
@@ -182,9 +194,7 @@ fn every_flip(args: &Args) -> Result<(), String> {
 
 fn every_chaos(args: &Args) -> Result<(), String> {
     let (mut lives, mut acks) = (0, 0);
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let report = chaos::run(seed)
-            .map_err(|violation| failed(&violation, &format!("chaos --seed {seed} --seeds 1")))?;
+    for report in run_seeds(args, "chaos", chaos::run)? {
         lives += report.lives;
         acks += report.acks;
     }
@@ -197,9 +207,7 @@ fn every_chaos(args: &Args) -> Result<(), String> {
 
 fn every_pure(args: &Args) -> Result<(), String> {
     let (mut commands, mut starts, mut terms, mut refused) = (0, 0, 0, 0);
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let report = pure::run(seed)
-            .map_err(|violation| failed(&violation, &format!("pure --seed {seed} --seeds 1")))?;
+    for report in run_seeds(args, "pure", pure::run)? {
         commands += report.commands;
         starts += report.starts;
         terms += report.terms;
@@ -215,9 +223,7 @@ fn every_pure(args: &Args) -> Result<(), String> {
 fn every_cluster(args: &Args) -> Result<(), String> {
     let (mut agreed, mut acknowledged, mut starts, mut leaders) = (0, 0, 0, 0);
     let mut faults = whole::Faults::default();
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let report = whole::run(seed)
-            .map_err(|violation| failed(&violation, &format!("cluster --seed {seed} --seeds 1")))?;
+    for report in run_seeds(args, "cluster", whole::run)? {
         agreed += report.agreed;
         acknowledged += report.acknowledged;
         starts += report.starts;
@@ -233,10 +239,7 @@ fn every_cluster(args: &Args) -> Result<(), String> {
 
 fn every_replica(args: &Args) -> Result<(), String> {
     let (mut starts, mut acknowledged, mut leaders) = (0, 0, 0);
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let report = replicas::run(seed).map_err(|violation| {
-            failed(&violation, &format!("replicas --seed {seed} --seeds 1"))
-        })?;
+    for report in run_seeds(args, "replicas", replicas::run)? {
         starts += report.starts;
         acknowledged += report.acknowledged;
         leaders += report.leaders;
@@ -250,9 +253,7 @@ fn every_replica(args: &Args) -> Result<(), String> {
 
 fn every_gossip(args: &Args) -> Result<(), String> {
     let (mut starts, mut acknowledged, mut slowest) = (0, 0, Duration::ZERO);
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let report = gossip::run(seed)
-            .map_err(|violation| failed(&violation, &format!("gossip --seed {seed} --seeds 1")))?;
+    for report in run_seeds(args, "gossip", gossip::run)? {
         starts += report.starts;
         acknowledged += report.acknowledged;
         slowest = slowest.max(report.convergence);
@@ -266,9 +267,7 @@ fn every_gossip(args: &Args) -> Result<(), String> {
 
 fn every_new_topic(args: &Args) -> Result<(), String> {
     let (mut acknowledged, mut merged) = (0, 0);
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let replay = format!("new-topics --seed {seed} --seeds 1");
-        let report = new_topics::run(seed).map_err(|violation| failed(&violation, &replay))?;
+    for report in run_seeds(args, "new-topics", new_topics::run)? {
         acknowledged += report.acknowledged;
         merged += report.merged;
     }
@@ -281,9 +280,7 @@ fn every_new_topic(args: &Args) -> Result<(), String> {
 
 fn every_access(args: &Args) -> Result<(), String> {
     let (mut acknowledged, mut stale) = (0, 0);
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let replay = format!("access --seed {seed} --seeds 1");
-        let report = access::run(seed).map_err(|violation| failed(&violation, &replay))?;
+    for report in run_seeds(args, "access", access::run)? {
         acknowledged += report.acknowledged;
         stale += report.stale_guards;
     }
@@ -295,13 +292,8 @@ fn every_access(args: &Args) -> Result<(), String> {
 }
 
 fn every_epoch(args: &Args) -> Result<(), String> {
-    let mut starts = 0;
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        let played = epochs::run(seed);
-        starts += u64::from(
-            played.map_err(|it| failed(&it, &format!("epochs --seed {seed} --seeds 1")))?,
-        );
-    }
+    let starts = run_seeds(args, "epochs", epochs::run)?;
+    let starts: u64 = starts.into_iter().map(u64::from).sum();
     println!(
         "epochs: {} schedules, {starts} starts, no position was used twice",
         args.seeds
@@ -310,12 +302,10 @@ fn every_epoch(args: &Args) -> Result<(), String> {
 }
 
 fn every_script(args: &Args) -> Result<(), String> {
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
-        for script in whole::SCRIPTS {
-            let played = whole::play(script, seed);
-            played.map_err(|it| failed(&it, &format!("scripts --seed {seed} --seeds 1")))?;
-        }
-    }
+    run_seeds(args, "scripts", |seed| {
+        let mut scripts = whole::SCRIPTS.iter();
+        scripts.try_for_each(|script| whole::play(script, seed).map(drop))
+    })?;
     println!(
         "scripts: {} scenarios on {} seeds",
         whole::SCRIPTS.len(),

@@ -84,16 +84,16 @@ pub fn on_small_disk(file_system: FileSystem, test: &str, body: impl FnOnce(&Pat
             String::from_utf8_lossy(&output.stderr).trim().to_owned()
         }
         Ok(output) => {
-            let said = [&output.stdout[..], &output.stderr[..]].concat();
-            let said = String::from_utf8_lossy(&said);
+            let printed = [&output.stdout[..], &output.stderr[..]].concat();
+            let printed = String::from_utf8_lossy(&printed);
             assert!(
                 output.status.success(),
-                "on {name}: {}\n{said}",
+                "on {name}: {}\n{printed}",
                 output.status
             );
             assert!(
-                said.contains("1 passed"),
-                "there is no test {test}:\n{said}"
+                printed.contains("1 passed"),
+                "there is no test {test}:\n{printed}"
             );
             return;
         }
@@ -126,8 +126,8 @@ fn run_inside(file_system: FileSystem, test: &str) -> io::Result<Output> {
         let formatted = formatted
             .map_err(|error| io::Error::new(error.kind(), format!("{program}: {error}")))?;
         if !formatted.status.success() {
-            let said = String::from_utf8_lossy(&formatted.stderr).into_owned();
-            return Err(io::Error::other(format!("{program}: {said}")));
+            let printed = String::from_utf8_lossy(&formatted.stderr).into_owned();
+            return Err(io::Error::other(format!("{program}: {printed}")));
         }
         "-o loop".clone_into(&mut options);
     }

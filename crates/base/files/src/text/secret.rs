@@ -148,9 +148,13 @@ mod tests {
 
     #[test]
     fn the_refusal_says_what_to_change() {
-        let said = |mode, group| check_mode(mode, group, |_| false).unwrap_err().to_string();
-        assert!(said(0o644, 5).contains("mode 0644"), "{}", said(0o644, 5));
-        let group = said(0o640, 5);
+        let message = |mode, group| check_mode(mode, group, |_| false).unwrap_err().to_string();
+        assert!(
+            message(0o644, 5).contains("mode 0644"),
+            "{}",
+            message(0o644, 5)
+        );
+        let group = message(0o640, 5);
         assert!(
             group.starts_with("group 5") && group.contains("chmod 600"),
             "{group}"

@@ -243,8 +243,11 @@ fn an_overflowing_offset_and_epoch_saturate() {
 
 #[test]
 fn the_time_of_appending_overrides_all_others() {
-    let stamped = small_batch().appended_at(at(77));
-    assert_eq!(Batch::parse(stamped.bytes().clone()), Ok(stamped.clone()));
+    let stamped = Batch::parse(changed(|bytes| {
+        bytes[22] |= 0b1000;
+        bytes[35..43].copy_from_slice(&77_i64.to_be_bytes());
+    }))
+    .unwrap();
     let times: Vec<Option<Timestamp>> = stamped
         .records_in(stamped.payload())
         .map(|record| record.unwrap().1.timestamp)

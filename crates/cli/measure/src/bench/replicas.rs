@@ -27,7 +27,7 @@ pub(super) async fn wait_in_sync(
     nodes: usize,
 ) -> Outcome<Vec<PartitionLeader>> {
     let started = Instant::now();
-    let copies = nodes.min(REPLICAS_MAX);
+    let replicas = nodes.min(REPLICAS_MAX);
     let mut connection = Connection::open(node.http).await?;
     let ask = request("GET", &format!("/replicas/{topic}"), "", b"");
     while started.elapsed() < WAIT_TIMEOUT {
@@ -35,7 +35,7 @@ pub(super) async fn wait_in_sync(
         let answer: ReplicasAnswer =
             serde_json::from_slice(&answer).while_doing("parse the replica list")?;
         let led = |answer: &ReplicaAnswer| {
-            let leader = answer.leader.filter(|_| answer.isr.len() == copies)?;
+            let leader = answer.leader.filter(|_| answer.isr.len() == replicas)?;
             Some(PartitionLeader {
                 partition: answer.partition,
                 leader: usize::from(leader),

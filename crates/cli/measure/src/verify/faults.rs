@@ -89,10 +89,10 @@ impl Plan {
     pub(super) fn servers(&self, named: &UrlText) -> Outcome<String> {
         let refused = |why: String| Failure::new(Exit::Refused, format!("--faults: {why}"));
         let only = "only nodes that `hark local` has started are killed, paused or restarted";
-        let roster = LocalCluster::open(&self.dir).map_err(|failure| {
+        let cluster = LocalCluster::open(&self.dir).map_err(|failure| {
             Failure::new(failure.exit, format!("--faults: {only}; {failure}"))
         })?;
-        let nodes: Vec<String> = roster.nodes().map(|node| node.http.to_string()).collect();
+        let nodes: Vec<String> = cluster.nodes().map(|node| node.http.to_string()).collect();
         let address = |server: &str| {
             let server = server.trim().trim_end_matches('/');
             server.strip_prefix("http://").unwrap_or(server).to_owned()
@@ -106,11 +106,11 @@ impl Plan {
                 self.dir.display()
             )));
         }
-        if let Some(node) = roster.nodes().find(|node| !node.is_running()) {
+        if let Some(node) = cluster.nodes().find(|node| !node.is_running()) {
             return Err(refused(format!(
                 "node {} does not run; start it with `{}`",
                 node.id(),
-                roster.command("up")
+                cluster.command("up")
             )));
         }
         Ok(nodes.join(","))
@@ -130,8 +130,8 @@ impl Plan {
     }
 
     async fn inject(&self, step: u64, run: &Run, client: &Client) -> Outcome {
-        let roster = LocalCluster::open(&self.dir)?;
-        let nodes: Vec<NodeId> = roster.nodes().map(LocalNode::id).collect();
+        let cluster = LocalCluster::open(&self.dir)?;
+        let nodes: Vec<NodeId> = cluster.nodes().map(LocalNode::id).collect();
         let (fault, node, away) = self.choose(step, &nodes);
         let begun = Instant::now();
         run.state.borrow_mut().faults.push(InjectedFault {
@@ -151,7 +151,7 @@ impl Plan {
             fault,
             is_back: false,
         };
-        let target = roster.node(node)?;
+        let target = cluster.node(node)?;
         match fault {
             Fault::Kill => {
                 target.signal(Signal::KILL)?;
@@ -253,8 +253,8 @@ impl RestoreGuard<'_> {
         if std::mem::replace(&mut self.is_back, true) {
             return Ok(());
         }
-        let mut roster = LocalCluster::open(&self.plan.dir)?;
-        let node = roster.node(self.node)?;
+        let mut cluster = LocalCluster::open(&self.plan.dir)?;
+        let node = cluster.node(self.node)?;
         if self.fault == Fault::Pause {
             return node.signal(Signal::CONT);
         }
@@ -263,7 +263,7 @@ impl RestoreGuard<'_> {
             node.signal(Signal::KILL)?;
             node.wait_for_exit(EXIT_TIMEOUT);
         }
-        roster.start(self.node)
+        cluster.start(self.node)
     }
 }
 

@@ -30,7 +30,7 @@ pub struct VerifyArgs {
         default_value = "leader"
     )]
     pub(super) mode: ModeArg,
-    /// Number of partitions [default: 6]. Not for gossiped topics.
+    /// Number of partitions [default: 6]. Not for gossip topics.
     #[arg(long, short, env = "HARK_VERIFY_PARTITIONS", value_name = "N")]
     partitions: Option<u32>,
     /// Number of copies [default: 3, or as many as there are nodes].
@@ -154,7 +154,7 @@ impl VerifyArgs {
             ),
             (
                 self.is_gossiped() && self.partitions.is_some(),
-                "--partitions: a gossiped topic has a log for each node instead".to_owned(),
+                "--partitions: a gossip topic has a log for each node instead".to_owned(),
             ),
             (
                 self.duration.0.is_zero(),

@@ -16,15 +16,15 @@ use crate::traffic::random;
 /// Ten years.
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
 /// The default replication factor, given enough nodes.
-const COPIES: usize = 3;
+const REPLICAS_MAX: usize = 3;
 
 /// Creates the topic. Fails if it already exists.
-pub(super) async fn make(
+pub(super) async fn create(
     args: &VerifyArgs,
     nodes: &[Node],
     context: &Context,
 ) -> Outcome<TopicAnswer> {
-    let copies = u16::try_from(nodes.len().min(COPIES)).unwrap_or(1);
+    let factor = u16::try_from(nodes.len().min(REPLICAS_MAX)).unwrap_or(1);
     let name = match &args.topic {
         Some(name) => name.to_string(),
         None => format!("hark-verify-{:08x}", random()),
@@ -34,7 +34,7 @@ pub(super) async fn make(
         partitions: (!args.is_gossiped()).then(|| args.partitions_to_choose()),
         replication_factor: match args.is_gossiped() {
             true => args.replication_factor,
-            false => Some(args.replication_factor.unwrap_or(copies)),
+            false => Some(args.replication_factor.unwrap_or(factor)),
         },
         mode: Some(match args.is_gossiped() {
             true => ModeName::Gossip,

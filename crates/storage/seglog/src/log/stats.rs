@@ -13,18 +13,13 @@ pub struct Stats {
     pub journal_files: usize,
     /// Journal files with groups that no checkpoint covers.
     pub journal_files_in_use: usize,
-    /// The sequence number of the first group that no checkpoint covers.
-    pub covered_sequence: u64,
 }
 
 impl Log {
     /// Returns current statistics. May wait for a commit in progress.
     pub fn stats(&self) -> Stats {
         let covered = self.covered();
-        let mut stats = Stats {
-            covered_sequence: covered,
-            ..Stats::default()
-        };
+        let mut stats = Stats { ..Stats::default() };
         for partition in self.all_partitions() {
             let state = partition.state.lock();
             stats.partitions += 1;

@@ -24,83 +24,30 @@ const BATCH_BYTES: usize = 300_000;
 const KEPT: PartitionId = partition(0);
 const LARGE: PartitionId = partition(1);
 
-#[test]
-fn log_on_ext4() {
-    check_native(Kind::Log, FileSystem::Ext4, "full_disk::log_on_ext4");
+/// Defines each test as a call that also receives the test's full name, which `on_small_disk` needs.
+macro_rules! tests {
+    ($($name:ident: $check:ident($($argument:expr),*);)*) => {$(
+        #[test]
+        fn $name() {
+            $check($($argument,)* concat!("full_disk::", stringify!($name)));
+        }
+    )*};
 }
 
-#[test]
-fn log_on_xfs() {
-    check_native(Kind::Log, FileSystem::Xfs, "full_disk::log_on_xfs");
-}
-
-#[test]
-fn log_on_btrfs() {
-    check_native(Kind::Log, FileSystem::Btrfs, "full_disk::log_on_btrfs");
-}
-
-#[test]
-fn log_on_tmpfs() {
-    check_native(Kind::Log, FileSystem::Tmpfs, "full_disk::log_on_tmpfs");
-}
-
-#[test]
-fn sqlite_on_ext4() {
-    check_native(Kind::Sqlite, FileSystem::Ext4, "full_disk::sqlite_on_ext4");
-}
-
-#[test]
-fn sqlite_on_xfs() {
-    check_native(Kind::Sqlite, FileSystem::Xfs, "full_disk::sqlite_on_xfs");
-}
-
-#[test]
-fn sqlite_on_btrfs() {
-    check_native(
-        Kind::Sqlite,
-        FileSystem::Btrfs,
-        "full_disk::sqlite_on_btrfs",
-    );
-}
-
-#[test]
-fn sqlite_on_btrfs_with_a_quota() {
-    check_native(
-        Kind::Sqlite,
-        FileSystem::BtrfsQuota,
-        "full_disk::sqlite_on_btrfs_with_a_quota",
-    );
-}
-
-#[test]
-fn sqlite_on_tmpfs() {
-    check_native(
-        Kind::Sqlite,
-        FileSystem::Tmpfs,
-        "full_disk::sqlite_on_tmpfs",
-    );
-}
-
-#[test]
-fn portable_log_on_btrfs() {
-    check_copy_on_write(Kind::Log, "full_disk::portable_log_on_btrfs");
-}
-
-#[test]
-fn portable_log_on_tmpfs() {
-    let test = "full_disk::portable_log_on_tmpfs";
-    check(PORTABLE, Kind::Log, FileSystem::Tmpfs, test);
-}
-
-#[test]
-fn portable_sqlite_on_btrfs() {
-    check_copy_on_write(Kind::Sqlite, "full_disk::portable_sqlite_on_btrfs");
-}
-
-#[test]
-fn portable_sqlite_on_tmpfs() {
-    let test = "full_disk::portable_sqlite_on_tmpfs";
-    check(PORTABLE, Kind::Sqlite, FileSystem::Tmpfs, test);
+tests! {
+    log_on_ext4: check_native(Kind::Log, FileSystem::Ext4);
+    log_on_xfs: check_native(Kind::Log, FileSystem::Xfs);
+    log_on_btrfs: check_native(Kind::Log, FileSystem::Btrfs);
+    log_on_tmpfs: check_native(Kind::Log, FileSystem::Tmpfs);
+    sqlite_on_ext4: check_native(Kind::Sqlite, FileSystem::Ext4);
+    sqlite_on_xfs: check_native(Kind::Sqlite, FileSystem::Xfs);
+    sqlite_on_btrfs: check_native(Kind::Sqlite, FileSystem::Btrfs);
+    sqlite_on_btrfs_with_a_quota: check_native(Kind::Sqlite, FileSystem::BtrfsQuota);
+    sqlite_on_tmpfs: check_native(Kind::Sqlite, FileSystem::Tmpfs);
+    portable_log_on_btrfs: check_copy_on_write(Kind::Log);
+    portable_log_on_tmpfs: check(PORTABLE, Kind::Log, FileSystem::Tmpfs);
+    portable_sqlite_on_btrfs: check_copy_on_write(Kind::Sqlite);
+    portable_sqlite_on_tmpfs: check(PORTABLE, Kind::Sqlite, FileSystem::Tmpfs);
 }
 
 /// Like APFS, btrfs copies on write, and the portable calls cannot turn that off. So a full disk may refuse even a deletion.

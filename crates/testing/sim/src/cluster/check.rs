@@ -17,10 +17,10 @@
 //! | M7 | a refused command changes nothing; a change increments the revision | `ledger` |
 //! | M8 | new partitions are spread evenly over eligible nodes | `ledger::topics` |
 //! | M9 | a conditional change applies only to the epoch or incarnation that it expects | `ledger` |
-//! | G1 | membership converges on each node's true liveness and incarnation | `pure` |
 //! | V1 | a proposal succeeds within ten seconds after faults stop | `converge` |
 //! | V2 | one controller emerges within ten seconds; eventually it is the highest live voter | `converge` |
 //! | V3 | every node catches up | `converge` |
+//! | V6 | membership converges on each node's true liveness and incarnation | `pure` |
 //! | B1 | leadership transfers at most once a minute, to a stable, caught-up node | `watch::leadership` |
 //! | B2 | an impaired leader is replaced within ten seconds, without flapping | `whole::scripts` |
 //! | B3 | there are at most five voters, each a registered node with its current disk | `converge` |
@@ -40,10 +40,10 @@ pub(super) const M6: &str = "M6";
 pub(super) const M7: &str = "M7";
 pub(super) const M8: &str = "M8";
 pub(super) const M9: &str = "M9";
-pub(super) const G1: &str = "G1";
 pub(super) const V1: &str = "V1";
 pub(super) const V2: &str = "V2";
 pub(super) const V3: &str = "V3";
+pub(super) const V6: &str = "V6";
 pub(super) const B1: &str = "B1";
 pub(super) const B2: &str = "B2";
 pub(super) const B3: &str = "B3";

@@ -67,7 +67,7 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scenario {
     Replicated,
-    Gossiped,
+    Gossip,
     NewTopics,
     Access,
 }

@@ -19,9 +19,7 @@ fn changes_are_authorized_on_fixed_seeds() {
 
 #[test]
 fn changes_are_authorized_on_fresh_seeds() {
-    survive_fresh_seeds(6, |seed| {
-        run(seed);
-    });
+    survive_fresh_seeds(6, run);
 }
 
 #[test]

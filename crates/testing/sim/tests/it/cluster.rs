@@ -28,7 +28,7 @@ fn run_whole(seed: u64) -> whole::WholeReport {
 }
 
 /// Runs `count` seeds, and then further ones until `HARK_SIM_SECONDS` have passed.
-pub(crate) fn survive_fresh_seeds(count: u64, run: impl Fn(u64)) {
+pub(crate) fn survive_fresh_seeds<R>(count: u64, run: impl Fn(u64) -> R) {
     let seconds = env::var("HARK_SIM_SECONDS").map_or(0, |text| {
         let seconds = text.parse();
         seconds.unwrap_or_else(|_| panic!("HARK_SIM_SECONDS is no number of seconds: {text}"))
@@ -57,9 +57,7 @@ fn pure_machines_survive_fixed_seeds() {
 
 #[test]
 fn pure_machines_survive_fresh_seeds() {
-    survive_fresh_seeds(100, |seed| {
-        run_pure(seed);
-    });
+    survive_fresh_seeds(100, run_pure);
 }
 
 #[test]
@@ -84,9 +82,7 @@ fn whole_nodes_survive_fixed_seeds() {
 
 #[test]
 fn whole_nodes_survive_fresh_seeds() {
-    survive_fresh_seeds(8, |seed| {
-        run_whole(seed);
-    });
+    survive_fresh_seeds(8, run_whole);
 }
 
 #[test]

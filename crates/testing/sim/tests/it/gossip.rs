@@ -10,7 +10,7 @@ fn run(seed: u64) -> Report {
 }
 
 #[test]
-fn gossiped_topics_survive_fixed_seeds() {
+fn gossip_topics_survive_fixed_seeds() {
     let reports: Vec<_> = (100..110).map(run).collect();
     let acknowledged: u64 = reports.iter().map(|report| report.acknowledged).sum();
     let starts: u64 = reports.iter().map(|report| report.starts).sum();
@@ -20,10 +20,8 @@ fn gossiped_topics_survive_fixed_seeds() {
 }
 
 #[test]
-fn gossiped_topics_survive_fresh_seeds() {
-    survive_fresh_seeds(4, |seed| {
-        run(seed);
-    });
+fn gossip_topics_survive_fresh_seeds() {
+    survive_fresh_seeds(4, run);
 }
 
 #[test]

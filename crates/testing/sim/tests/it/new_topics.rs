@@ -23,9 +23,7 @@ fn new_topics_survive_fixed_seeds() {
 
 #[test]
 fn new_topics_survive_fresh_seeds() {
-    survive_fresh_seeds(6, |seed| {
-        run(seed);
-    });
+    survive_fresh_seeds(6, run);
 }
 
 #[test]

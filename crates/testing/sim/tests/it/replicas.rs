@@ -25,9 +25,7 @@ fn replicated_partitions_survive_fixed_seeds() {
 
 #[test]
 fn replicated_partitions_survive_fresh_seeds() {
-    survive_fresh_seeds(6, |seed| {
-        run(seed);
-    });
+    survive_fresh_seeds(6, run);
 }
 
 #[test]

@@ -176,7 +176,7 @@ fn each_planted_mistake_is_found_where_it_is() {
 fn a_receipt_that_names_another_offset_is_noticed() {
     for seed in SEEDS {
         let topic = Topic::new();
-        let said = topic.say(place(seed)).series;
+        let series = topic.say(place(seed)).series;
         let mut written = ExpectedMessages::default();
         for (at, record) in topic.records.iter().enumerate() {
             let Message { series, number, .. } = topic.say(at);
@@ -188,7 +188,7 @@ fn a_receipt_that_names_another_offset_is_noticed() {
         let place = place.unwrap();
         assert_eq!(
             (place.writer, place.partition),
-            (Some(said.writer), said.partition)
+            (Some(series.writer), series.partition)
         );
     }
 }

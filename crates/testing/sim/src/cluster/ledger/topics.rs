@@ -42,7 +42,7 @@ impl Ledger {
 
 /// Checks M8: new replicas go only to eligible nodes and are spread evenly.
 pub(super) fn m8_placement_is_valid(step: &Step<'_>) -> Result<(), Violation> {
-    let told = matches!(
+    let is_explicit = matches!(
         step.command,
         Command::CreateTopic {
             preferred_leader: Some(_),
@@ -64,13 +64,13 @@ pub(super) fn m8_placement_is_valid(step: &Step<'_>) -> Result<(), Violation> {
         }
     }
     let unfit = given.keys().find(|node| !fit.contains(node));
-    ensure(told || unfit.is_none(), M8, || {
+    ensure(is_explicit || unfit.is_none(), M8, || {
         format!("{unfit:?} was given a partition, and only {fit:?} may be")
     })?;
     let total: usize = given.values().sum();
     let most = given.values().max().copied().unwrap_or_default();
     let share = total.div_ceil(fit.len().max(1));
-    ensure(told || most <= share, M8, || {
+    ensure(is_explicit || most <= share, M8, || {
         format!("of {total} partitions one node was given {most}: {given:?}")
     })
 }

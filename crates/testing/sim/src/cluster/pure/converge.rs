@@ -7,7 +7,7 @@ use catalog::NodeState;
 use model::{NodeId, limits};
 use peer::membership::Liveness;
 
-use super::super::check::{B3, E6, G1, M1, M3, V1, V2, V3};
+use super::super::check::{B3, E6, M1, M3, V1, V2, V3, V6};
 use super::super::membership::Process;
 use super::world::World;
 use crate::Violation;
@@ -51,7 +51,7 @@ impl World {
     fn check_end(&self) -> Result<(), Violation> {
         let serving = self.m3_one_process_serves_a_node()?;
         self.v3_catalogs_converge(&serving)?;
-        self.g1_membership_is_accurate(&serving)?;
+        self.v6_membership_is_accurate(&serving)?;
         self.e6_the_log_is_whole()?;
         self.b3_voter_set_is_complete(&serving)?;
         self.v2_the_highest_leads(&serving)
@@ -94,8 +94,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks G1, and that exactly the stopped nodes are fenced.
-    fn g1_membership_is_accurate(
+    /// Checks V6, and that exactly the stopped nodes are fenced.
+    fn v6_membership_is_accurate(
         &self,
         serving: &BTreeMap<NodeId, Process>,
     ) -> Result<(), Violation> {
@@ -109,11 +109,11 @@ impl World {
                     Liveness::Suspected => false,
                     Liveness::Down | Liveness::NeverSeen => !is_up,
                 });
-                ensure(right, G1, || {
+                ensure(right, V6, || {
                     format!("process {by} sees {row:?} of {node:?}")
                 })?;
             }
-            ensure(node.fenced != is_up, G1, || {
+            ensure(node.fenced != is_up, V6, || {
                 format!("up: {is_up}, and {node:?}")
             })?;
         }

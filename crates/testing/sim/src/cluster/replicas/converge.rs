@@ -96,9 +96,9 @@ impl State {
             }
         }
         let agreed = catalog.topic_by_id(topic.id)?;
-        let copies = left().count().min(3);
+        let factor = left().count().min(3);
         for (index, state) in agreed.partitions.iter().enumerate() {
-            if state.isr.len() != copies || state.replicas.len() != copies {
+            if state.isr.len() != factor || state.replicas.len() != factor {
                 return Some(format!("partition {index}: {state:?}"));
             }
         }

@@ -24,12 +24,12 @@ const SUBSCRIBED_WITHIN: Duration = Duration::from_secs(10);
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, Scenario::Gossiped, live).0
+    simulate(seed, false, Scenario::Gossip, live).0
 }
 
 /// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, Scenario::Gossiped, live))
+    format_trace(simulate(seed, true, Scenario::Gossip, live))
 }
 
 async fn live(world: &World) -> Result<(), Violation> {

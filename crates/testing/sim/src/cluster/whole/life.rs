@@ -131,7 +131,7 @@ async fn watch_for_rejection(world: &World, process: Process, control: &Control)
 }
 
 async fn open(world: &World, process: Process, machine: Machine) -> Result<Control, String> {
-    let (options, seams) = {
+    let (options, deps) = {
         let mut state = world.lock();
         let seed = state.rng.next();
         let place = state.machines.get(machine).ok_or("no such machine")?;
@@ -149,15 +149,15 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
             world: world.clone(),
             process,
         });
-        let seams = ControlDeps {
+        let deps = ControlDeps {
             network,
             liveness: environment.clone(),
             clock: environment.clone(),
             entropy: environment,
         };
-        (options, seams)
+        (options, deps)
     };
-    let control = Control::open(options, seams)
+    let control = Control::open(options, deps)
         .await
         .map_err(|error| error.to_string())?;
     let mut state = world.lock();

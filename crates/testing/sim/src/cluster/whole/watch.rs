@@ -103,9 +103,9 @@ impl Watch {
 
     /// Counts the leaders that transferred leadership or gave up their vote since `begin`.
     pub(super) fn transfers_since(&self, begin: Instant) -> usize {
-        let told = self.transfers.iter().map(|(leader, it)| (leader, it.at));
+        let transfers = self.transfers.iter().map(|(leader, it)| (leader, it.at));
         let gave = self.self_removals.iter().map(|(leader, at)| (leader, *at));
-        let since = told.chain(gave).filter(|(_, at)| *at >= begin);
+        let since = transfers.chain(gave).filter(|(_, at)| *at >= begin);
         let leaders: BTreeSet<&Origin> = since.map(|(leader, _)| leader).collect();
         leaders.len()
     }
