@@ -15,3 +15,13 @@ pub mod pure;
 pub mod replicas;
 mod timer;
 pub mod whole;
+
+/// Appends the report or the violation of a run to its trace.
+fn format_trace<R: std::fmt::Debug>(
+    (result, trace): (Result<R, crate::Violation>, String),
+) -> String {
+    match result {
+        Ok(report) => format!("{trace}{report:?}\n"),
+        Err(violation) => format!("{trace}{violation}\n"),
+    }
+}

@@ -96,9 +96,7 @@ struct Rig {
 impl Rig {
     fn new() -> Self {
         let rig = Self::on(SimDisk::new(1));
-        rig.log
-            .create_partitions(&[partition(0)], settings(4096))
-            .unwrap();
+        rig.create(&[partition(0)], settings(4096));
         rig
     }
 
@@ -117,6 +115,10 @@ impl Rig {
             log,
             acks: Acks::default(),
         })
+    }
+
+    fn create(&self, ids: &[PartitionId], settings: PartitionSettings) {
+        self.log.create_partitions(ids, settings).unwrap();
     }
 
     fn queue(&self, index: u32, base: u64, bytes: usize) -> Result<(), AppendError> {

@@ -40,10 +40,7 @@ impl TestStore {
 
     pub(crate) fn with_partition(engine: Engine) -> Self {
         let bench = Self::new(engine);
-        bench
-            .store()
-            .create_partitions(&[partition(0)], KEEP)
-            .unwrap();
+        bench.create(&[partition(0)], KEEP);
         bench
     }
 
@@ -73,6 +70,14 @@ impl TestStore {
     pub(crate) fn reopen(&mut self) {
         self.shut();
         self.open();
+    }
+
+    pub(crate) fn create(&self, ids: &[PartitionId], settings: PartitionSettings) {
+        self.store().create_partitions(ids, settings).unwrap();
+    }
+
+    pub(crate) fn delete_before(&self, id: PartitionId, before: u64) -> Bounds {
+        self.store().delete_before(id, offset(before)).unwrap()
     }
 
     /// Appends a batch of `value` at the end of a partition and waits until it is on disk.

@@ -84,18 +84,12 @@ fn a_full_disk_refuses_and_recovers() {
 #[test]
 fn deleted_rows_go_and_their_pages_are_used_again() {
     let mut bench = TestStore::with_partition(SQLITE);
-    bench
-        .store()
-        .create_partitions(&[partition(1)], KEEP)
-        .unwrap();
+    bench.create(&[partition(1)], KEEP);
     for seed in 0..30 {
         bench.append_batch(partition(0), blob(100_000, seed));
         bench.append_batch(partition(1), blob(100_000, seed));
     }
-    bench
-        .store()
-        .delete_before(partition(0), offset(29))
-        .unwrap();
+    bench.delete_before(partition(0), 29);
     bench.store().drop_partitions(&[partition(1)]).unwrap();
     // Purging resumes after a restart.
     bench.reopen();

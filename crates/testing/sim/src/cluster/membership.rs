@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::{Catalog, Node};
+use control::Liveliness;
 use model::{Instant, NodeId, Rng};
-use peer::membership::{Input, Listed, MemberId, MemberRow, Output, Profile, Swim};
+use peer::membership::{Input, Listed, Liveness, MemberId, MemberRow, Output, Profile, Swim};
 
 use super::clocks::Clocks;
 use super::links::{Links, Machine};
@@ -175,6 +176,16 @@ impl GossipNetwork {
         gossiper
             .map(|gossiper| gossiper.swim.rows())
             .unwrap_or_default()
+    }
+
+    /// Converts a process's view of the members as a real node does for `control`.
+    pub(super) fn liveliness(&self, of: Process) -> impl Iterator<Item = (NodeId, Liveliness)> {
+        let rows = self.rows(of).into_iter();
+        let seen = rows.filter(|row| row.liveness != Liveness::NeverSeen);
+        seen.map(|row| {
+            let (alive, since) = (row.liveness.is_up(), row.since);
+            (row.id, Liveliness { alive, since })
+        })
     }
 
     /// Returns the call id and the caller if `input` is a request.

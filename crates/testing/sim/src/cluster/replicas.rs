@@ -36,6 +36,7 @@ use tokio::task::JoinHandle;
 use self::check::HARNESS;
 use self::publishers::Topic;
 use self::world::World;
+use super::format_trace;
 use crate::Violation;
 
 const FAULT_PHASE: Duration = Duration::from_secs(40);
@@ -79,14 +80,6 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
 /// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Replicated, live))
-}
-
-fn format_trace((lived, trace): (Result<Report, Violation>, String)) -> String {
-    let end = lived.map_or_else(
-        |violation| violation.to_string(),
-        |report| format!("{report:?}"),
-    );
-    format!("{trace}{end}\n")
 }
 
 fn simulate(

@@ -68,12 +68,7 @@ pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
 
 /// Returns the events and messages of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
-    let (lived, trace) = simulate(seed, 3, true, live);
-    let end = lived.map_or_else(
-        |violation| violation.to_string(),
-        |report| format!("{report:?}"),
-    );
-    format!("{trace}{end}\n")
+    super::format_trace(simulate(seed, 3, true, live))
 }
 
 fn simulate(

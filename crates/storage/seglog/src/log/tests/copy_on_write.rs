@@ -16,9 +16,7 @@ fn nearly_full(prepare: Prepare, room: u64) -> Rig {
         ..options()
     };
     let rig = Rig::with(SimDisk::new(1), options).unwrap();
-    rig.log
-        .create_partitions(&[partition(0), partition(1)], settings(4096))
-        .unwrap();
+    rig.create(&[partition(0), partition(1)], settings(4096));
     for base in 0..6 {
         rig.queue(1, base, 3000).unwrap();
         assert_eq!(rig.commit(), Progress::Worked);

@@ -56,9 +56,7 @@ fn startup_on_a_full_disk_serves_existing_records() {
     assert_eq!(rig.log.health(), Health::Full);
     rig.check_records(0..9, 2000);
     // Create and drop partitions before any checkpoint covers the recovered groups.
-    rig.log
-        .create_partitions(&[partition(1), partition(2)], settings(4096))
-        .unwrap();
+    rig.create(&[partition(1), partition(2)], settings(4096));
     rig.log.drop_partitions(&[partition(2)]).unwrap();
     let rig = rig.crash(Crash::LoseAll);
     assert_eq!(rig.log.partitions(), [partition(0), partition(1)]);
@@ -138,9 +136,7 @@ fn a_panicking_callback_poisons_the_log() {
 #[test]
 fn a_full_disk_allows_changes_that_free_space() {
     let rig = Rig::new();
-    rig.log
-        .create_partitions(&[partition(1)], settings(4096))
-        .unwrap();
+    rig.create(&[partition(1)], settings(4096));
     for base in 0..9 {
         rig.queue(1, base, 3000).unwrap();
         assert_eq!(rig.commit(), Progress::Worked);
@@ -161,7 +157,7 @@ fn a_full_disk_allows_changes_that_free_space() {
         retention_bytes: Some(4096),
         ..settings(4096)
     };
-    rig.log.create_partitions(&[partition(1)], shorter).unwrap();
+    rig.create(&[partition(1)], shorter);
     let bounds = rig.log.delete_before(partition(1), offset(1)).unwrap();
     assert_eq!(bounds.start, offset(1));
     rig.log.drop_partitions(&[partition(1)]).unwrap();
@@ -316,9 +312,7 @@ fn filled() -> Rig {
         ..options()
     };
     let rig = Rig::with(SimDisk::new(1), options).unwrap();
-    rig.log
-        .create_partitions(&[partition(0)], settings(24 * 1024))
-        .unwrap();
+    rig.create(&[partition(0)], settings(24 * 1024));
     rig.append(0..300, 500);
     rig.flush_and_save();
     rig.disk.set_capacity(Some(rig.disk.used()));

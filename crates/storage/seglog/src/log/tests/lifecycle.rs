@@ -71,14 +71,10 @@ fn a_dropped_partition_is_gone_and_can_be_made_again() {
     assert_eq!(rig.queue(0, 12, 1), Err(AppendError::NoPartition));
     let rig = rig.crash(Crash::LoseAll);
     assert_eq!(rig.log.partitions(), []);
-    rig.log
-        .create_partitions(&[partition(0)], settings(4096))
-        .unwrap();
+    rig.create(&[partition(0)], settings(4096));
     rig.append(0..3, 50);
     rig.log.drop_partitions(&[partition(0)]).unwrap();
-    rig.log
-        .create_partitions(&[partition(0)], settings(4096))
-        .unwrap();
+    rig.create(&[partition(0)], settings(4096));
     rig.append(0..2, 70);
     rig.check_records(0..2, 70);
     let rig = rig.crash(Crash::Reordered);
@@ -178,9 +174,7 @@ fn a_segment_is_written_and_synced_through_one_descriptor() {
         ..options()
     };
     let rig = Rig::with(SimDisk::new(1), few).unwrap();
-    rig.log
-        .create_partitions(&[partition(0)], settings(2048))
-        .unwrap();
+    rig.create(&[partition(0)], settings(2048));
     for base in 0..8 {
         rig.append(base..base + 1, 600);
         rig.log.flush_step();
@@ -207,9 +201,7 @@ fn a_segment_is_written_and_synced_through_one_descriptor() {
 
 /// Appends 400 records slowly, with retention by time and a large segment size. Returns the peak segment count.
 fn trickle(mut rig: Rig, reopen_every: u64) -> (Rig, usize) {
-    rig.log
-        .create_partitions(&[partition(0)], settings(1 << 20))
-        .unwrap();
+    rig.create(&[partition(0)], settings(1 << 20));
     let mut segments = 0;
     for base in 0..400 {
         if base % reopen_every == reopen_every - 1 {
@@ -247,7 +239,7 @@ fn however_many_partitions_there_are_few_files_are_open() {
     };
     let rig = Rig::with(SimDisk::new(1), few).unwrap();
     let ids: Vec<PartitionId> = (0..40).map(partition).collect();
-    rig.log.create_partitions(&ids, settings(4096)).unwrap();
+    rig.create(&ids, settings(4096));
     let check = |when: &str| {
         let open = rig.disk.open_files(".segment");
         assert!(open <= 6, "{open} segment files are open {when}");

@@ -190,7 +190,7 @@ fn a_close_is_clean_however_few_files_may_be_open() {
     };
     let rig = Rig::with(SimDisk::new(1), few).unwrap();
     let ids: Vec<PartitionId> = (0..5).map(partition).collect();
-    rig.log.create_partitions(&ids, settings(4096)).unwrap();
+    rig.create(&ids, settings(4096));
     for base in 0..3 {
         (0..5).for_each(|index| rig.queue(index, base, 700).unwrap());
         while rig.log.commit_step() == Progress::Worked {}

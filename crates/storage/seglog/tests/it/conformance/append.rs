@@ -103,10 +103,7 @@ pub(super) fn concurrent_appenders_keep_order_and_lose_nothing(engine: Engine) {
     const PARTITIONS: u32 = 6;
     let mut bench = TestStore::new(engine);
     let ids: Vec<PartitionId> = (0..THREADS * PARTITIONS).map(partition).collect();
-    bench
-        .store()
-        .create_partitions(&ids, crate::fixture::KEEP)
-        .unwrap();
+    bench.create(&ids, crate::fixture::KEEP);
     thread::scope(|scope| {
         for chunk in ids.chunks(PARTITIONS as usize) {
             let store = bench.store();

@@ -7,10 +7,7 @@ use crate::fixture::{TestStore, base_of, blob, next_of, offset, partition};
 
 pub(super) fn a_flipped_bit_is_reported_and_never_served(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    bench
-        .store()
-        .create_partitions(&[partition(1)], crate::fixture::KEEP)
-        .unwrap();
+    bench.create(&[partition(1)], crate::fixture::KEEP);
     let stored = fill(&bench, 30);
     let other = bench.append(partition(1), "elsewhere");
     bench.shut();

@@ -7,10 +7,7 @@ use crate::fixture::{KEEP, TestStore, acked, blob, offset, partition, queue, val
 
 pub(super) fn a_reopened_store_has_everything(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
-    bench
-        .store()
-        .create_partitions(&[partition(1)], KEEP)
-        .unwrap();
+    bench.create(&[partition(1)], KEEP);
     let mut stored: Vec<Batch> = Vec::new();
     for round in 0..4 {
         for seed in 0..5 {

@@ -27,11 +27,8 @@ pub(super) fn create_is_idempotent_and_changes_settings_only(engine: Engine) {
         retention_bytes: Some(1),
         ..KEEP
     };
-    bench
-        .store()
-        .create_partitions(&[partition(0), partition(1)], settings)
-        .unwrap();
-    bench.store().create_partitions(&[], settings).unwrap();
+    bench.create(&[partition(0), partition(1)], settings);
+    bench.create(&[], settings);
     assert_eq!(bench.read(partition(0), 0), Ok(vec![batch.clone()]));
     assert_eq!(bench.bounds(partition(1)), (0, 0));
     bench.reopen();
@@ -42,7 +39,7 @@ pub(super) fn create_is_idempotent_and_changes_settings_only(engine: Engine) {
 pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
     let mut bench = TestStore::new(engine);
     let ids = [partition(0), partition(1), partition(2)];
-    bench.store().create_partitions(&ids, KEEP).unwrap();
+    bench.create(&ids, KEEP);
     for id in ids {
         bench.append(id, "old");
     }
@@ -52,7 +49,7 @@ pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
         .unwrap();
     assert_eq!(bench.store().partitions(), [ids[1]]);
     assert_eq!(bench.read(ids[0], 0), Err(ReadError::NoPartition));
-    bench.store().create_partitions(&[ids[0]], KEEP).unwrap();
+    bench.create(&[ids[0]], KEEP);
     assert_eq!(bench.bounds(ids[0]), (0, 0));
     bench.append(ids[0], "new");
     for reopened in [false, true] {
@@ -68,7 +65,7 @@ pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
 pub(super) fn many_partitions_at_one_go(engine: Engine) {
     let mut bench = TestStore::new(engine);
     let ids: Vec<PartitionId> = (0..100).map(partition).collect();
-    bench.store().create_partitions(&ids, KEEP).unwrap();
+    bench.create(&ids, KEEP);
     let mut waiting = Vec::new();
     for id in &ids {
         let batch = values(&[&id.to_string()]).placed_at(offset(0), LeaderEpoch(0));

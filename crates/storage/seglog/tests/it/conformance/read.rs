@@ -114,15 +114,9 @@ pub(super) fn a_time_is_found(engine: Engine) {
         }
     }
     // The result is never below the start offset.
-    bench
-        .store()
-        .delete_before(partition(0), offset(3))
-        .unwrap();
+    bench.delete_before(partition(0), 3);
     assert_eq!(find(&bench, 0), Some(3));
-    bench
-        .store()
-        .delete_before(partition(0), offset(4))
-        .unwrap();
+    bench.delete_before(partition(0), 4);
     assert_eq!(find(&bench, 2_500), Some(6));
 }
 

@@ -13,10 +13,7 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
     for _ in 0..5 {
         bench.append_batch(partition(0), values(&["a", "b", "c", "d"]));
     }
-    let bounds = bench
-        .store()
-        .delete_before(partition(0), offset(10))
-        .unwrap();
+    let bounds = bench.delete_before(partition(0), 10);
     assert_eq!(
         bounds,
         Bounds {
@@ -25,13 +22,7 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
         }
     );
     // The start offset never moves backwards.
-    assert_eq!(
-        bench
-            .store()
-            .delete_before(partition(0), offset(3))
-            .unwrap(),
-        bounds
-    );
+    assert_eq!(bench.delete_before(partition(0), 3), bounds);
     for reopened in [false, true] {
         if reopened {
             bench.reopen();
@@ -63,10 +54,7 @@ pub(super) fn delete_before_refuses_what_is_past_the_end(engine: Engine) {
 pub(super) fn delete_before_everything_keeps_the_end(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     bench.append_batch(partition(0), values(&["a", "b", "c"]));
-    bench
-        .store()
-        .delete_before(partition(0), offset(3))
-        .unwrap();
+    bench.delete_before(partition(0), 3);
     for _ in 0..2 {
         assert_eq!(bench.bounds(partition(0)), (3, 3));
         assert_eq!(bench.read(partition(0), 3), Ok(vec![]));
@@ -150,10 +138,7 @@ pub(super) fn retention_by_size(engine: Engine) {
         retention_bytes: Some(limit),
         ..KEEP
     };
-    bench
-        .store()
-        .create_partitions(&[partition(0)], settings)
-        .unwrap();
+    bench.create(&[partition(0)], settings);
     for seed in 0..40 {
         bench.append_batch(partition(0), blob(20_000, seed));
     }
@@ -176,10 +161,7 @@ pub(super) fn retention_by_size(engine: Engine) {
         retention_bytes: Some(0),
         ..KEEP
     };
-    bench
-        .store()
-        .create_partitions(&[partition(0)], settings)
-        .unwrap();
+    bench.create(&[partition(0)], settings);
     bench.store().retain(&BTreeMap::new()).unwrap();
     assert_eq!(bench.read(partition(0), 39).unwrap().len(), 1);
 }
@@ -192,10 +174,7 @@ pub(super) fn retention_by_size_keeps_little_more_than_asked_for(engine: Engine)
         retention_bytes: Some(limit),
         ..PartitionSettings::default()
     };
-    bench
-        .store()
-        .create_partitions(&[partition(0)], settings)
-        .unwrap();
+    bench.create(&[partition(0)], settings);
     for seed in 0..40 {
         bench.append_batch(partition(0), blob(300_000, seed));
     }

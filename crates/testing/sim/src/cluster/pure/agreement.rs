@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use catalog::{Command, Outcome, RaftId, Refusal};
-use control::Liveliness;
 use control::decide::{Action, Facts, Leading, NodeFacts, decide};
 use model::Instant;
-use peer::membership::Liveness;
 
 use super::super::check::{B1, B3};
 use super::super::membership::Process;
@@ -228,26 +226,13 @@ impl World {
                 heard: heard.collect(),
             }),
             nodes: process.catalog.nodes().map(|it| node(it)).collect(),
-            members: self.members(leader).collect(),
+            members: self.gossips.liveliness(leader).collect(),
             voters: self.agreement.voters.clone(),
             learners: self.agreement.learners.clone(),
             stable: true,
             // Voter changes are atomic here: there is no joint consensus.
             half_done: false,
             transfer_seen: self.agreement.transfer_seen,
-        })
-    }
-
-    /// Returns a process's view of member liveness, converted as a real node does for `control`.
-    fn members(&self, of: Process) -> impl Iterator<Item = (model::NodeId, Liveliness)> {
-        let rows = self.gossips.rows(of).into_iter();
-        let heard = rows.filter(|row| row.liveness != Liveness::NeverSeen);
-        heard.map(|row| {
-            let liveliness = Liveliness {
-                alive: row.liveness.is_up(),
-                since: row.since,
-            };
-            (row.id, liveliness)
         })
     }
 

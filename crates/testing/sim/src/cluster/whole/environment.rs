@@ -3,7 +3,6 @@
 use control::{Clock, Entropy, Liveliness, Liveness};
 use model::{Instant, NodeId, Rng, Timestamp};
 use parking_lot::Mutex;
-use peer::membership::Liveness as Seen;
 
 use super::super::clocks::Clocks;
 use super::super::membership::Process;
@@ -39,19 +38,7 @@ impl Entropy for ProcessEnvironment {
 }
 
 impl Liveness for ProcessEnvironment {
-    /// Converts the membership view as a real node does.
     fn members(&self) -> Vec<(NodeId, Liveliness)> {
-        let rows = self.world.lock().gossips.rows(self.process);
-        let heard = rows
-            .into_iter()
-            .filter(|row| row.liveness != Seen::NeverSeen);
-        let liveliness = heard.map(|row| {
-            let liveliness = Liveliness {
-                alive: row.liveness.is_up(),
-                since: row.since,
-            };
-            (row.id, liveliness)
-        });
-        liveliness.collect()
+        self.world.lock().gossips.liveliness(self.process).collect()
     }
 }
