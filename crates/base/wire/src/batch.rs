@@ -85,7 +85,6 @@ impl Batch {
 
     /// Returns true for a Kafka control batch, whose record keys hold a version and a type below 100. Hark's control
     /// batches ([`Gap`](crate::Gap), [`EpochStart`](crate::EpochStart)) have higher types.
-    #[must_use]
     pub fn is_kafka_control(&self) -> bool {
         let header = self.header;
         let span = header.last_offset.since(header.base_offset) + 1;
@@ -116,12 +115,10 @@ impl Batch {
         Self { bytes, header }
     }
 
-    #[must_use]
     pub const fn header(&self) -> BatchHeader {
         self.header
     }
 
-    #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -143,20 +140,6 @@ impl Batch {
         self
     }
 
-    /// Sets the log append time, which becomes the timestamp of all records. Recomputes the checksum, and copies only
-    /// if the buffer is shared.
-    #[must_use]
-    pub fn appended_at(mut self, now: Timestamp) -> Self {
-        self.header.timestamp_type = TimestampType::LogAppendTime;
-        self.header.max_timestamp = now;
-        let stamped = rewritten(self.bytes, |fields| {
-            fields.attributes |= APPEND_TIME_BIT;
-            fields.max_timestamp = now.as_millis();
-        });
-        self.bytes = with_checksum(stamped);
-        self
-    }
-
     /// Sets the producer. Recomputes the checksum, and copies only if the buffer is shared.
     #[must_use]
     pub fn produced_by(mut self, producer: Producer) -> Self {
@@ -167,7 +150,6 @@ impl Batch {
         self
     }
 
-    /// Sets the control bit.
     #[must_use]
     pub(crate) fn into_control(mut self) -> Self {
         self.header.is_control = true;
@@ -177,7 +159,6 @@ impl Batch {
         self
     }
 
-    /// Sets the last offset delta of a control batch.
     #[must_use]
     pub(crate) fn spanning(mut self, last_offset_delta: i32) -> Self {
         let span = u64::from(last_offset_delta.unsigned_abs());
@@ -189,7 +170,6 @@ impl Batch {
     }
 
     /// Returns the records section as stored, which may be compressed.
-    #[must_use]
     pub fn payload(&self) -> Bytes {
         let signature = if self.header.is_signed {
             SIGNATURE_BYTES
@@ -201,7 +181,6 @@ impl Batch {
 
     /// Iterates over `payload`, which is this batch's payload after decompression. Yields offsets and zero-copy records
     /// with absolute timestamps.
-    #[must_use]
     pub const fn records_in(&self, payload: Bytes) -> Records {
         Records::new(self.header, payload)
     }

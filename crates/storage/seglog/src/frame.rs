@@ -11,9 +11,6 @@ use wire::{Batch, BatchError};
 
 use crate::seal::{self, Envelope, KeyId, OpenError, SealError, Sealer};
 
-/// The number of bytes that [`FrameHead::peek`] needs.
-pub const FRAME_HEAD_BYTES: usize = seal::ENVELOPE_HEAD_BYTES;
-
 const MAGIC_AT: usize = 16;
 const BATCH_MAGIC: u8 = 2;
 
@@ -37,7 +34,6 @@ pub struct FrameHead {
     pub last_offset: Offset,
     pub max_timestamp: Timestamp,
     pub size: usize,
-    /// True if the frame is encrypted.
     pub sealed: bool,
 }
 
@@ -91,12 +87,10 @@ impl Frame {
         }
     }
 
-    #[must_use]
     pub const fn head(&self) -> &FrameHead {
         &self.head
     }
 
-    /// Returns the id of the encryption key, or `None` for a plain frame.
     pub(crate) const fn key_id(&self) -> Option<KeyId> {
         match &self.body {
             Body::Plain(_) => None,
@@ -104,7 +98,6 @@ impl Frame {
         }
     }
 
-    #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         match &self.body {
             Body::Plain(batch) => batch.bytes(),
@@ -140,7 +133,7 @@ impl From<Envelope> for Frame {
 }
 
 impl FrameHead {
-    /// Reads the head from the first [`FRAME_HEAD_BYTES`] bytes without verifying a checksum, for skipping over frames.
+    /// Reads the head at the start of `bytes` without verifying a checksum, for skipping over frames.
     pub fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         match magic(bytes)? {
             BATCH_MAGIC => Self::peek_batch(bytes),
@@ -150,7 +143,6 @@ impl FrameHead {
     }
 
     /// Returns the offset after the last record.
-    #[must_use]
     pub const fn next_offset(&self) -> Offset {
         self.last_offset.saturating_add(1)
     }

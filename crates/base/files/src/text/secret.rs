@@ -18,7 +18,6 @@ const ACL_GROUP: u16 = 8;
 /// Enough for 127 entries. A longer ACL is ignored.
 const ACL_BYTES_MAX: usize = 1024;
 
-/// The error for a secret file that other users can access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Exposed {
     /// Every user of the machine.
@@ -149,9 +148,13 @@ mod tests {
 
     #[test]
     fn the_refusal_says_what_to_change() {
-        let said = |mode, group| check_mode(mode, group, |_| false).unwrap_err().to_string();
-        assert!(said(0o644, 5).contains("mode 0644"), "{}", said(0o644, 5));
-        let group = said(0o640, 5);
+        let message = |mode, group| check_mode(mode, group, |_| false).unwrap_err().to_string();
+        assert!(
+            message(0o644, 5).contains("mode 0644"),
+            "{}",
+            message(0o644, 5)
+        );
+        let group = message(0o640, 5);
         assert!(
             group.starts_with("group 5") && group.contains("chmod 600"),
             "{group}"

@@ -9,7 +9,6 @@ use wire::{Batch, BatchHeader};
 
 use crate::sample::{at, batch_of, changed, small_batch, text, with_crc};
 
-/// Formats a hex dump with 16 bytes per line.
 fn dump(bytes: &[u8]) -> String {
     let line = |chunk: &[u8]| {
         let hex: Vec<_> = chunk.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -244,8 +243,11 @@ fn an_overflowing_offset_and_epoch_saturate() {
 
 #[test]
 fn the_time_of_appending_overrides_all_others() {
-    let stamped = small_batch().appended_at(at(77));
-    assert_eq!(Batch::parse(stamped.bytes().clone()), Ok(stamped.clone()));
+    let stamped = Batch::parse(changed(|bytes| {
+        bytes[22] |= 0b1000;
+        bytes[35..43].copy_from_slice(&77_i64.to_be_bytes());
+    }))
+    .unwrap();
     let times: Vec<Option<Timestamp>> = stamped
         .records_in(stamped.payload())
         .map(|record| record.unwrap().1.timestamp)

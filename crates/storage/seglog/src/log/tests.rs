@@ -87,7 +87,6 @@ fn settings(segment_bytes: u64) -> PartitionSettings {
     }
 }
 
-/// A log on a simulated disk.
 struct Rig {
     disk: SimDisk,
     log: Log,
@@ -97,9 +96,7 @@ struct Rig {
 impl Rig {
     fn new() -> Self {
         let rig = Self::on(SimDisk::new(1));
-        rig.log
-            .create_partitions(&[partition(0)], settings(4096))
-            .unwrap();
+        rig.create(&[partition(0)], settings(4096));
         rig
     }
 
@@ -118,6 +115,10 @@ impl Rig {
             log,
             acks: Acks::default(),
         })
+    }
+
+    fn create(&self, ids: &[PartitionId], settings: PartitionSettings) {
+        self.log.create_partitions(ids, settings).unwrap();
     }
 
     fn queue(&self, index: u32, base: u64, bytes: usize) -> Result<(), AppendError> {
@@ -154,7 +155,6 @@ impl Rig {
         assert_eq!(self.log.checkpoint_step(), Progress::Worked);
     }
 
-    /// Simulates a power cut and reopens the log.
     fn crash(self, how: Crash) -> Self {
         let disk = self.disk.crash(how, 99);
         drop(self.log);

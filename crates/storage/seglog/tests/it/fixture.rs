@@ -38,13 +38,9 @@ impl TestStore {
         }
     }
 
-    /// Creates a store with partition 0.
     pub(crate) fn with_partition(engine: Engine) -> Self {
         let bench = Self::new(engine);
-        bench
-            .store()
-            .create_partitions(&[partition(0)], KEEP)
-            .unwrap();
+        bench.create(&[partition(0)], KEEP);
         bench
     }
 
@@ -74,6 +70,14 @@ impl TestStore {
     pub(crate) fn reopen(&mut self) {
         self.shut();
         self.open();
+    }
+
+    pub(crate) fn create(&self, ids: &[PartitionId], settings: PartitionSettings) {
+        self.store().create_partitions(ids, settings).unwrap();
+    }
+
+    pub(crate) fn delete_before(&self, id: PartitionId, before: u64) -> Bounds {
+        self.store().delete_before(id, offset(before)).unwrap()
     }
 
     /// Appends a batch of `value` at the end of a partition and waits until it is on disk.
@@ -133,7 +137,6 @@ pub(crate) fn queue(
     store.append(partition, batch, done).map(|()| receiver)
 }
 
-/// Waits for the result of an append.
 pub(crate) fn acked(receiver: &Receiver<Result<(), AppendError>>) -> Result<(), AppendError> {
     receiver.recv_timeout(TIMEOUT).expect("done was not called")
 }
@@ -158,7 +161,6 @@ pub(crate) fn values(values: &[&str]) -> Batch {
     values_at(1_000, values)
 }
 
-/// Like [`values`], with a timestamp.
 pub(crate) fn values_at(millis: i64, values: &[&str]) -> Batch {
     let mut builder = BatchBuilder::new(at(millis));
     for value in values {
@@ -189,7 +191,6 @@ pub(crate) fn next_of(batch: &Batch) -> Offset {
     batch.header().last_offset.checked_add(1).unwrap()
 }
 
-/// Returns the record values of a batch.
 pub(crate) fn texts(batch: &Batch) -> Vec<String> {
     let records = batch.records_in(batch.payload());
     let value = |record: Record| String::from_utf8(record.value.unwrap().to_vec()).unwrap();

@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use catalog::{Command, Outcome, RaftId, Refusal};
-use control::Liveliness;
 use control::decide::{Action, Facts, Leading, NodeFacts, decide};
 use model::Instant;
-use peer::membership::Liveness;
 
 use super::super::check::{B1, B3};
 use super::super::membership::Process;
@@ -26,7 +24,6 @@ pub(super) struct MockRaft {
     pub(super) leader: Option<Process>,
     pub(super) voters: BTreeSet<RaftId>,
     pub(super) learners: BTreeSet<RaftId>,
-    /// Time at which the last leader was lost.
     lost_at: Instant,
     /// Time of the last leadership transfer.
     handed_at: Option<Instant>,
@@ -37,7 +34,6 @@ pub(super) struct MockRaft {
     heard: BTreeMap<RaftId, FollowerProgress>,
 }
 
-/// A follower's last response.
 #[derive(Debug, Clone, Copy)]
 struct FollowerProgress {
     at: Instant,
@@ -86,7 +82,6 @@ impl World {
         }
     }
 
-    /// Drops the leader and starts the election delay.
     fn lose_leader(&mut self) {
         self.agreement.leader = None;
         self.agreement.lost_at = self.now;
@@ -172,7 +167,6 @@ impl World {
         is_named && !disk.lacks && self.is_running(id) && self.is_admitted(id)
     }
 
-    /// Returns whether a process is connected to a majority of the voters.
     pub(super) fn has_quorum(&self, leader: Process) -> bool {
         let with = self.joined_voters(leader);
         with.len() * 2 > self.agreement.voters.len()
@@ -232,26 +226,13 @@ impl World {
                 heard: heard.collect(),
             }),
             nodes: process.catalog.nodes().map(|it| node(it)).collect(),
-            members: self.members(leader).collect(),
+            members: self.gossips.liveliness(leader).collect(),
             voters: self.agreement.voters.clone(),
             learners: self.agreement.learners.clone(),
             stable: true,
             // Voter changes are atomic here: there is no joint consensus.
             half_done: false,
             transfer_seen: self.agreement.transfer_seen,
-        })
-    }
-
-    /// Returns a process's view of member liveness, converted as a real node does for `control`.
-    fn members(&self, of: Process) -> impl Iterator<Item = (model::NodeId, Liveliness)> {
-        let rows = self.gossips.rows(of).into_iter();
-        let heard = rows.filter(|row| row.liveness != Liveness::NeverSeen);
-        heard.map(|row| {
-            let liveliness = Liveliness {
-                alive: row.liveness.is_up(),
-                since: row.since,
-            };
-            (row.id, liveliness)
         })
     }
 
@@ -359,7 +340,6 @@ impl World {
         })
     }
 
-    /// Returns the admitted process with this Raft id.
     fn process_as(&self, raft_id: RaftId) -> Option<Process> {
         let mut ids = self.processes.keys().copied();
         ids.find(|id| self.raft_id(*id) == Some(raft_id) && self.is_admitted(*id))
@@ -383,7 +363,6 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether the process's node is registered and `Active`.
     fn is_active(&self, id: Process) -> bool {
         let node = self
             .raft_id(id)
