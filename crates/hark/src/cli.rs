@@ -128,7 +128,6 @@ pub(crate) fn parse() -> Cli {
     read(command(), &arguments).unwrap_or_else(|error| refusal::end(&error, &arguments))
 }
 
-/// Prints the short help, for `hark` without a subcommand.
 pub(crate) fn print_help() -> Outcome {
     let arguments = ["hark", "-h"].map(OsString::from);
     match read(command(), &arguments) {

@@ -14,7 +14,6 @@ use terminal::output::Format;
 
 use crate::cli::secrets::Values;
 
-/// The help heading of the global options.
 const GLOBAL_HEADING: &str = "Options of every command";
 
 /// The global options.
@@ -66,7 +65,6 @@ pub(crate) struct ClientOptions {
     pub output: Option<Format>,
 }
 
-/// The settings file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct ConfigFile {
@@ -122,7 +120,6 @@ fn serve_keys(file: &toml::Table) -> Vec<String> {
     set.map(|(key, _)| key.clone()).collect()
 }
 
-/// Joins server URLs with commas. Returns `None` for an empty list.
 fn joined(servers: &[UrlText]) -> Option<UrlText> {
     let servers: Vec<&str> = servers.iter().map(UrlText::exposed).collect();
     (!servers.is_empty()).then(|| servers.join(",").into())

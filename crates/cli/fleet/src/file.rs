@@ -9,7 +9,6 @@ use terminal::peers_file::{self, PeersFile};
 
 use crate::FleetArgs;
 
-/// One node and its machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Host {
     pub name: String,
@@ -65,7 +64,6 @@ pub(crate) fn read(args: &FleetArgs) -> Outcome<Vec<Host>> {
     Ok(hosts)
 }
 
-/// Returns the names of these hosts, for a message.
 pub(crate) fn names<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> String {
     Vec::from_iter(hosts.into_iter().map(|host| host.name.as_str())).join(", ")
 }

@@ -21,7 +21,6 @@ use crate::step_result::check_results;
 
 const LINES_DEFAULT: u32 = 20;
 
-/// Prints the state of each node. Fails unless all are ready.
 pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
     let hosts = session.selected.clone();
     let results = session.run_step(&hosts, &Step::Status, |_| false)?;

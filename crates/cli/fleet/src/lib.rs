@@ -25,7 +25,6 @@ use self::args::FleetCommand;
 use self::session::Session;
 use self::step::Step;
 
-/// Runs one command on the hosts of a fleet.
 pub fn run(args: &FleetArgs, settings: &Settings) -> Outcome {
     let hosts = file::read(args)?;
     let mut session = Session::new(args, &hosts, settings.format)?;

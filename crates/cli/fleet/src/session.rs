@@ -46,7 +46,6 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Runs a step on the selected hosts, and prints a line for each.
     pub(crate) fn run_on_selected(&mut self, step: &Step) -> Outcome {
         self.run_and_print(&self.selected.clone(), step)
     }

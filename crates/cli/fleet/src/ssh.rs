@@ -15,7 +15,6 @@ use crate::file::Host;
 use crate::step::Step;
 use crate::step_result::StepResult;
 
-/// Standard output or standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stream {
     Out,

@@ -34,7 +34,6 @@ pub(crate) enum Step {
         lock_wait: Span,
         timeout: Span,
     },
-    /// Deletes the uploaded program.
     Discard,
     Logs {
         lines: Option<u32>,

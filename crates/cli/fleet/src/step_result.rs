@@ -10,7 +10,6 @@ pub(crate) const UNREACHABLE: i32 = -1;
 /// Limit for the collected standard output, and for the standard error, of one host.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
-/// The exit code and the output of a step.
 #[derive(Debug)]
 pub(crate) struct StepResult<'a> {
     pub host: &'a Host,
@@ -60,7 +59,6 @@ impl<'a> StepResult<'a> {
     }
 }
 
-/// Fails if the step failed on any host.
 pub(crate) fn check_results(results: &[StepResult<'_>]) -> Outcome {
     let failed = || results.iter().filter(|result| !result.is_ok());
     let exit = match failed().all(|result| result.code == UNREACHABLE) {

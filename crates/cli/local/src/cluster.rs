@@ -19,12 +19,10 @@ const FILE: &str = "local.json";
 const NODES_DEFAULT: u16 = 3;
 /// More nodes would not run well on one machine.
 const NODES_MAX: u16 = 64;
-/// The default HTTP port of the first node.
 const BASE_PORT_DEFAULT: u16 = 7070;
 /// The offset from a node's HTTP port to its peer port: 7070 and 7946.
 const PEER_PORT_STEP: u16 = 876;
 
-/// A local cluster, as recorded in its state file.
 #[derive(Debug)]
 pub struct LocalCluster {
     dir: PathBuf,
@@ -122,7 +120,6 @@ impl LocalCluster {
         self.dir.join(format!("{}.out", node.data.display()))
     }
 
-    /// Returns a node's data directory.
     pub(crate) fn data(&self, node: &LocalNode) -> PathBuf {
         self.dir.join(&node.data)
     }
@@ -145,7 +142,6 @@ impl LocalCluster {
         self.set_process(id, Some(process))
     }
 
-    /// Records that a node's process has exited.
     pub fn forget_process(&mut self, id: NodeId) -> Outcome {
         self.set_process(id, None)
     }
@@ -271,7 +267,6 @@ impl LocalNode {
         }
     }
 
-    /// Returns the process id if the node is running.
     pub(crate) fn pid(&self) -> Option<i32> {
         let process = self.process.as_ref()?;
         process.is_running().then(|| process.pid())
@@ -319,7 +314,6 @@ fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
     Ok((0..nodes).map(node).collect())
 }
 
-/// Formats a `hark local` command for the cluster in `dir`.
 fn command(dir: &Path, what: &str) -> String {
     if dir == Path::new(DIR_DEFAULT) {
         return format!("hark local {what}");

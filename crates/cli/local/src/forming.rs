@@ -59,7 +59,6 @@ fn removed(cluster: &LocalCluster, statuses: &BTreeMap<u16, StatusAnswer>) -> Op
     ended.find(|node| is_removed(node.id())).map(LocalNode::id)
 }
 
-/// Returns true if this view of the membership is current.
 const fn is_current(cluster: &ClusterAnswer) -> bool {
     cluster.controller.is_some() && cluster.has_majority
 }

@@ -24,7 +24,6 @@ pub use show::try_out;
 
 /// Time allowed for a node to start responding, or to exit after a signal.
 const NODE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Advice for a port that is in use.
 const OTHER_PORTS: &str = "start another cluster with --dir and --base-port";
 
 pub const DIR_DEFAULT: &str = "hark-local";

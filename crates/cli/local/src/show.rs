@@ -21,7 +21,6 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time that `hark local start` waits for a responding node to be registered.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of log lines to show.
 const LOG_LINES: usize = 40;
 
 /// The JSON output of `hark local status`.
@@ -100,7 +99,6 @@ async fn registered(
     }
 }
 
-/// Prints each node's process state and the cluster's view of it.
 pub(crate) fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
     let statuses = block_on(async { Ok(fetch_statuses(cluster).await) })?;
     // Use the most current view: one with a controller, then the highest revision.

@@ -52,7 +52,6 @@ pub struct AccessOptions {
     pub origins: Origins,
 }
 
-/// The secrets in the environment.
 #[derive(Default)]
 struct Variables {
     token: Option<SecretText>,

@@ -10,11 +10,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::error::{GrpcError, Status};
 
-/// The deadline that the client has set for a call, if any.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deadline(Option<Instant>);
 
-/// Returns whether the content type is gRPC with Protocol Buffers.
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     let value = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
     let kind = value
@@ -52,7 +50,6 @@ pub(crate) fn check(method: &Method, headers: &HeaderMap) -> Result<(), (StatusC
 }
 
 impl Deadline {
-    /// Reads `grpc-timeout`.
     pub(crate) fn of(headers: &HeaderMap) -> Result<Self, GrpcError> {
         let Some(value) = headers.get("grpc-timeout") else {
             return Ok(Self(None));

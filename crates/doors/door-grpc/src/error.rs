@@ -6,10 +6,8 @@ use hyper::header::HeaderValue;
 use model::ErrorCode;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-/// The ASCII characters that are percent-encoded in `grpc-message`.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// The gRPC status codes that this door uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     Ok = 0,
@@ -88,7 +86,6 @@ impl Status {
     }
 }
 
-/// A refusal with its gRPC status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GrpcError {
     pub(crate) status: Status,
@@ -105,7 +102,6 @@ impl GrpcError {
         Self { status, ..self }
     }
 
-    /// Creates an `invalid_request` error.
     pub(crate) fn request(message: impl ToString) -> Self {
         Self::new(ErrorCode::InvalidRequest, message)
     }

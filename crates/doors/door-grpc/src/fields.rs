@@ -56,7 +56,6 @@ pub(crate) fn node_names(door: &Door) -> Vec<NodeName> {
         .collect()
 }
 
-/// Returns the node that the field `prefer` or `prefer_name` refers to.
 pub(crate) fn preferred_node(
     door: &Door,
     id: Option<u32>,

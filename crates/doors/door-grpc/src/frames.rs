@@ -54,7 +54,6 @@ pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, GrpcError>
     M::decode(bytes).map_err(GrpcError::malformed)
 }
 
-/// Appends a message with its prefix.
 pub(crate) fn append(to: &mut BytesMut, message: &impl Message) {
     let length = message.encoded_len();
     to.reserve(PREFIX_BYTES + length);
@@ -64,7 +63,6 @@ pub(crate) fn append(to: &mut BytesMut, message: &impl Message) {
     let _ = message.encode(to);
 }
 
-/// Encodes one message with its prefix.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
     let mut bytes = BytesMut::new();
     append(&mut bytes, message);

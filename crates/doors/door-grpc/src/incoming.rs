@@ -29,7 +29,6 @@ pub(crate) struct Payload {
     pub(crate) wants_heartbeats: bool,
 }
 
-/// A reader of the messages in a [`Payload`].
 #[derive(Debug)]
 pub(crate) struct Incoming<'a> {
     budget: &'a Budget,
@@ -38,12 +37,10 @@ pub(crate) struct Incoming<'a> {
     buffer: BytesMut,
     /// The outcome of the body, once it has ended.
     end: Option<Result<(), LimitError>>,
-    /// Maximum size of one message.
     limit: usize,
     is_gzip: bool,
 }
 
-/// Complete messages with their memory reservation.
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     pub(crate) all: Vec<Bytes>,
@@ -73,7 +70,6 @@ impl Payload {
         })
     }
 
-    /// Returns a reader for messages of at most `limit` bytes.
     pub(crate) fn read(self, budget: &Budget, limit: usize) -> Incoming<'_> {
         Incoming {
             budget,

@@ -24,7 +24,6 @@ use crate::error::{GrpcError, status_of, trailers};
 /// HTTP/2 pings.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// The future that runs a streaming call.
 pub(crate) type StreamingCall = BoxFuture<'static, Result<(), GrpcError>>;
 
 /// The sender of a streaming response. It buffers one message beyond the HTTP/2 window, and so applies backpressure.
@@ -41,7 +40,6 @@ pub(crate) fn refused(refusal: &GrpcError) -> Response<Body> {
     response
 }
 
-/// Builds a unary response from an encoded message.
 pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>, GrpcError> {
     let body = match message.len() {
         ..=UNCOUNTED_BYTES => Body::from(message),

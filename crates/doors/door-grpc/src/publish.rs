@@ -25,7 +25,6 @@ use crate::outgoing::{HEARTBEAT, Outgoing};
 const ROUND_MESSAGES_MAX: usize = 4096;
 const ROUND_BYTES: usize = 1 << 20;
 
-/// A validated publish request.
 #[derive(Debug)]
 pub(crate) struct Message {
     topic: TopicName,
@@ -34,7 +33,6 @@ pub(crate) struct Message {
     record: Record,
 }
 
-/// `Publish`
 pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError> {
     let (request, _memory) = payload
         .one::<PublishRequest>(door.budget(), door.limits().body_bytes_max)
@@ -50,7 +48,6 @@ pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError
     Ok(frames::encode(&receipt(&message.topic, first)))
 }
 
-/// `PublishStream`
 pub(crate) async fn stream(
     door: Door,
     payload: Payload,

@@ -168,7 +168,6 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Grpc
     Ok((!numbers.is_empty()).then(|| numbers.into_iter().map(PartitionIndex).collect()))
 }
 
-/// Builds a response from the subscription's prefetched items.
 fn next_response(
     subscription: &mut Subscription,
     previous: &SubscribeResponse,

@@ -19,7 +19,6 @@ use crate::input::{Query, Topic, coding, media_type, topic_name};
 use crate::publish::{AcksName, accepted};
 use crate::reply::{self, Reply};
 
-/// The content type of a raw batch.
 const OCTETS: &str = "application/octet-stream";
 
 #[derive(Debug, Deserialize)]
@@ -92,7 +91,6 @@ pub(crate) async fn append(
     }
 }
 
-/// Verifies that the batch's records can be decoded, and returns the batch.
 async fn checked(door: &Door, batch: Batch) -> Result<Batch, HttpError> {
     if batch.header().compression == Compression::None {
         check_records(&batch)?;

@@ -37,7 +37,6 @@ pub(crate) fn allow(response: &mut Response, request_headers: &HeaderMap, allowe
     }
 }
 
-/// Rejects a cross-origin request unless its origin is allowed.
 pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpError> {
     let is_foreign = match headers.get(header::ORIGIN) {
         Some(origin) => {

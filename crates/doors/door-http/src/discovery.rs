@@ -28,7 +28,6 @@ use crate::hosts::{HostName, Hosts};
 use crate::input::media_type;
 use crate::{cors, route};
 
-/// The store of the broker map.
 pub trait Registry: Send + Sync + 'static {
     /// Adds or updates a broker. Returns the whole map once it is on disk.
     fn register(&self, broker: BrokerEntry) -> BoxFuture<'_, Result<BrokerMap, RegistryError>>;
@@ -39,16 +38,13 @@ pub trait Registry: Send + Sync + 'static {
     fn map(&self) -> BrokerMap;
 }
 
-/// A failed change of the broker map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RegistryError {
     /// The request is invalid, so a retry would fail too.
     Invalid(String),
-    /// The map could not be stored.
     Failed(String),
 }
 
-/// The body of `POST /unregister`.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct UnregisterRequest {
@@ -104,7 +100,6 @@ pub(crate) async fn serve_short_requests(port: &TcpListener, tls: Option<Tls>, r
         .await;
 }
 
-/// A handler that passes requests straight to a router.
 struct RouterHandler(TowerToHyperService<Router>);
 
 impl Handler for RouterHandler {

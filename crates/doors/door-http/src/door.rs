@@ -45,7 +45,6 @@ impl Door {
         Self { common, http }
     }
 
-    /// Returns the door that was attached to a request.
     pub(crate) fn of(request: &Extensions) -> Result<Self, HttpError> {
         let door = request.get().cloned();
         door.ok_or_else(|| HttpError::new(ErrorCode::InternalError, "the request has no caller"))

@@ -9,7 +9,6 @@ use door::{Details, Refusal};
 use http_api::{ErrorAnswer, ErrorBody};
 use model::ErrorCode;
 
-/// The `www-authenticate` challenges of a 401 response.
 const CHALLENGES: [&str; 2] = [
     r#"Basic realm="hark", charset="UTF-8""#,
     r#"Bearer realm="hark""#,
@@ -51,7 +50,6 @@ impl HttpError {
         self.0.status
     }
 
-    /// Overrides the status that the code maps to.
     pub(crate) fn with_status(mut self, status: StatusCode) -> Self {
         self.0.status = status;
         self

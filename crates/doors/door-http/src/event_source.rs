@@ -14,7 +14,6 @@ pub(crate) const EVENTS: &str = "text/event-stream";
 /// The reconnection delay after an error. Longer than usual, to relieve an overloaded node.
 const RETRY_MS: u32 = 3000;
 
-/// Returns whether the `accept` header lists only event streams.
 pub(crate) fn accepts_only_events(headers: &HeaderMap) -> bool {
     let mut accepts = headers.get_all(header::ACCEPT).iter();
     let (Some(accept), None) = (accepts.next(), accepts.next()) else {

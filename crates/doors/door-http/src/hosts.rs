@@ -15,7 +15,6 @@ use serde::Deserialize;
 
 use crate::error::HttpError;
 
-/// The allowed host names.
 #[derive(Debug, Clone)]
 pub(crate) struct Hosts(Vec<HostName>);
 
@@ -93,7 +92,6 @@ impl Hosts {
     }
 }
 
-/// Returns whether `host` is an IP address or a name that cannot be registered.
 fn is_always_allowed(host: &str) -> bool {
     let is_local_name = !host.is_empty() && !host.contains('.');
     is_local_name || host.ends_with(".localhost") || host.parse::<IpAddr>().is_ok()

@@ -15,7 +15,6 @@ use crate::door::Door;
 use crate::input::NoQuery;
 use crate::reply::{self, Reply};
 
-/// `GET /metrics`
 pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     door.lags().refresh(&monitor).await;

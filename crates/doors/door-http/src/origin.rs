@@ -24,7 +24,6 @@ enum Port {
 }
 
 impl Origin {
-    /// Returns whether an `Origin` header matches this origin.
     pub(crate) fn matches(&self, header: &HeaderValue) -> bool {
         let Some(sent) = header.to_str().ok().and_then(|it| Self::split(it).ok()) else {
             return false;

@@ -60,12 +60,10 @@ pub(crate) struct PacedResponse {
     door: Door,
     topic: TopicName,
     id: TopicId,
-    /// The bytes before the first item.
     begin: Vec<u8>,
     /// The log positions of all items that are not completely sent.
     locations: Locations,
     has_batches: bool,
-    /// The bytes between two items.
     separator: &'static [u8],
     /// The progress within the first item.
     taken: TextPosition,
@@ -73,7 +71,6 @@ pub(crate) struct PacedResponse {
     encodings: Option<Encodings>,
     items: Evictable<Items>,
     yield_budget: YieldBudget,
-    /// The bytes after the last item.
     end: Vec<u8>,
 }
 
@@ -81,7 +78,6 @@ pub(crate) struct PacedResponse {
 #[derive(Debug, Default)]
 pub(crate) struct YieldBudget(usize);
 
-/// The error for evicted records that cannot be read again.
 #[derive(Debug)]
 pub(crate) struct RecordsLost;
 
@@ -130,7 +126,6 @@ impl PacedResponse {
         Self::new(door, name, id, begin, [Item::Record(record)].into())
     }
 
-    /// Sets the bytes that follow the last item.
     pub(crate) fn with_end(self, end: Vec<u8>) -> Self {
         Self { end, ..self }
     }
@@ -140,7 +135,6 @@ impl PacedResponse {
         Body::from_stream(Box::pin(stream::unfold(self, step)))
     }
 
-    /// Returns the next chunk, or `None` at the end.
     pub(crate) async fn next(&mut self) -> Option<Result<Bytes, RecordsLost>> {
         let mut piece = std::mem::take(&mut self.begin);
         while !self.locations.is_empty() && piece.len() < PIECE_BYTES {
@@ -195,7 +189,6 @@ impl PacedResponse {
         has_written
     }
 
-    /// Reads the next items from the log again, after they were evicted.
     async fn read_again(&mut self) -> Result<(), RecordsLost> {
         let first = self.locations.clone().next().ok_or(RecordsLost)?;
         let mut next = first.offset;

@@ -233,7 +233,6 @@ fn respond(
     }
 }
 
-/// Returns the start position of a reader without a group.
 pub(crate) fn start(
     now: Timestamp,
     at: Option<&str>,

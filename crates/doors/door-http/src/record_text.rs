@@ -26,7 +26,6 @@ enum Part {
     Base64(Bytes),
 }
 
-/// The encodings of a record's key and message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Encodings {
     key: Encoding,
@@ -41,7 +40,6 @@ pub(crate) struct TextPosition {
 }
 
 impl RecordText {
-    /// Wraps bytes that are written unchanged.
     pub(crate) fn of_bytes(bytes: Bytes) -> Self {
         Self(vec![Part::Raw(bytes)])
     }
@@ -138,7 +136,6 @@ impl Part {
 /// A builder that splices a record's values into its JSON template.
 struct PartsBuilder {
     parts: Vec<Part>,
-    /// The remainder of the template.
     rest: Bytes,
 }
 

@@ -12,10 +12,8 @@ use serde::Serialize;
 
 use crate::error::HttpError;
 
-/// The result of a route handler.
 pub(crate) type Reply = Result<Response, HttpError>;
 
-/// Builds a 200 response with a JSON body.
 pub(crate) fn ok(body: &impl Serialize) -> Reply {
     Ok(json(StatusCode::OK, body))
 }
@@ -41,7 +39,6 @@ pub(crate) fn head(content_type: &'static str) -> Response {
     plain(StatusCode::OK, content_type, Body::from_stream(unknown))
 }
 
-/// Builds a response with this content type.
 pub(crate) fn plain(
     status: StatusCode,
     content_type: &'static str,

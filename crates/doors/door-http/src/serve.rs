@@ -53,7 +53,6 @@ impl Default for ServerOptions {
     }
 }
 
-/// Returns the handler for all HTTP routes.
 pub fn handler(door: door::Door, options: ServerOptions) -> Arc<dyn Handler> {
     Arc::new(Routes {
         hosts: Hosts::new(&options.hosts),

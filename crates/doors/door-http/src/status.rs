@@ -18,7 +18,6 @@ use crate::reply::{self, Reply};
 use crate::route::ROUTES;
 use crate::subscriptions::names;
 
-/// The committed description of this door.
 const OPENAPI: &str = include_str!("../openapi.json");
 
 /// With `in_sync`, the node is ready only once its replicas have caught up.

@@ -27,7 +27,6 @@ use crate::paced::{PacedResponse, RecordsLost, YieldBudget};
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
 
-/// The reconnection delay for browsers.
 const RETRY_MS: u32 = 1000;
 const END_OF_EVENT: &[u8] = b"\n\n";
 
@@ -69,7 +68,6 @@ pub(crate) async fn stream(
     Ok(response)
 }
 
-/// The state of a stream.
 enum Step {
     Begin(Client, Subscription),
     Follow(Client, Subscription),
@@ -78,7 +76,6 @@ enum Step {
     End,
 }
 
-/// The client of a stream.
 struct Client {
     door: Door,
     connection: Arc<Connection>,
@@ -152,7 +149,6 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
     }
 }
 
-/// A run of serialized events.
 enum Events {
     Small(Vec<u8>),
     /// A run that ends in a large record.

@@ -53,7 +53,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of the reason in a close frame (RFC 6455, section 5.5).
 const CLOSE_REASON_BYTES_MAX: usize = 123;
 
-/// The value of `from` for a client that only publishes.
 const PUBLISH_ONLY: &str = "none";
 
 /// Resolves the start position, and upgrades the connection to a WebSocket.
@@ -101,7 +100,6 @@ struct Session {
     connection: Arc<Connection>,
 }
 
-/// An event other than new records.
 enum Event {
     Received(Result<Message, ReadError>),
     Published(Progress),
@@ -127,7 +125,6 @@ impl Session {
         publishes.finish().await;
     }
 
-    /// Reads the topic once, and sends the result.
     async fn forward_next(
         &mut self,
         topic: &TopicName,

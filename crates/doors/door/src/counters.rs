@@ -29,7 +29,6 @@ impl RequestCounter {
 }
 
 impl Door {
-    /// Adds a counter to the metrics page.
     pub fn register_counter(
         &self,
         name: &'static str,

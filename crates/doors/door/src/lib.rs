@@ -51,7 +51,6 @@ struct DoorState {
 }
 
 impl Door {
-    /// Creates the door of the node with this name and client address.
     pub fn new(name: String, address: SocketAddr, client: Client, listener: Listener) -> Self {
         Self::behind(Vec::new(), name, address, client, listener)
     }
@@ -115,7 +114,6 @@ impl Door {
         Some(self.of(visitor, principal))
     }
 
-    /// Authenticates a client, and returns a door with its rights.
     pub async fn authenticate(&self, visitor: &Visitor) -> Result<Self, AccessError> {
         let principal = self
             .client
@@ -150,7 +148,6 @@ impl Door {
         &self.client
     }
 
-    /// Returns the node's name.
     pub fn name(&self) -> &str {
         &self.shared.name
     }
@@ -216,7 +213,6 @@ impl Door {
         self.unless_closing(self.readers().wait(read)).await?
     }
 
-    /// Awaits `wait`. Fails if shutdown begins first.
     pub async fn unless_closing<F: Future>(&self, wait: F) -> Result<F::Output, LimitError> {
         tokio::select! {
             biased;

@@ -35,7 +35,6 @@ impl ReadOptions {
 }
 
 impl Door {
-    /// Resolves an optional node name or id from a request.
     pub fn resolve_node(&self, node: Option<impl ToString>) -> Result<Option<NodeId>, NodeError> {
         let resolve = |node: String| self.client().resolve_node(&node, NodeSyntax::Lenient);
         node.map(|it| resolve(it.to_string())).transpose()

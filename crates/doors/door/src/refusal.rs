@@ -7,7 +7,6 @@ use model::{ErrorCode, Offset, PartitionIndex};
 /// Maximum length of a message before escaping, so that no response echoes a large input.
 const MESSAGE_CHARS_MAX: usize = 400;
 
-/// A refused or failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     code: ErrorCode,
@@ -148,7 +147,7 @@ fn printable(message: &str) -> String {
     out
 }
 
-/// Characters that turn the direction of the text around them.
+/// Returns whether the character changes the direction of the surrounding text.
 const fn is_bidi_control(c: char) -> bool {
     matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -40,7 +40,6 @@ pub struct Subscription {
     availability_change: Option<Delivery>,
     /// The position after the last prefetched item.
     end: Cursor,
-    /// The partitions that were last reported as unavailable.
     unavailable: Vec<PartitionIndex>,
     /// The time of the broker's last response.
     polled: Instant,
@@ -54,7 +53,6 @@ enum Source {
     InGroup(GroupPoll, MemberOptions, Assignment),
 }
 
-/// The settings of a subscription in a consumer group.
 #[derive(Debug)]
 pub struct MemberSettings {
     pub group: String,
@@ -68,7 +66,6 @@ pub struct MemberSettings {
     pub options: MemberOptions,
 }
 
-/// An event that a subscription delivers.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Delivery {
     Record(Delivered),
@@ -155,7 +152,6 @@ impl Subscription {
         is_cheap.then(|| self.cursor.encode())
     }
 
-    /// Returns the assigned partitions, if this is a group member.
     pub const fn assignment(&self) -> Option<&Assignment> {
         match &self.source {
             Source::Alone(..) => None,

@@ -9,7 +9,6 @@ use login::Proof;
 use crate::Door;
 use crate::forwarded::{forwarded_client, is_trusted};
 
-/// A client that is not authenticated yet.
 #[derive(Debug)]
 pub struct Visitor {
     /// Credentials in the request take precedence over the connection's client certificate.

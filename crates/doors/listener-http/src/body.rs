@@ -15,10 +15,8 @@ use memory::{Full, Hold, Upload};
 use model::limits::HTTP_BODY_RATE_MIN;
 use wire::Compression;
 
-/// Size of the chunks in which a decompressed body is returned.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// The content encoding of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coding {
     Plain,

@@ -6,7 +6,6 @@ use login::Proof;
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// Returns the credentials in the `authorization` header, if there is one.
 pub fn proof(headers: &HeaderMap) -> Option<Proof> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     Some(match (values.next()?, values.next()) {

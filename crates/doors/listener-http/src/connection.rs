@@ -30,9 +30,7 @@ pub(crate) enum Phase {
     Serving,
     /// Like `Serving`, but the request is a long poll that may wait for minutes.
     Waiting,
-    /// The response is being sent.
     Responding,
-    /// Between two requests.
     Idle,
     /// The connection uses WebSocket or HTTP/2, which have their own pings.
     Upgraded,
@@ -75,7 +73,6 @@ impl Connection {
         }
     }
 
-    /// Makes the next flush shut down the connection.
     pub fn close_after_flush(&self) {
         self.enter(Phase::Closing);
     }

@@ -31,7 +31,6 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 pub(crate) struct HalfClosed(Option<Box<Probe>>);
 
 struct Probe {
-    /// Expires at the next check.
     timer: Pin<Box<Sleep>>,
     pause: Duration,
     is_sent: bool,

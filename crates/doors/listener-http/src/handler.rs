@@ -10,7 +10,6 @@ use listener::LimitError;
 
 use crate::Connection;
 
-/// A door's handler for HTTP/1 and HTTP/2 requests.
 pub trait Handler: Send + Sync {
     fn handle(
         &self,
@@ -28,7 +27,6 @@ pub trait Handler: Send + Sync {
     }
 }
 
-/// A handler that refuses all requests except those for the paths in `except`.
 pub(crate) struct RefusingHandler {
     pub(crate) door: Arc<dyn Handler>,
     pub(crate) why: LimitError,

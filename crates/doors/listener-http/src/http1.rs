@@ -28,7 +28,6 @@ use crate::{Connection, Handler, Reuse};
 /// Maximum size of hyper's read buffer. It must hold a request head, and it bounds the chunks of a body.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
 
-/// Serves a connection until it ends.
 pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
     let exchange = Arc::new(Exchange::default());
     // Boxed, so that a parked connection does not retain the memory of hyper's future.

@@ -43,7 +43,6 @@ const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// not read.
 const STREAM_ERRORS_MAX: usize = 16_384;
 
-/// Serves a connection until it ends.
 pub(crate) async fn serve(socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
     if let Err(error) = run(socket, handler, reuse).await {
         // Errors that a client causes on its own connection do not deserve a warning.
@@ -141,7 +140,6 @@ async fn until_dead(pings: Option<PingPong>, meter: &Meter, interval: Duration) 
     }
 }
 
-/// The state of a connection's task.
 struct Server<'a> {
     h2: h2::server::Connection<Transport, Chunk>,
     uploads: FuturesUnordered<Upload>,

@@ -7,7 +7,6 @@ pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The fatal alert `handshake_failure` (RFC 8446, section 6).
 pub(crate) const TLS_REFUSAL: &[u8] = b"\x15\x03\x03\0\x02\x02\x28";
 
-/// The protocol that a client starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP/1, or an unknown protocol, which the HTTP/1 parser rejects with status 400.
@@ -18,7 +17,6 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// Maximum number of bytes that detection needs.
     pub const BYTES_MAX: usize = HTTP2_PREFACE.len();
 
     /// Returns the protocol that starts with these bytes, or `None` if more bytes are needed.

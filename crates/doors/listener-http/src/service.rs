@@ -22,13 +22,11 @@ const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes read of a refused request, so that the client receives the refusal instead of a reset.
 const REFUSED_BYTES: usize = 16 * 1024;
 
-/// Serves HTTP/1 and HTTP/2, and passes the requests to a [`Handler`].
 pub struct HttpService {
     handler: Arc<dyn Handler>,
     reuse: Reuse,
 }
 
-/// The number of requests that a connection serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reuse {
     /// Any number. Clients beyond the connection limit are refused.

@@ -43,14 +43,11 @@ struct ListenerState {
     certificates_refused: AtomicU64,
 }
 
-/// The cause of a failed accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AcceptFailure {
     /// The client has already disconnected. The node is fine.
     ClientGone,
-    /// No file descriptor is left.
     Descriptors,
-    /// The system lacks another resource.
     OtherResource,
 }
 
@@ -95,7 +92,6 @@ impl Listener {
         }
     }
 
-    /// Completes once shutdown has begun.
     pub async fn closing(&self) {
         // The sender lives as long as `self`.
         let _ = self.0.closing.subscribe().wait_for(|it| *it).await;
@@ -113,7 +109,6 @@ impl Listener {
         self.0.tls.as_ref()
     }
 
-    /// Returns the number of open connections.
     pub fn connections(&self) -> u64 {
         (self.limits().connections_max - self.0.slots.available_permits()) as u64
     }

@@ -5,7 +5,6 @@ use bytes::{Bytes, BytesMut};
 /// Must be a power of two.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// An append-only byte buffer.
 #[derive(Debug, Default)]
 pub struct Blocks {
     blocks: Vec<Vec<u8>>,

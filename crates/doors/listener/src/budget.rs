@@ -25,7 +25,6 @@ const EVICTION_DELAY: Duration = Duration::from_millis(100);
 const RESPONSES_WAITING_MAX: usize = 4;
 const RESPONSE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The memory that the clients of a listener share.
 #[derive(Debug)]
 pub struct Budget {
     listener: Listener,
@@ -166,7 +165,6 @@ impl Budget {
         })
     }
 
-    /// Returns the error for a request that got no memory in time.
     pub fn exhausted(&self) -> LimitError {
         LimitError::RequestMemory(self.memory.requests.bytes_max())
     }

@@ -21,7 +21,6 @@ pub struct Keepalive {
 }
 
 impl Keepalive {
-    /// Creates the state of a client that has `intervals_max` intervals to respond to a ping.
     pub const fn new(intervals_max: u64) -> Self {
         Self {
             intervals_max,

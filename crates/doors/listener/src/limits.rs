@@ -17,7 +17,6 @@ pub struct Limits {
     pub body_timeout: Duration,
     /// Maximum time between two requests on a connection.
     pub idle_timeout: Duration,
-    /// Interval of HTTP/2 pings.
     pub ping_interval: Duration,
     /// Maximum time that a write may wait for the client to read.
     pub write_timeout: Duration,
@@ -32,7 +31,6 @@ pub struct Limits {
     pub body_bytes_max: usize,
     /// At least 1.
     pub connections_max: usize,
-    /// Sizes of the memory pools.
     pub memory: Plan,
 }
 
@@ -73,7 +71,6 @@ pub enum LimitError {
          raise `ulimit -n` or give the node more memory", most = model::limits::HTTP_CONNECTIONS_MAX
     )]
     Connections(usize),
-    /// All reader slots are in use.
     #[error(
         "{0} clients read from the node or wait for records, and it keeps its other connections for short requests; \
          use another node, or try again later. Their number depends on the node's memory and on `ulimit -n`"

@@ -13,7 +13,6 @@ use crate::LimitError;
 /// Timeout for a read without a slot: long enough to return records that already exist.
 const SLOTLESS_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The slots for long polls and subscriptions.
 #[derive(Debug)]
 pub struct Readers {
     slots: Arc<Semaphore>,
@@ -27,7 +26,6 @@ pub struct ReaderSlot {
 }
 
 impl Readers {
-    /// Creates the slots for a listener with this connection limit.
     pub fn new(connections_max: usize) -> Self {
         let max = http_readers_among(connections_max);
         Self {

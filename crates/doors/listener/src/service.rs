@@ -51,7 +51,6 @@ pub trait Service: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct Connection {
     pub listener: Listener,
-    /// The peer address.
     pub client: SocketAddr,
     pub is_encrypted: bool,
     /// The subject of the client certificate, verified in the TLS handshake.
@@ -60,7 +59,6 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Returns whether this is a plain-text connection to a listener that requires TLS.
     pub fn lacks_required_tls(&self) -> bool {
         !self.is_encrypted && self.listener.tls().is_some_and(|tls| tls.is_required)
     }

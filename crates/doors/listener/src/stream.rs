@@ -57,7 +57,6 @@ impl Stream {
         self.transport.tcp()
     }
 
-    /// Returns whether a write is waiting for the client to read.
     pub const fn is_write_blocked(&self) -> bool {
         self.write_timer.is_running()
     }

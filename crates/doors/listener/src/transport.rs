@@ -19,11 +19,9 @@ pub const TLS_HANDSHAKE: u8 = 0x16;
 /// timeout.
 const UNSENT_BYTES_MAX: usize = 32 * 1024;
 
-/// The TLS settings of a listener.
 #[derive(Debug, Clone)]
 pub struct Tls {
     pub server: ServerTls,
-    /// Refuse plain-text connections.
     pub is_required: bool,
 }
 
@@ -95,7 +93,6 @@ impl Transport {
         }
     }
 
-    /// Returns whether rustls holds bytes that are not written to the socket yet.
     pub(crate) fn has_unsent(&self) -> bool {
         matches!(self, Self::Tls(stream) if stream.get_ref().1.wants_write())
     }

@@ -23,7 +23,7 @@ const NOT_MESSAGES: [&str; 6] = [
     "/cli/",
     "/advice.rs",
 ];
-/// Code that begins with the program's name and is no command: inputs of key derivation, Python, and a synopsis.
+/// Code spans that begin with `hark` but are not commands: key derivation labels, Python, and a synopsis.
 const NOT_COMMANDS: [&str; 4] = ["hark batch 1", "hark peer proof", "hark = ", "hark COMMAND"];
 
 fn root() -> PathBuf {
@@ -92,7 +92,6 @@ fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
     (commands, patterns)
 }
 
-/// Returns the parser's error for a command, if any. A command in prose may be incomplete.
 fn parse_error(words: &[String], is_prose: bool) -> Option<String> {
     let is_placeholder = |word: &str| {
         word.contains(['{', '…', '$']) || word.chars().all(|it| it.is_ascii_uppercase())

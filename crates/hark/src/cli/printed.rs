@@ -27,7 +27,6 @@ pub(crate) fn assert_works(line: &str) {
     }
 }
 
-/// Returns the lines of `text` that are `hark` commands.
 pub(crate) fn commands(text: &str) -> Vec<&str> {
     let lines = text.lines().map(str::trim);
     lines.filter(|line| line.starts_with("hark ")).collect()
@@ -71,7 +70,6 @@ fn mentioned(text: &str) -> Vec<String> {
     found
 }
 
-/// Joins lines that are continued with a trailing backslash.
 pub(super) fn joined(text: &str) -> String {
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();

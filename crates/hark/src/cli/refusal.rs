@@ -13,7 +13,6 @@ use terminal::text::harmless;
 
 use super::{command, read, secrets};
 
-/// Prints clap's output for these arguments and exits.
 pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
     // Colours are control characters too, so the arguments are parsed again without them.
     let Err(plain) = read(command().styles(Styles::plain()), arguments) else {

@@ -43,7 +43,6 @@ struct Value {
 }
 
 impl Values {
-    /// Collects the values of a command and of its subcommands.
     pub(super) fn add_matches(&mut self, command: &Command, matches: &ArgMatches) {
         for argument in command.get_arguments() {
             let id = argument.get_id().as_str();
@@ -66,7 +65,6 @@ impl Values {
         }
     }
 
-    /// Collects the values of a settings file.
     pub(crate) fn add_settings(&mut self, settings: &toml::Table) {
         for (key, text) in terminal::hand_written::strings(settings) {
             self.values.push(Value {
@@ -77,7 +75,6 @@ impl Values {
         }
     }
 
-    /// Returns the passwords among the values.
     pub(crate) fn passwords(&self) -> Registry {
         let mut registry = Registry::default();
         for value in self.other_than(&[&DATA[..], &WITH_COLONS].concat()) {
@@ -160,7 +157,6 @@ pub(crate) fn in_environment() -> Registry {
     registry
 }
 
-/// Returns the variables whose names begin with `HARK_`.
 pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     let all = std::env::vars_os().map(|(name, value)| {
         (

@@ -12,7 +12,6 @@ use terminal::exit::Outcome;
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
 
-/// Maximum number of partition notes below the table.
 const NOTES_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]

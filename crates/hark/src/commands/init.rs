@@ -70,7 +70,6 @@ pub(crate) struct InitArgs {
     pub renew: bool,
 }
 
-/// Creates the certificates and prints where to install them.
 pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     if args.renew {
         return renew(&args, settings);
@@ -213,7 +212,6 @@ fn text(dir: &std::path::Path, made: &Made, sides: &[(ClientSide, PathBuf)]) -> 
     text + "\nKeep ca.key offline: anyone who has it can add nodes to this cluster, and issue certificates for users."
 }
 
-/// Returns usage instructions for a server or user certificate.
 fn usage(side: &ClientSide, dir: &std::path::Path) -> String {
     let file = |name: String| quoted(&dir.join(name).to_string_lossy());
     let [certificate, key] = ["crt", "key"].map(|end| file(format!("{}.{end}", side.stem())));

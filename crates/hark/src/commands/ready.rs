@@ -36,7 +36,6 @@ pub(crate) struct ReadyArgs {
     pid: Option<u32>,
 }
 
-/// The node to check.
 enum Target {
     Server(Client),
     /// The local node from the settings: its plaintext URL and its TLS URL.

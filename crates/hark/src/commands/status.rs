@@ -145,7 +145,6 @@ fn health(status: &StatusAnswer) -> String {
     }
 }
 
-/// Formats the usage of the file system that holds the node's data.
 fn disk(status: &StatusAnswer) -> String {
     let nodes = &status.cluster.nodes;
     let own = nodes.iter().find(|node| node.id == status.cluster.id);
@@ -158,7 +157,6 @@ fn disk(status: &StatusAnswer) -> String {
     }
 }
 
-/// Describes the other nodes whose storage rejects writes.
 fn storage_failures(status: &StatusAnswer) -> Vec<String> {
     let nodes = status.cluster.nodes.iter();
     let others = nodes.filter(|node| node.id != status.cluster.id);

@@ -66,7 +66,6 @@ async fn change(request: &Request, mut context: Context) -> Outcome {
     context.out.flush()
 }
 
-/// Prints one line per topic with its subscribed nodes.
 pub(crate) async fn list(mut context: Context) -> Outcome {
     let request = Request::get(&["subscribers"]);
     let answer: SubscribersAnswer = context.client.call(&request).await?;

@@ -23,7 +23,6 @@ use terminal::units::{Size, Span};
 use self::table::{ABOUT_LOGS, logs, partitions, predecessors, publishers, summary};
 use super::node::node_label;
 
-/// Maximum number of notes below a table.
 const NOTES_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]

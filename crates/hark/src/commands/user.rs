@@ -244,7 +244,6 @@ pub(super) async fn whoami(context: &Context) -> Outcome<WhoamiAnswer> {
     call(context, &Request::get(&["whoami"])).await
 }
 
-/// Calls a route for users, tokens or rules.
 pub(super) async fn call<T: DeserializeOwned>(context: &Context, request: &Request) -> Outcome<T> {
     with_users(context.client.call(request).await)
 }

@@ -27,14 +27,12 @@ use crate::fixtures::{Node, command};
 /// The timeout of every wait. It is generous for loaded machines; conditions are polled, so it costs nothing.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Runs a `hark` command against `servers`.
 fn hark_on(servers: &str, arguments: &[&str]) -> Output {
     let mut hark = command();
     hark.args(["--server", servers]).args(arguments);
     hark.output().unwrap()
 }
 
-/// Runs a `hark` command that must succeed, and returns its stdout.
 fn hark_ok(servers: &str, arguments: &[&str]) -> String {
     let output = hark_on(servers, arguments);
     let complaints = String::from_utf8_lossy(&output.stderr);
@@ -51,7 +49,6 @@ async fn create_topic(member: &Node, name: &str, partitions: u32) {
     .await;
 }
 
-/// Creates a topic with replication factor 1.
 async fn create_unreplicated_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}&rf=1");
     member.post(&target, None).await.unwrap();

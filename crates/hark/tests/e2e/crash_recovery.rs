@@ -133,7 +133,6 @@ fn write_as_allowed(mut input: impl Write, lines: &[Line], allowed: &Receiver<us
     }
 }
 
-/// Returns the number of records in the topic.
 async fn published(node: &Node) -> u64 {
     let url = format!("{}/admin/topics/{TOPIC}", node.url());
     let topic: Value = hark_client::plain_http()

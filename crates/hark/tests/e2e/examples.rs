@@ -19,7 +19,6 @@ struct Example {
     code: String,
 }
 
-/// A running instance of an example.
 struct Consumer {
     child: Child,
     output: PathBuf,
@@ -55,7 +54,6 @@ fn examples() -> Vec<Example> {
 }
 
 impl Example {
-    /// Returns the first of these names that the code mentions.
     fn name<'a>(&self, names: [&'a str; 2]) -> &'a str {
         let is_mentioned = |name: &&str| self.code.contains(&format!("\"{name}\""));
         names.into_iter().find(is_mentioned).unwrap()

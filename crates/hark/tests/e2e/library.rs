@@ -37,7 +37,6 @@ async fn start() -> (TempDir, fixtures::Node, Client) {
     (dir, node, client)
 }
 
-/// Creates the topic `t` and a producer for it.
 async fn create(client: &Client, partitions: u32) -> Producer {
     let topic = NewTopic {
         name: "t".to_owned(),

@@ -12,7 +12,6 @@ use wire::{BatchBuilder, Compression};
 
 use crate::fixtures::{MemoryGroup, Node};
 
-/// The node's memory limit in bytes.
 const LIMIT: u64 = 512 << 20;
 /// The number of clients of each kind.
 const CLIENTS: usize = 60;

@@ -34,7 +34,6 @@ impl Shell {
         }
     }
 
-    /// Returns a shell whose commands connect to `server`.
     fn of(server: &str) -> Self {
         let server = Some(server.to_owned());
         Self {
@@ -65,19 +64,16 @@ impl Shell {
         shell
     }
 
-    /// Runs a shell command.
     fn line(&self, line: &str) -> Answer {
         run(&mut self.command(line))
     }
 
-    /// Runs a `hark serve` command, and returns the started node.
     fn node(&self, line: &str) -> Node {
         let mut command = self.command(&format!("exec {line}"));
         command.env("HARK_OUTPUT", "json");
         Node::spawn(command)
     }
 
-    /// Starts a node and stops it again.
     fn starts(&self, line: &str) {
         stop(self.node(line));
     }
@@ -100,7 +96,6 @@ impl Shell {
     }
 }
 
-/// Extracts the text between `before` and `after` from a message.
 fn between(said: &str, before: &str, after: &str) -> String {
     let rest = said.split_once(before).map(|(_, rest)| rest);
     let typed = rest.and_then(|rest| rest.split_once(after));
@@ -115,7 +110,6 @@ fn http(url: &str, method: &str, target: &str, body: &[u8]) -> String {
     http_as(url.trim_start_matches("http://"), url, method, target, body)
 }
 
-/// Like [`http`], with a custom `Host` header.
 fn http_as(host: &str, url: &str, method: &str, target: &str, body: &[u8]) -> String {
     let mut connection = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
     let head = format!(

@@ -129,7 +129,6 @@ fn every_measurement_gives_results_beside_the_limits_of_the_machine() {
     }
 }
 
-/// Counts the processes whose command line contains `path`.
 fn processes_with(path: &Path) -> usize {
     let path = path.to_str().unwrap();
     let processes = fs::read_dir("/proc").unwrap();

@@ -153,7 +153,6 @@ fn lines_go_in_and_come_out_in_order_per_key() {
     }
 }
 
-/// Groups lines by key, preserving their order.
 fn by_key(text: &str) -> std::collections::BTreeMap<&str, Vec<&str>> {
     let mut keys = std::collections::BTreeMap::new();
     for line in text.lines() {

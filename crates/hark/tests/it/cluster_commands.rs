@@ -11,7 +11,6 @@ use crate::support::{Node, Process, TIMEOUT, lines, next_line, run, until_acknow
 
 const HALF: usize = 1000;
 
-/// Starts a three-node cluster.
 pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<Node> = Vec::new();

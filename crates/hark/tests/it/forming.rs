@@ -338,7 +338,6 @@ fn get(url: &str, path: &str) -> Value {
     curl(&[&format!("{url}{path}")])
 }
 
-/// Accepts one HTTP request, and returns its JSON body.
 fn pushed(listener: &TcpListener) -> Value {
     let (mut stream, _) = listener.accept().unwrap();
     let mut reader = BufReader::new(stream.try_clone().unwrap());

@@ -94,7 +94,6 @@ fn gossip_of_a_later_incarnation_stops_no_node() {
     });
 }
 
-/// Starts a node, and returns it with the first line of its stderr.
 fn first_stderr_line(data: &Path, options: &[&str]) -> (Process, String) {
     let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
     command.args(options).arg("--data").arg(data);

@@ -40,7 +40,6 @@ impl LossyProxy {
         Self { url, state }
     }
 
-    /// Returns the number of responses dropped so far.
     pub(crate) fn lost(&self) -> u64 {
         self.state.answers.load(Ordering::SeqCst) / self.state.period
     }

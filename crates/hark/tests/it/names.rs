@@ -33,7 +33,6 @@ fn cluster() -> (TempDir, Vec<Node>) {
     (directory, nodes)
 }
 
-/// Returns the words of the first line that starts with this word.
 fn row(table: &str, first: &str) -> Vec<String> {
     let mut rows = table
         .lines()

@@ -17,7 +17,6 @@ use crate::support::{
 
 const HALF: usize = 2000;
 
-/// Starts `hark pub`, and returns it with its stdin.
 fn start_publisher(node: &Node, topic: &str, acks: &Path) -> (Child, ChildStdin) {
     let args = ["pub", topic, "--acks-file", acks.to_str().unwrap()];
     let mut publisher = node.begin(&args);

@@ -33,7 +33,6 @@ fn answering(head: &'static str, body: String) -> String {
     address
 }
 
-/// Runs a command, and returns its stdout and stderr.
 fn said(command: &mut Command) -> String {
     let answer = run(command);
     answer.stdout + &answer.stderr

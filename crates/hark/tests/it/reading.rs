@@ -19,7 +19,6 @@ fn numbers(node: &Node, topic: &str, count: usize, length: usize) {
     crate::support::run_with_input(&mut node.hark(&["pub", topic]), &lines).exits(0);
 }
 
-/// Waits for a command to exit, and returns its exit code and stderr.
 fn end(child: Child) -> (Option<i32>, String) {
     let mut child = Process(child);
     until("it ends", || child.0.try_wait().unwrap().is_some());

@@ -18,7 +18,6 @@ const SESSION: Duration = Duration::from_secs(3);
 /// A job that logs the start and end of message `$n` of `$key`. It blocks until the file `go` exists.
 const JOB: &str = "echo $key begin $n >>log; until [ -e go ]; do sleep 0.05; done; sleep 0.02; echo $key end $n >>log";
 
-/// A node with the topic `jobs`, and the directory of its workers.
 struct Fixture {
     directory: TempDir,
     node: Node,

@@ -18,7 +18,6 @@ struct KeyFixture {
     node: Node,
 }
 
-/// The consumer modes of `hark sub`.
 const CONSUMER_MODES: [&str; 4] = ["", "--order hlc", "--group g", "--group e --exec ./print"];
 
 impl KeyFixture {

@@ -13,10 +13,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-/// The timeout for a node to print its banner.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The timeout for polled conditions.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a `hark` command that ignores the developer's own settings.
@@ -37,20 +35,17 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Asserts the exit code.
     #[track_caller]
     pub(crate) fn exits(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self:?}");
         self
     }
 
-    /// Asserts that standard output contains the text.
     #[track_caller]
     pub(crate) fn prints(&self, text: &str) {
         assert!(self.stdout.contains(text), "{text}: {self:?}");
     }
 
-    /// Asserts that standard error contains the text.
     #[track_caller]
     pub(crate) fn warns(&self, text: &str) {
         assert!(self.stderr.contains(text), "{text}: {self:?}");
@@ -98,13 +93,11 @@ pub(crate) fn signal(child: &Child, name: &str) {
     assert!(sent.unwrap().success());
 }
 
-/// Spawns a command with piped stdin, stdout and stderr.
 pub(crate) fn piped(command: &mut Command) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Waits for a [`piped`] command to exit.
 pub(crate) fn finish(child: Child) -> Answer {
     answer(child.wait_with_output().unwrap())
 }
@@ -158,12 +151,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node on a free port, with extra options for `hark serve`.
     pub(crate) fn start(data: &Path, options: &[&str]) -> Self {
         Self::start_at("127.0.0.1:0", data, options)
     }
 
-    /// Starts a node on the HTTP address `address`.
     pub(crate) fn start_at(address: &str, data: &Path, options: &[&str]) -> Self {
         let mut command = hark(&["--output", "json", "serve", "--http", address]);
         command.arg("--data").arg(data).args(options);
@@ -197,7 +188,6 @@ impl Node {
         }
     }
 
-    /// Returns a command that connects to this node.
     pub(crate) fn hark(&self, args: &[&str]) -> Command {
         let mut command = hark(args);
         command.env("HARK_SERVER", &self.url);
@@ -211,7 +201,6 @@ impl Node {
         answer.stdout
     }
 
-    /// Spawns a [`piped`] command against this node.
     pub(crate) fn begin(&self, args: &[&str]) -> Child {
         piped(&mut self.hark(args))
     }
@@ -226,7 +215,6 @@ impl Node {
         run_with_input(&mut curl, &lines).exits(0);
     }
 
-    /// Runs a command with `--output json`, and parses its output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         serde_json::from_str(&self.ok(&[&["--output", "json"], args].concat())).unwrap()
     }
@@ -253,14 +241,12 @@ impl Node {
     }
 }
 
-/// Starts a node in a temporary directory.
 pub(crate) fn node() -> (TempDir, Node) {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(&data.path().join("data"), &[]);
     (data, node)
 }
 
-/// Returns the URL of a closed port.
 pub(crate) fn unreachable_url() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())

@@ -24,7 +24,6 @@ fn without_one() -> (TempDir, Vec<Node>) {
     (directory, nodes)
 }
 
-/// Returns the partitions that a response lists as unavailable.
 fn named(answer: &Value) -> Vec<u64> {
     let unavailable = answer["unavailable"].as_array().unwrap();
     assert!(unavailable.iter().all(|it| it["node"] == 2), "{answer}");

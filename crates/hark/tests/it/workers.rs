@@ -76,7 +76,6 @@ fn publish(node: &Node, count: usize) {
     run_with_input(&mut node.hark(&["pub", "jobs"]), &lines).exits(0);
 }
 
-/// Returns the workers that processed each message.
 fn by_message(handled: &Handled) -> BTreeMap<String, Vec<&'static str>> {
     let mut messages = BTreeMap::new();
     for (name, message) in &*handled.lock().unwrap() {

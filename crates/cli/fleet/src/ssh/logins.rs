@@ -20,7 +20,6 @@ struct Counts {
     dropped: usize,
 }
 
-/// The permit for one login.
 #[derive(Debug)]
 pub(super) struct Permit<'a>(&'a LoginLimiter);
 

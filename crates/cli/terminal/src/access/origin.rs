@@ -6,14 +6,12 @@ use clap::parser::ValueSource;
 /// The source of a setting, in ascending precedence.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Origin {
-    /// The settings file.
     #[default]
     File,
     Environment,
     CommandLine,
 }
 
-/// The origins of the options that make up a login.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Origins {
     pub(super) user: Origin,

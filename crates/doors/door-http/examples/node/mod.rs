@@ -13,7 +13,6 @@ use model::Mode;
 use seglog::{LogOptions, LogStore, RealDisk};
 use tokio::net::TcpListener;
 
-/// Opens a broker in `data`, and serves HTTP on a free port.
 pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broker, SocketAddr)> {
     let store = LogStore::open(Arc::new(RealDisk::open(data)?), LogOptions::default(), None)?;
     let options = BrokerOptions {

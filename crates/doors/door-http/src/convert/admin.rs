@@ -81,7 +81,6 @@ pub(crate) const fn mode_name(mode: Mode) -> ModeName {
     }
 }
 
-/// Converts a topic with its settings and partitions.
 pub(crate) fn topic_answer(topic: &TopicDescription, client: &Client) -> TopicAnswer {
     let (partitions, addresses) = (topic.partitions.iter(), client.addresses());
     TopicAnswer {
@@ -186,7 +185,6 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns the topic properties that a producer of raw batches needs.
 pub(crate) fn producer_topic(topic: &TopicDescription, is_new: bool) -> ProducerTopic {
     ProducerTopic {
         name: topic.name.to_string(),

@@ -9,10 +9,8 @@ use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer, NodeNameMap};
 
 use model::NodeId;
 
-/// Minimum number of digits in the binary form of a node id.
 const BINARY_DIGITS_MIN: u32 = 3;
 
-/// Returns this node's view of the cluster.
 pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
     let (overview, names) = (monitor.overview(), monitor.node_names());
     let ids = overview.nodes.iter().map(|node| node.id.0);
@@ -42,7 +40,6 @@ pub(crate) fn node_names(client: &Client) -> NodeNameMap {
     NodeNameMap(names.map(|(node, name)| (node.0, name)).collect())
 }
 
-/// The client address of each node.
 pub(crate) type Addresses = BTreeMap<NodeId, String>;
 
 pub(crate) fn numbers(nodes: &[NodeId]) -> Vec<u16> {

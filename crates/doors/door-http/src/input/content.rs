@@ -36,7 +36,6 @@ pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     }
 }
 
-/// Returns the content encoding, or an error if it is not supported.
 pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, HttpError> {
     let codings = listed(headers, &header::CONTENT_ENCODING);
     let codings: Vec<String> = codings.filter(|coding| coding != "identity").collect();

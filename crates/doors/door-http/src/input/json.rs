@@ -13,7 +13,6 @@ use super::content::{coding, media_type};
 use crate::door::Door;
 use crate::error::HttpError;
 
-/// The content type that `curl -d` sends by default.
 const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
 
 /// A JSON body with its memory reservation, which the handler must keep while it uses the value.

@@ -33,7 +33,6 @@ pub(crate) fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, HttpError>
     })
 }
 
-/// The topic that the path names.
 #[derive(Debug)]
 pub(crate) struct Topic(pub(crate) TopicName);
 
@@ -105,7 +104,6 @@ fn unescaped(text: &[u8]) -> Vec<u8> {
     percent_encoding::percent_decode(text).collect()
 }
 
-/// The query of a route that takes no parameters.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoQuery {}
@@ -118,7 +116,6 @@ impl FromRequestParts<()> for NoQuery {
     }
 }
 
-/// Parses the `from` parameter.
 pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, HttpError> {
     let invalid = || HttpError::new(ErrorCode::InvalidFrom, format!("'from' is {STARTS}"));
     door::parse_start(text, now).ok_or_else(invalid)

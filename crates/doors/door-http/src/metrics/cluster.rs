@@ -11,7 +11,6 @@ use super::page::Page;
 /// Maximum cluster size in which each node exports the disk metrics of all nodes.
 const NODES_SHOWN_MAX: usize = 32;
 
-/// A function that extracts one metric value from a node's health report.
 type Extractor = fn(&NodeHealth) -> Option<u64>;
 
 const DISK_METRICS: [(&str, &str, Extractor); 3] = [
@@ -58,7 +57,6 @@ pub(super) fn write(page: &mut Page, monitor: &Monitor) {
         .value(if millis < 0 { -ahead } else { ahead });
 }
 
-/// Writes the disk metrics of this node and of the nodes that have reported theirs.
 fn disks(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
     // In a large cluster each node exports only its own disk, to limit the number of series.
     let is_shown = |id: &NodeId| *id == overview.me || overview.nodes.len() <= NODES_SHOWN_MAX;

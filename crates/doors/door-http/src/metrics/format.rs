@@ -2,7 +2,6 @@
 
 use axum::http::{HeaderMap, header};
 
-/// The content type of the Prometheus text format.
 pub(super) const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// The draft version that older scrapers request. The output is the same as for 1.0.0.

@@ -34,7 +34,6 @@ struct Row {
 }
 
 impl Lags {
-    /// Fetches the current lag of the groups that this node coordinates.
     pub(super) async fn refresh(&self, monitor: &Monitor) {
         let Ok(groups) = timeout(REFRESH_TIMEOUT, monitor.local_groups()).await else {
             return;

@@ -20,12 +20,10 @@ impl Page {
         }
     }
 
-    /// Starts a counter.
     pub(super) fn counter(&mut self, name: &str, help: &str) -> &mut Self {
         self.describe("counter", name, "_total", help)
     }
 
-    /// Starts a gauge.
     pub(super) fn gauge(&mut self, name: &str, help: &str) -> &mut Self {
         self.describe("gauge", name, "", help)
     }
@@ -35,7 +33,6 @@ impl Page {
         let _ = writeln!(self.text, "{} {number:?}", self.name);
     }
 
-    /// Adds a labelled sample to the current metric.
     pub(super) fn labelled(&mut self, labels: &[(&str, &dyn Display)], number: impl Debug) {
         let labels = labels.iter().map(|(name, value)| {
             let value = value.to_string().replace('\\', r"\\").replace('\n', r"\n");

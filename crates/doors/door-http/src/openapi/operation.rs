@@ -87,12 +87,10 @@ impl Operation {
         self
     }
 
-    /// Sets a required JSON request body.
     pub(super) fn body<T: JsonSchema>(self) -> Self {
         self.body_as(JSON, reference::<T>())
     }
 
-    /// Adds a content type to the request body, and makes the body required.
     pub(super) fn body_as(mut self, content_type: &str, schema: Value) -> Self {
         self.json["requestBody"]["required"] = true.into();
         self.json["requestBody"]["content"][content_type]["schema"] = schema;
@@ -104,12 +102,10 @@ impl Operation {
         self
     }
 
-    /// Sets the JSON response for status 200.
     pub(super) fn ok<T: JsonSchema>(self, description: &str) -> Self {
         self.status::<T>(200, description)
     }
 
-    /// Sets the JSON response for status 200 to one of two types.
     pub(super) fn ok_either<A: JsonSchema, B: JsonSchema>(self, description: &str) -> Self {
         let schema = json!({"oneOf": [reference::<A>(), reference::<B>()]});
         self.response(200, description, &[(JSON, schema)])
@@ -119,7 +115,6 @@ impl Operation {
         self.response(status, description, &[(JSON, reference::<T>())])
     }
 
-    /// Sets a response with a schema for each content type.
     pub(super) fn response(
         mut self,
         status: u16,

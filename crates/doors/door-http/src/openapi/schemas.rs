@@ -44,7 +44,6 @@ pub(super) fn reference<T: JsonSchema>() -> Value {
     generator().subschema_for::<T>().to_value()
 }
 
-/// Returns one query parameter for each field of `T`.
 pub(super) fn query_parameters<T: JsonSchema>() -> Vec<Value> {
     let mut schema = SchemaSettings::draft2020_12()
         .into_generator()

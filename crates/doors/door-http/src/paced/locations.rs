@@ -7,7 +7,6 @@ use bytes::{Buf as _, Bytes};
 use model::{Offset, PartitionIndex};
 use wire::codec::{Format, Reader, Writer};
 
-/// The position and size of one item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Location {
     pub(super) partition: PartitionIndex,

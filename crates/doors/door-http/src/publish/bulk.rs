@@ -71,11 +71,9 @@ struct BulkPublisher<'a> {
     written: Acknowledged,
 }
 
-/// An event of the read loop.
 enum Event {
     /// More body bytes, or `None` at the end of the body.
     Piece(Option<Bytes>),
-    /// The chunk in flight was acknowledged.
     Acknowledged,
 }
 
@@ -103,7 +101,6 @@ impl BulkPublisher<'_> {
             .extend(&buffer.take_rest(), &self.topic, self.partition)
     }
 
-    /// Waits for more body bytes or for the chunk in flight, whichever comes first.
     async fn next_event(&mut self) -> Result<Event, HttpError> {
         let Some(in_flight) = &mut self.in_flight else {
             return Ok(Event::Piece(self.reader.next().await?));
@@ -157,7 +154,6 @@ impl BulkPublisher<'_> {
     }
 }
 
-/// The result of an acknowledged chunk.
 struct ChunkResult {
     last_line: u64,
     records: u64,

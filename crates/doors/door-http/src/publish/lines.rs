@@ -34,17 +34,14 @@ impl LineBuffer {
         self.unfinished.push(rest, |_| ());
     }
 
-    /// Returns the size of the complete lines in bytes.
     pub(super) fn ready(&self) -> usize {
         self.whole.len()
     }
 
-    /// Returns the size of the incomplete last line in bytes.
     pub(super) const fn unfinished(&self) -> usize {
         self.unfinished.len()
     }
 
-    /// Returns the number of complete lines.
     pub(super) fn whole_lines(&self) -> u64 {
         memchr_iter(b'\n', &self.whole).count() as u64
     }
@@ -60,7 +57,6 @@ impl LineBuffer {
         self.take()
     }
 
-    /// Appends the incomplete line to the complete lines.
     fn end_line(&mut self) {
         let line = std::mem::take(&mut self.unfinished).into_buffer();
         match self.whole.is_empty() {
@@ -134,7 +130,6 @@ impl Chunk {
         self.lines == 0
     }
 
-    /// Returns the line number of the largest record.
     pub(super) const fn largest_line(&self) -> u64 {
         self.largest.1
     }

@@ -8,7 +8,6 @@ use super::frame::{
     BINARY, CLOSE, CONTINUATION, Frame, FrameError, PING, PONG, TEXT, head, unmask,
 };
 
-/// A message or control frame from a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
     /// Validated as UTF-8.
@@ -16,13 +15,11 @@ pub(crate) enum Message {
     Binary,
     Ping(Bytes),
     Pong(Bytes),
-    /// Holds the close code, if there is one.
     Close(Option<u16>),
     /// A message that was discarded for lack of memory.
     Dropped,
 }
 
-/// The type of the message being reassembled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Content {
     Text,

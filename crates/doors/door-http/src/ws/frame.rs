@@ -2,7 +2,6 @@
 
 use bytes::BytesMut;
 
-/// Maximum payload size of a control frame.
 const CONTROL_BYTES_MAX: u64 = 125;
 
 pub(super) const CONTINUATION: u8 = 0;
@@ -12,7 +11,6 @@ pub(super) const CLOSE: u8 = 8;
 pub(super) const PING: u8 = 9;
 pub(super) const PONG: u8 = 10;
 
-/// Invalid input from a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FrameError {
     TooLarge,
@@ -89,12 +87,9 @@ pub(super) fn unmask(payload: &mut [u8], mask: [u8; 4]) {
     }
 }
 
-/// The type of a frame that the node sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FrameKind {
-    /// A whole text message, or its first fragment.
     Text,
-    /// A later fragment.
     Continuation,
     Ping,
     Pong,

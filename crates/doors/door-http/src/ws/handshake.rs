@@ -16,7 +16,6 @@ use crate::error::HttpError;
 /// The GUID that RFC 6455 appends to the client's key.
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// A valid upgrade request.
 #[derive(Debug)]
 pub(crate) struct Handshake {
     accept: HeaderValue,
@@ -70,7 +69,6 @@ impl<S: Send + Sync> FromRequestParts<S> for Handshake {
     }
 }
 
-/// Returns whether a comma-separated header contains this token.
 fn names(headers: &HeaderMap, name: &HeaderName, word: &str) -> bool {
     let values = headers.get_all(name).iter();
     let mut texts = values.filter_map(|value| value.to_str().ok());
@@ -80,7 +78,6 @@ fn names(headers: &HeaderMap, name: &HeaderName, word: &str) -> bool {
     })
 }
 
-/// Computes `sec-websocket-accept` from the client's key.
 fn accept_of(key: &HeaderValue) -> Option<HeaderValue> {
     let mut digest = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
     digest.update(key.as_bytes());

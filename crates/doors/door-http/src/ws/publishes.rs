@@ -25,26 +25,22 @@ const BYTES_MAX: usize = 4 << 20;
 pub(super) struct Publishes {
     door: Door,
     topic: TopicName,
-    /// The message that is waiting for memory.
     waiting: Option<WaitingMessage>,
     in_flight: FuturesOrdered<BoxFuture<'static, Done>>,
     /// The total size of the messages in flight.
     bytes: usize,
 }
 
-/// A message and its pending memory reservation.
 struct WaitingMessage {
     text: Bytes,
     memory: BoxFuture<'static, Result<Hold, HttpError>>,
 }
 
-/// The outcome and the size of a message.
 struct Done {
     outcome: Result<Receipt, HttpError>,
     bytes: usize,
 }
 
-/// A change in the state of the messages.
 pub(super) enum Progress {
     /// The waiting message got its memory, so the socket can be read again.
     Begun,
@@ -63,7 +59,6 @@ impl Publishes {
         }
     }
 
-    /// Returns whether another message can be accepted.
     pub(super) fn has_capacity(&self) -> bool {
         self.waiting.is_none() && self.in_flight.len() < MESSAGES_MAX && self.bytes < BYTES_MAX
     }

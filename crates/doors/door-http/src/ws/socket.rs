@@ -18,12 +18,9 @@ const LARGE_READ_BYTES: usize = 64 * 1024;
 /// Size at which buffered output is written without waiting for a flush.
 const WRITE_BYTES: usize = 32 * 1024;
 
-/// The reason why reading has ended.
 #[derive(Debug)]
 pub(super) enum ReadError {
-    /// The client has disconnected.
     Gone,
-    /// The client sent invalid input.
     FrameError(FrameError),
 }
 

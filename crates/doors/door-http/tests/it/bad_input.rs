@@ -267,7 +267,6 @@ async fn paths_and_methods() {
     }
 }
 
-/// Checks the headers that HTTP requires with certain statuses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_have_the_headers_that_their_status_requires() {
     let node = node_with(options()).await;

@@ -28,7 +28,6 @@ fn plain(texts: &[&str]) -> Bytes {
     builder(texts).build().unwrap().bytes().clone()
 }
 
-/// Builds a batch with this producer's id and this base sequence.
 fn numbered(producer: &Value, base: i32, texts: &[&str]) -> Bytes {
     let producer = Producer {
         id: ProducerId(producer["producer_id"].as_u64().unwrap()),
@@ -39,7 +38,6 @@ fn numbered(producer: &Value, base: i32, texts: &[&str]) -> Bytes {
     batch.bytes().clone()
 }
 
-/// Posts a batch to `/topics/{target}`.
 async fn send(node: &Node, target: &str, batch: Bytes) -> (u16, Value) {
     let request = node.request(Method::POST, &format!("/topics/{target}"));
     let request = request.header("content-type", "application/octet-stream");

@@ -36,7 +36,6 @@ fn large_message(node: &Node) -> RequestBuilder {
         .body(vec![b'x'; LARGE])
 }
 
-/// Sends a request head and the first `bytes` of its body.
 async fn begin(node: &Node, head: &str, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect(node.address).await.unwrap();
     let head = format!("{head}\r\nhost: localhost\r\n\r\n");
@@ -49,7 +48,6 @@ async fn body_bytes(node: &Node) -> usize {
     crate::slow::metric(node, "hark_http_body_bytes").await
 }
 
-/// Waits until request bodies hold at least this much memory.
 async fn until_held(node: &Node, bytes: usize) {
     crate::slow::until(node, "hark_http_body_bytes", |held| held >= bytes).await;
 }

@@ -61,7 +61,6 @@ async fn a_body_of_blank_lines_is_accepted() {
     );
 }
 
-/// Sends many lines in odd-sized chunks to many partitions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_of_many_lines_keeps_order_per_key() {
     const LINES: usize = 20_000;

@@ -87,7 +87,6 @@ async fn measure() {
     assert!(heavy.is_empty(), "{}", heavy.join("\n"));
 }
 
-/// Checks that `CASES` covers every route with a JSON body.
 async fn check_routes(node: &Node) {
     let description = node.get("/openapi.json").await.1;
     for (path, methods) in description["paths"].as_object().unwrap() {

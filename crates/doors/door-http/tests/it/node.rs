@@ -19,7 +19,6 @@ use tokio::task::JoinHandle;
 
 use crate::store::FaultyStore;
 
-/// Timeout after which a test counts as stuck.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Node {
@@ -128,17 +127,14 @@ impl Node {
         self.client.request(method, self.url(path))
     }
 
-    /// Sends a GET, and returns the status and the body.
     pub(crate) async fn get(&self, path: &str) -> (u16, Value) {
         execute(self.request(Method::GET, path)).await
     }
 
-    /// Posts JSON, and returns the status and the body.
     pub(crate) async fn post(&self, path: &str, body: Value) -> (u16, Value) {
         execute(self.request(Method::POST, path).json(&body)).await
     }
 
-    /// Sends a request that must succeed, and returns the body.
     pub(crate) async fn ok(&self, method: Method, path: &str, body: Value) -> Value {
         let mut request = self.request(method, path);
         if !body.is_null() {
@@ -161,7 +157,6 @@ impl Node {
         self.post_ok("/admin/topics", topic).await
     }
 
-    /// Publishes a message without a key or partition.
     pub(crate) async fn publish(&self, topic: &str, message: &str) -> Value {
         let body = serde_json::json!({"topic": topic, "message": message});
         self.post_ok("/publish", body).await
@@ -182,7 +177,6 @@ impl Node {
     }
 }
 
-/// See [`Node::raw`].
 pub(crate) async fn raw_to(address: SocketAddr, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     // A node that responds early may close the connection during the write.
@@ -201,7 +195,6 @@ pub(crate) async fn execute(request: RequestBuilder) -> (u16, Value) {
     (status, body)
 }
 
-/// Returns the messages of a poll response.
 pub(crate) fn messages(response: &Value) -> Vec<&str> {
     let records = response["records"]
         .as_array()
@@ -223,7 +216,6 @@ pub(crate) async fn waiting_polls(node: &Node, count: u64) {
     until(node, |counters| counters.polls_waiting >= count).await;
 }
 
-/// Waits until the broker's counters satisfy the condition.
 pub(crate) async fn until(node: &Node, mut condition: impl FnMut(&Counters) -> bool) {
     let started = std::time::Instant::now();
     while !condition(&node.broker.monitor().counters()) {

@@ -85,7 +85,6 @@ DELETE /admin/acls?principal=eve&operation=all&resource=cluster | | manage other
 
 const EVERYTHING: [&str; 3] = ["all topic *", "all group *", "all cluster"];
 
-/// Builds a rule for the user ann from `OPERATION KIND [NAME]`.
 fn rule(effect: Effect, right: &str) -> AclEntry {
     let words = Vec::from_iter(right.split(' '));
     AclEntry {

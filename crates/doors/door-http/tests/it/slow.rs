@@ -31,7 +31,6 @@ pub(crate) async fn metric(node: &Node, name: &str) -> usize {
     value.trim().parse().unwrap()
 }
 
-/// Waits until a metric satisfies the condition.
 pub(crate) async fn until(node: &Node, name: &str, condition: impl Fn(usize) -> bool) {
     let started = Instant::now();
     loop {

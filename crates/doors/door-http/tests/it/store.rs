@@ -25,7 +25,6 @@ impl std::fmt::Debug for FaultyStore {
     }
 }
 
-/// The way in which the store treats appends.
 #[derive(Debug, Clone, Copy)]
 #[repr(u8)]
 pub(crate) enum StoreMode {

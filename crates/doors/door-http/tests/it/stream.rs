@@ -15,7 +15,6 @@ struct Event {
     is_comment: bool,
 }
 
-/// Reads events until `enough` returns true.
 async fn events(
     node: &Node,
     path: &str,

@@ -279,7 +279,6 @@ async fn messages_sent_before_a_close_are_published() {
     until(&node, |counters| counters.published.records == 2 * MESSAGES).await;
 }
 
-/// Returns the code and the reason of the node's close frame.
 async fn close_frame(socket: &mut Socket) -> (u16, String) {
     loop {
         match tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap() {

@@ -16,7 +16,6 @@ const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum wait for a slot: a call that the client has just cancelled may still hold one.
 const SLOT_WAIT_MIN: Duration = Duration::from_millis(50);
 
-/// The requests in progress on one connection.
 pub(super) struct Requests {
     count: watch::Sender<usize>,
     streaming: Arc<StreamingCalls>,
@@ -103,7 +102,6 @@ impl Requests {
         }
     }
 
-    /// Completes when the first request begins, or after `time`.
     pub(super) async fn first(&self, time: Duration) {
         let mut count = self.count.subscribe();
         if *count.borrow() == 0 {

@@ -41,7 +41,6 @@ struct Queue {
     pieces: VecDeque<Vec<u8>>,
     flow: FlowControl,
     end: Option<End>,
-    /// The time at which the door dropped the body.
     dropped: Option<Instant>,
     reader: Option<Waker>,
     receiver: Option<Waker>,

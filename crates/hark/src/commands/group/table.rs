@@ -72,7 +72,6 @@ pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
     shared.chain(crowds).collect()
 }
 
-/// Lists the committed offset, lag and assigned consumer of each partition.
 pub(super) fn positions(group: &GroupAnswer) -> Table {
     let committed = group.commits.iter().map(|it| (it, it.offset.to_string()));
     let uncommitted = group.uncommitted.iter().map(|it| (it, "-".to_owned()));
@@ -107,7 +106,6 @@ fn lag(group: &GroupAnswer) -> Option<u64> {
     group.lag.or_else(committed)
 }
 
-/// Formats a number, or `?` if it is unknown.
 fn or_unknown(number: Option<u64>) -> String {
     number.map_or_else(|| "?".to_owned(), |number| number.to_string())
 }

@@ -21,7 +21,6 @@ use terminal::output::Format;
 const HOST: &str = "HOST";
 /// Maximum number of addresses in `--peers`. One reachable peer is enough to join.
 const PEERS_MAX: usize = 5;
-/// The default output directory of `hark init`.
 const CLUSTER_DIR: &str = "hark-cluster";
 
 #[derive(Debug, Args)]
@@ -38,7 +37,6 @@ pub(crate) struct AddArgs {
     rack: Option<String>,
 }
 
-/// The commands and instructions for adding a node.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Plan {
     /// The suggested id, or `None` if the cluster chooses one within a site.
@@ -48,7 +46,6 @@ struct Plan {
     /// The `hark init` command, if the new node needs a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     init: Option<String>,
-    /// The `hark serve` command for the new node.
     serve: String,
     /// Instructions to reconfigure the existing nodes before the new node can join.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,7 +61,6 @@ struct Plan {
     tls: Option<&'static str>,
 }
 
-/// The TLS setup of the existing nodes.
 #[derive(Debug, Default)]
 struct Protection {
     has_certificates: bool,
@@ -207,7 +203,6 @@ fn peers(cluster: &ClusterAnswer) -> String {
     }
 }
 
-/// Returns whether an address, with or without a port, is a loopback address.
 fn is_loopback(peer: &str) -> bool {
     let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
     let ip = peer.parse().map(|address: SocketAddr| address.ip());

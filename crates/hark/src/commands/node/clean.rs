@@ -41,7 +41,6 @@ const SUFFIXES: [&str; 8] = [
     "",
 ];
 
-/// A predicate for the directory entries that belong to the node.
 type IsOwn = fn(&str) -> bool;
 
 const FOLDERS: [(&str, IsOwn); 3] = [

@@ -13,7 +13,6 @@ pub(in crate::commands) fn nodes_table(cluster: &ClusterAnswer) -> Table {
     table_at(cluster, now())
 }
 
-/// Returns the cluster-wide rows of the status table.
 pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static str, String); 3] {
     let id = cluster.cluster.as_deref().unwrap_or("none yet");
     let controller = match cluster.controller {
@@ -121,7 +120,6 @@ fn state(node: &NodeAnswer) -> String {
     format!("{}{fenced}", node.state)
 }
 
-/// Formats a node's free disk space, or its storage failure.
 fn disk(node: &NodeAnswer) -> String {
     match (node.health.as_deref(), node.disk) {
         (Some("disk_full"), _) => "full".to_owned(),

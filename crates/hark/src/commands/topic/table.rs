@@ -80,7 +80,6 @@ pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// The note printed below the origin logs of a gossip topic.
 pub(super) const ABOUT_LOGS: &str = "Each node writes its own log, which is a partition to readers. Offsets in \
     it begin at the time when the node started to write, so they are large, and they have gaps.";
 
@@ -152,7 +151,6 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
     table
 }
 
-/// Lists the topic's recent publishers.
 pub(super) fn publishers(topic: &TopicAnswer) -> Table {
     let mut table = Table::new(&["PUBLISHER", "PROGRAM", "PRODUCER", "MESSAGES", "LAST"]);
     for publisher in &topic.publishers {
@@ -178,7 +176,6 @@ fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
     }
 }
 
-/// Formats a value, or `?` if it is unknown.
 fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }

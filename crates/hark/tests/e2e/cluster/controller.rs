@@ -67,7 +67,6 @@ async fn pause_and_resume(cluster: &mut Cluster, victim: usize) {
     assert!(has_topic(cluster.node(victim), &topic).await);
 }
 
-/// Waits until every other node reports a controller other than `victim`.
 async fn another_leads(cluster: &mut Cluster, victim: usize) {
     for id in others(victim) {
         let member = cluster.node(id);

@@ -83,7 +83,6 @@ fn subscribe(
     ]
 }
 
-/// Returns the number of records in the topic.
 fn published(topic: &Value) -> u64 {
     let partitions = topic["partitions"].as_array().unwrap().iter();
     partitions

@@ -177,7 +177,6 @@ async fn prepare(cluster: &Cluster) -> String {
     polled["cursor"].as_str().unwrap().to_owned()
 }
 
-/// Sends a request with browser headers, and returns the status.
 async fn send(client: &Client, method: &Method, url: &str, headers: Headers) -> u16 {
     let mut request = client.request(method.clone(), url);
     for (name, value) in headers {

@@ -140,7 +140,6 @@ async fn known(url: &str) -> Option<usize> {
     )
 }
 
-/// Returns the id assigned to each node.
 async fn by_id(cluster: &Cluster) -> Vec<usize> {
     let mut ids = Vec::new();
     for member in &cluster.nodes {

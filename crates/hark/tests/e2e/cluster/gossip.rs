@@ -18,9 +18,7 @@ use super::{DEADLINE, hark_ok};
 use crate::fixtures::{Net, Node};
 
 const TOPIC: &str = "news";
-/// The duration of the network partition.
 const CUT: Duration = Duration::from_secs(10);
-/// The interval between a publisher's messages.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Message sequence numbers, by the publisher's node id.
@@ -108,7 +106,6 @@ async fn cut_for_a_while(net: &Net, group: &Group) {
     each_cut(|from, to| net.heal(from, to).unwrap());
 }
 
-/// The combined progress of the group's members.
 #[derive(Default)]
 struct Group {
     /// The publisher's node id and the sequence number of each received message.

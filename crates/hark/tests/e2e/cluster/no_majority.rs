@@ -7,7 +7,6 @@ use super::{DEADLINE, create_unreplicated_topic, hark_ok, leaders};
 use crate::fixtures::{Cluster, Node};
 use crate::until;
 
-/// The node that restarts first.
 const FIRST: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -86,7 +86,6 @@ async fn one_group_through_all(cluster: &mut Cluster) {
     }
 }
 
-/// Returns the group's total lag.
 fn lag(group: &Value) -> Option<u64> {
     let commits = group["commits"].as_array()?.iter();
     commits.map(|commit| commit["lag"].as_u64()).sum()

@@ -62,7 +62,6 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
     }
 }
 
-/// Counts the occurrences of each `(key, line)` pair.
 fn counted(lines: impl IntoIterator<Item = (String, String)>) -> BTreeMap<(String, String), usize> {
     let mut counts = BTreeMap::new();
     for line in lines {

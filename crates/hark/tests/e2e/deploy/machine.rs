@@ -64,7 +64,6 @@ impl Machine {
         Some(machine)
     }
 
-    /// Returns the command that runs a script as root inside the machine.
     fn enter(&self, script: &str) -> String {
         self.shell.write("script", script);
         let at = format!("/proc/{}/ns", self.init.0.id());

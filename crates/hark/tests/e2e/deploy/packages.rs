@@ -45,7 +45,6 @@ fn packages_run_on_bare_machines_alone_and_as_a_fleet() {
     a_fleet_is_set_up_and_upgraded(&shell);
 }
 
-/// Runs a script as root on a machine.
 #[track_caller]
 fn on(shell: &Shell, machine: &str, script: &str) -> String {
     shell.write("script", script);

@@ -107,7 +107,6 @@ impl Shell {
         }
     }
 
-    /// Runs a script and asserts its exit code.
     #[track_caller]
     pub(crate) fn exits(&self, code: i32, script: &str) -> Answer {
         let answer = self.run(script);
@@ -134,7 +133,6 @@ impl Shell {
         Process(self.command(&format!("exec {command}")).spawn().unwrap())
     }
 
-    /// Runs a script until it succeeds.
     #[track_caller]
     pub(crate) fn until(&self, script: &str) {
         until(script, || Some(self.run(script)).filter(|it| it.code != 0));

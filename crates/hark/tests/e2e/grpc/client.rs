@@ -9,7 +9,6 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// A client with one connection.
 #[derive(Clone)]
 pub(crate) struct Hark {
     grpc: Grpc<Channel>,
@@ -100,7 +99,6 @@ pub(crate) fn message(topic: &str, text: impl Into<Vec<u8>>) -> PublishRequest {
     }
 }
 
-/// Returns the Hark error code of a failed call.
 pub(crate) fn code_of(status: &Status) -> Option<&str> {
     status.metadata().get("hark-code")?.to_str().ok()
 }

@@ -23,10 +23,8 @@ use crate::grpc::{Hark, code_of, message};
 use crate::until;
 
 const ACCEPTED: &str = "accepted";
-/// The outcome of a failed TLS handshake.
 const NO_CONNECTION: &str = "no connection";
 
-/// The credentials that a client presents.
 #[derive(Debug, Clone, Copy)]
 enum Credentials<'a> {
     Nothing,

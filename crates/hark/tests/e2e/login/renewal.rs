@@ -12,7 +12,6 @@ use crate::until;
 
 const SERVER: &str = "pki/server-node.example";
 
-/// A running `hark sub`, and the file with its output.
 struct Reader {
     _process: Process,
     printed: PathBuf,

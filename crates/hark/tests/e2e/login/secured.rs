@@ -17,7 +17,6 @@ pub(crate) struct Secured {
     dir: TempDir,
 }
 
-/// A builder for a `hark` command.
 pub(crate) struct Run {
     pub(crate) command: Command,
     input: String,
@@ -84,7 +83,6 @@ impl Secured {
         self.admin(&format!("acl allow {name} {rights}")).ok();
     }
 
-    /// Returns the value of `hark_logins_failed_total`.
     pub(crate) async fn logins_failed(&self) -> u64 {
         let ca = self.path("pki/ca.crt");
         let tls = tls::client_config(tls::Trust::File(ca.as_ref()), None).unwrap();
@@ -115,7 +113,6 @@ fn text_below(path: &Path) -> String {
     }
 }
 
-/// Returns a command that connects to `server`.
 pub(crate) fn run(server: &str, words: &str) -> Run {
     let mut command = crate::fixtures::command();
     command.env("HARK_SERVER", server).args(words.split(' '));

@@ -60,7 +60,6 @@ impl ProxyClient {
         }
     }
 
-    /// Returns a client at this address with a wrong password.
     pub(super) fn intruder(&self, source: IpAddr) -> Self {
         Self {
             source,
@@ -113,7 +112,6 @@ impl ProxyClient {
         received
     }
 
-    /// Reads from the cursor until the connection ends.
     pub(super) async fn follow(
         &self,
         transport: Transport,

@@ -44,7 +44,6 @@ fn codes_of_limits() -> Vec<String> {
     codes.collect()
 }
 
-/// Returns limit errors from a real node.
 fn provoked() -> Vec<Refusal> {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--max-message-bytes", "1KiB"]);

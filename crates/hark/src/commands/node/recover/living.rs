@@ -12,7 +12,6 @@ use terminal::output;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The result of probing another node.
 enum State {
     /// Unreachable, or a member of another cluster.
     Absent,

@@ -9,7 +9,6 @@ use serde::Serialize;
 use terminal::output::Table;
 use terminal::text::{ID_DIGITS_MIN, counted};
 
-/// The operation to perform on a surviving node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     /// Restart the cluster with this node as the only voter.
