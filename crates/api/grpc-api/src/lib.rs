@@ -5,12 +5,10 @@
 
 include!("generated/hark.v1.rs");
 
-/// The standard health protocol.
 pub mod health {
     include!("generated/grpc.health.v1.rs");
 }
 
-/// The standard reflection protocol.
 pub mod reflection {
     include!("generated/grpc.reflection.v1.rs");
 }

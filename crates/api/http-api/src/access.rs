@@ -166,7 +166,6 @@ pub enum EffectName {
 
 impl EffectName {
     /// Returns the name used in JSON.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Allow => "allow",

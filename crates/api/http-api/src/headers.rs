@@ -42,7 +42,6 @@ pub struct Base64 {
 }
 
 impl Headers {
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

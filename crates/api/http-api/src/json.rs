@@ -13,7 +13,6 @@ const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
 /// input again, and no request has this many numeric fields.
 const REPAIRS_MAX: usize = 16;
 
-/// Phrases in parser errors, each with its user-friendly replacement.
 const REPLACEMENTS: [(&str, &str); 15] = [
     (
         "invalid digit found in string",

@@ -15,7 +15,6 @@ use serde::{Deserialize, Deserializer};
 pub trait ListField {
     /// The field name, for error messages.
     const NAME: &'static str;
-    /// The maximum number of entries.
     const MAX: usize;
 }
 
@@ -75,7 +74,6 @@ list_fields! {
     SkewedClocks, "clocks_off", NODES;
 }
 
-/// Returns the error message for a list that exceeds its limit.
 pub fn too_many<F: ListField>() -> String {
     format!(
         "'{}' has more than {} entries (the limit is fixed)",

@@ -104,13 +104,11 @@ impl Visitor<'_> for NodeRefVisitor {
 pub struct NodeNameMap(pub BTreeMap<u16, String>);
 
 impl NodeNameMap {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the name of a node, or else its id.
-    #[must_use]
     pub fn label(&self, node: u16) -> String {
         self.0
             .get(&node)
@@ -119,7 +117,6 @@ impl NodeNameMap {
     }
 
     /// Returns the [label](Self::label) of each node.
-    #[must_use]
     pub fn labels(&self, nodes: &[u16]) -> Vec<String> {
         nodes.iter().map(|node| self.label(*node)).collect()
     }

@@ -10,8 +10,6 @@ use model::{Delivered, Header};
 
 use crate::{Base64, Encoding, HeaderValue, Headers, RecordAnswer};
 
-/// Converts a delivered record to its JSON form.
-#[must_use]
 pub fn record_answer(delivered: &Delivered) -> RecordAnswer<'_> {
     let Delivered {
         partition,

@@ -27,7 +27,6 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    #[must_use]
     pub fn is_utf8(&self) -> bool {
         *self == Self::Utf8
     }

@@ -43,7 +43,6 @@ pub fn node_name(schema: &mut Schema) {
     set(schema, "pattern", pattern);
 }
 
-/// Constrains the partition count of a topic.
 pub fn partitions(schema: &mut Schema) {
     set(schema, "minimum", 1);
     set(schema, "maximum", limits::PARTITIONS_PER_TOPIC_MAX);
@@ -79,7 +78,6 @@ pub fn acks(schema: &mut Schema) {
     set(schema, "pattern", "^(0|1|local|all|copies=[1-9][0-9]*)$");
 }
 
-/// Lists the operations of an access rule.
 pub fn operations(schema: &mut Schema) {
     let names = "read write create delete alter describe describe-configs alter-configs cluster-action \
                  idempotent-write admin all";

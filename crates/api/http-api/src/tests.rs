@@ -195,7 +195,6 @@ fn socket_frames_round_trip() {
     }
 }
 
-/// The error for a list with one entry too many names the limit.
 #[test]
 fn request_lists_are_bounded() {
     fn refusal<T: serde::de::DeserializeOwned>(begin: &str, entry: &str, count: usize) -> String {

@@ -214,10 +214,10 @@ impl LocalCluster {
     }
 
     fn check_same(&self, nodes: Option<u16>, base_port: Option<u16>) -> Outcome {
-        let (count, made) = (self.nodes().count(), self.content.nodes.len());
+        let (count, created) = (self.nodes().count(), self.content.nodes.len());
         let base = self.content.nodes.first().map(|node| node.http.port());
         // Also accept the original size, so that the first `up` command still works after a node was removed.
-        let other_count = nodes.is_some_and(|nodes| ![count, made].contains(&nodes.into()));
+        let other_count = nodes.is_some_and(|nodes| ![count, created].contains(&nodes.into()));
         let other_port = base_port.is_some() && base_port != base;
         if other_count || other_port {
             return Err(Failure::new(
@@ -364,16 +364,16 @@ mod tests {
             LocalCluster::open(dir.path()).unwrap_err().exit,
             Exit::NotFound
         );
-        let made = make(Some(2), Some(9000)).unwrap();
+        let created = make(Some(2), Some(9000)).unwrap();
         let again = make(None, None).unwrap();
-        assert_eq!(made.content, again.content);
+        assert_eq!(created.content, again.content);
         fs::write(dir.path().join(FILE), "").unwrap();
         assert_eq!(make(Some(2), Some(9000)).unwrap().content, again.content);
         assert_eq!(make(Some(3), None).unwrap_err().exit, Exit::Refused);
         assert_eq!(make(None, Some(9001)).unwrap_err().exit, Exit::Refused);
-        assert_eq!(made.node(NodeId(7)).unwrap_err().exit, Exit::NotFound);
+        assert_eq!(created.node(NodeId(7)).unwrap_err().exit, Exit::NotFound);
         // A removed node is not started, but a wipe deletes its data.
-        let mut left = made;
+        let mut left = created;
         left.mark_removed(NodeId(0)).unwrap();
         fs::create_dir(dir.path().join("node-0")).unwrap();
         let again = make(Some(2), Some(9000)).unwrap();

@@ -9,7 +9,6 @@ use model::limits::BATCH_BYTES_MAX;
 use crate::text::quoted;
 
 const PROGRAM: &str = "hark";
-/// The commands that connect to a node.
 const CLIENT_COMMANDS: [&str; 14] = [
     "acl",
     "export",

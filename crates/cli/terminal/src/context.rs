@@ -27,7 +27,6 @@ pub struct Settings {
     pub format: Format,
 }
 
-/// The client and output of a command that connects to a node.
 #[derive(Debug)]
 pub struct Context {
     pub client: Client,
@@ -51,7 +50,6 @@ impl Settings {
     }
 }
 
-/// Runs an async command with a new [`Context`].
 pub fn with_client<F: Future<Output = Outcome>>(
     settings: &Settings,
     command: impl FnOnce(Context) -> F,

@@ -13,7 +13,6 @@ pub enum Exit {
     Ok = 0,
     /// A failure without a more specific code.
     Failed = 1,
-    /// The command line is invalid.
     Usage = 2,
     /// No server answered.
     Unreachable = 3,
@@ -53,7 +52,6 @@ Exit codes:
 const LOGIN_ADVICE: &str = "\nLog in with HARK_USER and HARK_PASSWORD, or with HARK_TOKEN. On a node's machine, \
     --token-file with admin.token from its data directory gives all rights.";
 
-/// The exit code and error message of a failed command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     pub exit: Exit,

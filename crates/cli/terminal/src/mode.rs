@@ -21,7 +21,6 @@ impl ModeArg {
         }
     }
 
-    /// Returns the mode as the HTTP API names it.
     pub const fn name(self) -> ModeName {
         match self {
             Self::Leader => ModeName::Leader,

@@ -25,7 +25,6 @@ pub enum Format {
     Json,
 }
 
-/// Standard output, buffered.
 #[derive(Debug)]
 pub struct Out {
     pub format: Format,
@@ -76,7 +75,6 @@ impl Out {
         }
     }
 
-    /// Prints a value as one line of JSON.
     pub fn json(&mut self, value: &impl Serialize) -> Outcome {
         let text = serde_json::to_string(value).while_doing("write JSON")?;
         if self.terminal {
@@ -111,7 +109,6 @@ impl Out {
         }
     }
 
-    /// Writes bytes unchanged.
     pub fn bytes(&mut self, bytes: &[u8]) -> Outcome {
         match &mut self.kept {
             Some(kept) => kept.extend_from_slice(bytes),
@@ -177,7 +174,6 @@ pub fn note(text: &str) {
     let _ = writeln!(io::stderr(), "{}", harmless(&redact::redacted(text)));
 }
 
-/// Prints a producer's notice on standard error.
 pub fn note_producer(notice: Notice<'_>) {
     note(&match notice {
         Notice::Created(topic) => {

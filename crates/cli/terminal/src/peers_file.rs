@@ -64,7 +64,6 @@ impl PeersFile {
         Some((id, address))
     }
 
-    /// Returns the names, separated by commas.
     pub fn names(&self) -> String {
         let names: Vec<&str> = self.nodes.keys().map(String::as_str).collect();
         names.join(", ")
@@ -232,7 +231,7 @@ mod tests {
             r#"{"011": ["a", 1], "3": ["b", 2]}"#,
             r#"{"A": ["a", 1]"#,
         ];
-        let said: Vec<String> = wrong
+        let messages: Vec<String> = wrong
             .iter()
             .map(|text| {
                 let error = http_api::read_json::<PeersFile>(text.as_bytes()).unwrap_err();
@@ -254,7 +253,7 @@ mod tests {
             'A' is listed twice at line 1 column 30
             node 3 is listed twice at line 1 column 32
             EOF while parsing an object at line 1 column 14
-        "#]].assert_eq(&said.concat());
+        "#]].assert_eq(&messages.concat());
     }
 
     #[test]

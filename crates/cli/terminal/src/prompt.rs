@@ -7,7 +7,6 @@ use model::TopicName;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::text::harmless;
 
-/// Prompts for one line of text.
 pub fn prompt(question: &str) -> Outcome<String> {
     answered(inquire::Text::new(&harmless(question)).prompt())
 }

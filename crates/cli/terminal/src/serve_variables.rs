@@ -8,7 +8,6 @@ const SUFFIXES: &str = "\
     COMMIT_RETENTION REBALANCE_DELAY ID SITE PEERS PEERS_FILE DISCOVERY BOOTSTRAP PEER_ADDRESS ADVERTISE \
     ADVERTISE_HTTP RACK CLUSTER_DIR LOG_LEVEL STORAGE_KEY";
 
-/// Returns the names of all variables that configure a node.
 pub fn all() -> Vec<String> {
     SUFFIXES
         .split(' ')

@@ -27,7 +27,6 @@ pub fn now() -> i64 {
     i64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Returns the current time as a record timestamp.
 pub fn timestamp() -> Option<Timestamp> {
     Timestamp::from_millis(now())
 }

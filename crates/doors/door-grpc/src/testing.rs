@@ -9,7 +9,6 @@ use crate::publish::Message;
 
 /// Feeds a body to the framing in chunks of this size. Returns a line for each message that says which request types it
 /// decodes as, up to the first framing error.
-#[must_use]
 pub fn read_messages(body: &[u8], piece_bytes: usize) -> Vec<String> {
     let (mut buffer, mut read) = (BytesMut::new(), Vec::new());
     for piece in body.chunks(piece_bytes.max(1)) {

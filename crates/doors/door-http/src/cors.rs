@@ -69,7 +69,7 @@ fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {
 /// Returns whether another site embeds this URL, for example as an image. Such requests have no `Origin`, but have
 /// Fetch Metadata headers (W3C), which browsers send only to localhost or over TLS. Following a link is not embedding.
 fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
-    let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
+    let says = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
     let is_elsewhere = says("sec-fetch-site", "cross-site") || says("sec-fetch-site", "same-site");
     let is_link = says("sec-fetch-mode", "navigate") && says("sec-fetch-dest", "document");
     is_elsewhere && !is_link
@@ -78,7 +78,7 @@ fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
 /// Returns whether a GET or HEAD may come from a link, an image or another element that any page can make a browser
 /// load without a preflight. Such a request must have no side effects.
 pub(crate) fn is_by_link(method: &Method, headers: &HeaderMap) -> bool {
-    let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
+    let says = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
     // The request has passed `check`, so a script that sent it belongs to an allowed page.
     let is_script = headers.contains_key(header::ORIGIN)
         || says("sec-fetch-site", "same-origin") && !says("sec-fetch-mode", "navigate");

@@ -7,12 +7,11 @@ use axum::http::{HeaderValue, StatusCode, header};
 use broker::{Batches, Part, Poll};
 use door::ReadOptions;
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
-use model::{ErrorCode, TopicName};
+use model::TopicName;
 use serde::Deserialize;
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
-use crate::error::HttpError;
 use crate::input::{Params, Reader, Topic};
 use crate::paced::{Item, PacedResponse};
 use crate::poll::{partitions, start, wait_time};
@@ -78,13 +77,7 @@ fn respond(door: &Door, topic: TopicName, polled: Batches) -> Reply {
         cursor: polled.cursor.encode(),
     };
     let bytes: u64 = head.batches.iter().map(|part| part.bytes).sum();
-    let mut head = serde_json::to_vec(&head).map_err(|error| {
-        tracing::error!(%error, "a response cannot be written as JSON");
-        HttpError::new(
-            ErrorCode::InternalError,
-            "the response cannot be written as JSON",
-        )
-    })?;
+    let mut head = reply::to_json(&head)?;
     head.push(b'\n');
     let length = head.len() as u64 + bytes;
     let items = Item::batches(polled.parts);

@@ -19,17 +19,18 @@ pub(crate) fn ok(body: &impl Serialize) -> Reply {
 }
 
 pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
-    match serde_json::to_vec(body) {
+    match to_json(body) {
         Ok(bytes) => plain(status, "application/json", bytes),
-        Err(error) => {
-            tracing::error!(%error, "a response cannot be written as JSON");
-            HttpError::new(
-                ErrorCode::InternalError,
-                "the response cannot be written as JSON",
-            )
-            .into_response()
-        }
+        Err(error) => error.into_response(),
     }
+}
+
+pub(crate) fn to_json(body: &impl Serialize) -> Result<Vec<u8>, HttpError> {
+    serde_json::to_vec(body).map_err(|error| {
+        tracing::error!(%error, "a response cannot be written as JSON");
+        let message = "the response cannot be written as JSON";
+        HttpError::new(ErrorCode::InternalError, message)
+    })
 }
 
 /// Builds the response to a HEAD request for which the body length is unknown without reading records.

@@ -17,19 +17,16 @@ use crate::ws::Decoder;
 use crate::{access, admin, batches, convert, fetch, follow, log_in, nodes, poll, route};
 
 /// Parses a JSON body. Returns `None` if it is rejected.
-#[must_use]
 pub fn read_body<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
     parse_json(body).ok()
 }
 
 /// Parses the body of `POST /poll` with and without a group, and returns the debug text of each valid result.
-#[must_use]
 pub fn read_poll(body: &[u8]) -> Vec<String> {
     polls(|| parse_json(body))
 }
 
 /// Parses the body of `POST /publish`. Returns `None` if it is rejected.
-#[must_use]
 pub fn read_message(body: &[u8]) -> Option<Publish> {
     let request: PublishRequest = parse_json(body).ok()?;
     Some(Publish {
@@ -41,7 +38,6 @@ pub fn read_message(body: &[u8]) -> Option<Publish> {
 
 /// Parses an NDJSON body that arrives in chunks of this size. Returns one publish per requested partition, and the
 /// error for the first bad line.
-#[must_use]
 pub fn read_messages(
     topic: &TopicName,
     body: &[u8],
@@ -65,7 +61,6 @@ pub fn read_messages(
 
 /// Decodes WebSocket input that arrives in chunks of this size. Returns the debug text of each message, up to the first
 /// error.
-#[must_use]
 pub fn read_frames(bytes: &[u8], piece_bytes: usize) -> Vec<String> {
     let (mut decoder, mut input) = (Decoder::new(1 << 20), BytesMut::new());
     let mut messages = Vec::new();
@@ -87,7 +82,6 @@ pub fn read_frames(bytes: &[u8], piece_bytes: usize) -> Vec<String> {
 
 /// Parses a request head with every route's query type, and returns the debug text of each valid result. Returns `None`
 /// if the head is not valid HTTP or fails the checks before routing.
-#[must_use]
 pub fn read_head(uri: &[u8], headers: &[(&[u8], &[u8])]) -> Option<Vec<String>> {
     let mut request = Request::new(());
     *request.uri_mut() = Uri::from_maybe_shared(Bytes::copy_from_slice(uri)).ok()?;

@@ -182,8 +182,8 @@ fn faults_are_found() {
 fn commands_that_local_up_suggests_work() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("my cluster");
-    let roster = LocalCluster::open_or_create(&dir, Some(2), Some(9200), Vec::new()).unwrap();
-    let text = try_out(&roster, Duration::ZERO);
+    let cluster = LocalCluster::open_or_create(&dir, Some(2), Some(9200), Vec::new()).unwrap();
+    let text = try_out(&cluster, Duration::ZERO);
     let (_, lines) = text.split_once("Try:\n").unwrap();
     let parts = lines.split(['|', '&', '\n']).map(str::trim);
     let typed: Vec<&str> = parts.filter(|part| part.starts_with("hark")).collect();

@@ -33,7 +33,7 @@ fn hark_on(servers: &str, arguments: &[&str]) -> Output {
     hark.output().unwrap()
 }
 
-fn hark_ok(servers: &str, arguments: &[&str]) -> String {
+pub(crate) fn hark_ok(servers: &str, arguments: &[&str]) -> String {
     let output = hark_on(servers, arguments);
     let complaints = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {complaints}");

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::cluster::hark_ok;
 use crate::fixtures::{Line, Node, ReceivedRecords, by_group, by_sse, command, dependency_sources};
 use crate::until;
 
@@ -32,24 +33,14 @@ async fn a_real_text_survives_a_kill_in_sqlite() {
 async fn check_crash_recovery(options: &[&str]) {
     let lines = dependency_sources(50_000).unwrap();
     let (_dir, mut node) = crate::fixtures::single(options, None).await.unwrap();
-    create_topic(&node);
+    let create = ["topic", "create", TOPIC, "--partitions", PARTITIONS];
+    hark_ok(&node.url(), &create);
 
     let (group, events) = (ReceivedRecords::default(), ReceivedRecords::default());
+    let member = |name| by_group(node.url(), TOPIC, "readers", name, group.clone());
     let subscribers = [
-        tokio::spawn(by_group(
-            node.url(),
-            TOPIC,
-            "readers",
-            "first",
-            group.clone(),
-        )),
-        tokio::spawn(by_group(
-            node.url(),
-            TOPIC,
-            "readers",
-            "second",
-            group.clone(),
-        )),
+        tokio::spawn(member("first")),
+        tokio::spawn(member("second")),
         tokio::spawn(by_sse(node.url(), TOPIC, events.clone())),
     ];
     let (publisher, allow) = publish(&node.url(), TOPIC, lines.clone());
@@ -79,8 +70,8 @@ async fn check_crash_recovery(options: &[&str]) {
         assert!(!subscriber.is_finished(), "{:?}", subscriber.await);
         subscriber.abort();
     }
-    assert_eq!(per_key(&group), expected(&lines), "what the group has seen");
-    assert_eq!(per_key(&events), expected(&lines), "what the events said");
+    assert_eq!(per_key(&group), expected(&lines), "the group");
+    assert_eq!(per_key(&events), expected(&lines), "the events");
 }
 
 /// Waits for the publisher to exit successfully, and returns its stderr.
@@ -90,20 +81,6 @@ pub(crate) async fn finished(publisher: Child) -> String {
     let complaints = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert!(ended.status.success(), "{complaints}");
     complaints
-}
-
-fn create_topic(node: &Node) {
-    let create = ["topic", "create", TOPIC, "--partitions", PARTITIONS];
-    let made = command()
-        .args(["--server", &node.url()])
-        .args(create)
-        .output()
-        .unwrap();
-    assert!(
-        made.status.success(),
-        "{}",
-        String::from_utf8_lossy(&made.stderr)
-    );
 }
 
 /// Starts `hark pub`. Sending `n` on the returned channel feeds it the input up to line `n`.

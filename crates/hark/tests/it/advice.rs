@@ -96,11 +96,11 @@ impl Shell {
     }
 }
 
-fn between(said: &str, before: &str, after: &str) -> String {
-    let rest = said.split_once(before).map(|(_, rest)| rest);
+fn between(printed: &str, before: &str, after: &str) -> String {
+    let rest = printed.split_once(before).map(|(_, rest)| rest);
     let typed = rest.and_then(|rest| rest.split_once(after));
     typed
-        .unwrap_or_else(|| panic!("{before} … {after}: {said}"))
+        .unwrap_or_else(|| panic!("{before} … {after}: {printed}"))
         .0
         .to_owned()
 }

@@ -191,12 +191,12 @@ fn a_failed_publish_lists_the_missing_lines() {
     assert_eq!(summary, expected);
 
     let answer = run_with_input(&mut node.hark(&["pub", "t"]), &input);
-    let said = answer.stdout.lines().collect::<Vec<_>>();
+    let printed = answer.stdout.lines().collect::<Vec<_>>();
     assert!(
-        said[0].starts_with("published 1 line (6 B) to t"),
-        "{said:?}"
+        printed[0].starts_with("published 1 line (6 B) to t"),
+        "{printed:?}"
     );
-    assert_eq!(said[1..], ["3 lines not published: 2-4"]);
+    assert_eq!(printed[1..], ["3 lines not published: 2-4"]);
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
     let follow = ["sub", "t", "--from", "earliest", "-n", &count, "-t", "60"];
     let (mut follower, mut read) = start(other, &follow);
     let publish = ["pub", "t", "--acks-file", acks.to_str().unwrap()];
-    let (mut publisher, mut said) = start(other, &publish);
+    let (mut publisher, mut printed) = start(other, &publish);
     let mut input = publisher.0.stdin.take().unwrap();
 
     input.write_all(lines(0..HALF).as_bytes()).unwrap();
@@ -67,7 +67,7 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
     drop(input);
 
     assert!(publisher.0.wait().unwrap().success());
-    let summary = read_to_string(&mut said).unwrap();
+    let summary = read_to_string(&mut printed).unwrap();
     assert!(
         summary.starts_with(&format!("published {count} lines")),
         "{summary}"
@@ -189,9 +189,9 @@ fn a_node_that_is_removed_while_it_runs_ends_and_says_why() {
     until_formed(&nodes);
     nodes[0].ok(&["node", "drain", "2"]);
     nodes[0].ok(&["node", "remove", "2", "--yes"]);
-    let (code, said) = nodes.pop().unwrap().complaint();
-    assert_eq!(code, Some(5), "{said}");
-    assert!(said.contains("was removed"), "{said}");
+    let (code, printed) = nodes.pop().unwrap().complaint();
+    assert_eq!(code, Some(5), "{printed}");
+    assert!(printed.contains("was removed"), "{printed}");
 }
 
 #[test]

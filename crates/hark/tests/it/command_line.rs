@@ -105,9 +105,9 @@ fn a_deletion_must_be_confirmed() {
             "hark node replace 3 --lose-partitions --yes",
         ),
     ];
-    for (args, said) in cases {
+    for (args, printed) in cases {
         let answer = run(&mut hark(args));
-        answer.warns(said);
+        answer.warns(printed);
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::support::{Answer, Node, hark, run, unreachable_url};
+use crate::support::{Answer, Node, hark, hark_serve, run, unreachable_url};
 
 fn directory_with(file: &str) -> (TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
@@ -16,7 +16,7 @@ fn directory_with(file: &str) -> (TempDir, PathBuf) {
 }
 
 fn serve(directory: &Path, config: &Path) -> Answer {
-    let mut command = hark(&["serve", "--http", "127.0.0.1:0"]);
+    let mut command = hark_serve(&[]);
     run(command
         .arg("--config")
         .arg(config)
@@ -182,13 +182,7 @@ fn a_node_takes_its_settings_in_the_same_order() {
 #[test]
 fn a_key_is_given_once_and_never_as_an_argument() {
     let directory = tempfile::tempdir().unwrap();
-    let mut command = hark(&[
-        "serve",
-        "--http",
-        "127.0.0.1:0",
-        "--encryption-key-file",
-        "keys",
-    ]);
+    let mut command = hark_serve(&["--encryption-key-file", "keys"]);
     command
         .arg("--data")
         .arg(directory.path().join("data"))
@@ -213,7 +207,7 @@ fn a_bad_key_is_noticed_before_anything_is_written() {
     let directory = tempfile::tempdir().unwrap();
     let (keys, data) = (directory.path().join("keys"), directory.path().join("data"));
     secret(&keys, "1:secret");
-    let mut command = hark(&["serve", "--http", "127.0.0.1:0"]);
+    let mut command = hark_serve(&[]);
     command.arg("--data").arg(&data);
     let answer = run(command.arg("--encryption-key-file").arg(&keys)).exits(78);
     answer.warns("line 1");

@@ -121,19 +121,19 @@ fn a_command_may_wait_for_its_topic() {
         let mut sub = node.hark(&[&args, group].concat());
         let sub = sub.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut sub = Process(sub.current_dir(directory.path()).spawn().unwrap());
-        let mut told = BufReader::new(sub.0.stderr.take().unwrap());
-        let line = next_line(&mut told);
+        let mut errors = BufReader::new(sub.0.stderr.take().unwrap());
+        let line = next_line(&mut errors);
         assert!(line.contains("does not exist yet"), "{line}");
         node.ok(&["pub", &topic, "first"]);
-        let mut said = String::new();
+        let mut printed = String::new();
         sub.0
             .stdout
             .take()
             .unwrap()
-            .read_to_string(&mut said)
+            .read_to_string(&mut printed)
             .unwrap();
         assert_eq!(
-            (said.as_str(), sub.0.wait().unwrap().code()),
+            (printed.as_str(), sub.0.wait().unwrap().code()),
             ("first", Some(0))
         );
     }
@@ -235,8 +235,8 @@ fn a_reader_without_a_group_runs_the_messages_from_before_and_after_a_change_in_
     node.ok(&["topic", "config", "jobs", "--partitions", "3"]);
     publish(&node, &["--key", "k"], "5\n6\n");
     let args = ["sub", "jobs", "-f", "earliest", "--until", "end", "-j", "3"];
-    let said = node.ok(&[&args[..], &["--exec", "sleep 0.1; cat"]].concat());
-    assert_eq!(said, "123456");
+    let printed = node.ok(&[&args[..], &["--exec", "sleep 0.1; cat"]].concat());
+    assert_eq!(printed, "123456");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_support::eventually;
 
-use crate::support::{Node, Process, hark, next_line, run};
+use crate::support::{Node, Process, hark, hark_serve, next_line, run};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -181,7 +181,7 @@ fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
     );
 
     let refused = |data: &str, options: &[&str], says: &str| {
-        let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
+        let mut command = hark_serve(&["--log-level", "error"]);
         let answer = run(command
             .args(options)
             .args(peers)
@@ -202,7 +202,7 @@ fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
     let _second = Node::start(&at("second"), &peers);
     refused("copy", &[], "old copy");
     // The first command in the message is the advice, and works as printed.
-    let mut again = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
+    let mut again = hark_serve(&["--log-level", "error"]);
     let advised = run(again.args(peers).arg("--data").arg(at("copy"))).stderr;
     let command = advised.split('`').nth(1).unwrap();
     let arguments: Vec<&str> = command.split(' ').collect();
@@ -248,11 +248,11 @@ fn a_node_names_its_missing_peers_and_bootstraps_on_request() {
         .stderr(Stdio::piped());
     let mut child = Process(command.spawn().unwrap());
     let mut stderr = BufReader::new(child.0.stderr.take().unwrap());
-    let said = next_line(&mut stderr);
+    let printed = next_line(&mut stderr);
     for part in ["waiting for", silent, other] {
-        assert!(said.contains(part), "{said}");
+        assert!(printed.contains(part), "{printed}");
     }
-    assert!(said.contains("--bootstrap"), "{said}");
+    assert!(printed.contains("--bootstrap"), "{printed}");
 
     let bootstrap = ["--peers", own, "--peer-address", other, "--bootstrap"];
     let founder = Node::start(&directory.path().join("founds"), &bootstrap);
@@ -302,10 +302,10 @@ pub(crate) fn discovery(map: &Path, listen: &str) -> (Process, String) {
     let mut child = Process(command.spawn().unwrap());
     let mut stdout = BufReader::new(child.0.stdout.take().unwrap());
     let line = next_line(&mut stdout);
-    let said: Value = serde_json::from_str(&line).unwrap();
+    let banner: Value = serde_json::from_str(&line).unwrap();
     (
         child,
-        format!("http://{}", said["address"].as_str().unwrap()),
+        format!("http://{}", banner["address"].as_str().unwrap()),
     )
 }
 
@@ -362,18 +362,18 @@ fn pushed(listener: &TcpListener) -> Value {
 #[test]
 fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
     let directory = tempfile::tempdir().unwrap();
-    let made = directory.path().join("made");
+    let certificates = directory.path().join("made");
     let init = |dir: &Path, whom: &[&str]| {
         let mut command = hark(&["init", "--dir", dir.to_str().unwrap()]);
         run(command.args(whom))
     };
-    let answer = init(&made, &["--ids", "011,5"]).exits(0);
+    let answer = init(&certificates, &["--ids", "011,5"]).exits(0);
     for part in ["node-3", "node-5", "ca.key offline"] {
         answer.prints(part);
     }
-    assert_eq!(init(&made, &["--ids", "5"]).code, Some(5));
-    assert_eq!(init(&made, &["--ids", "5,101"]).code, Some(2));
-    assert_eq!(init(&made, &[]).code, Some(2));
+    assert_eq!(init(&certificates, &["--ids", "5"]).code, Some(5));
+    assert_eq!(init(&certificates, &["--ids", "5,101"]).code, Some(2));
+    assert_eq!(init(&certificates, &[]).code, Some(2));
     assert_eq!(
         init(&directory.path().join("others"), &["--any"]).code,
         Some(0)
@@ -385,7 +385,7 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
         .iter()
         .zip(&addresses)
         .map(|((id, dir), address)| {
-            let dir = made.join(dir);
+            let dir = certificates.join(dir);
             let dir = dir.to_str().unwrap();
             strings(&[
                 "--id",
@@ -405,14 +405,8 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
     check_one_system(&nodes);
 
     // A certificate that names another node.
-    let mut command = hark(&[
-        "serve",
-        "--http",
-        "127.0.0.1:0",
-        "--peer-address",
-        "127.0.0.1:0",
-    ]);
-    let node_3 = made.join("node-3");
+    let mut command = hark_serve(&["--peer-address", "127.0.0.1:0"]);
+    let node_3 = certificates.join("node-3");
     command.args([
         "--id",
         "7",
@@ -428,16 +422,21 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
 #[test]
 fn a_new_node_takes_the_id_in_its_certificate() {
     let directory = tempfile::tempdir().unwrap();
-    let made = directory.path().join("made");
+    let certificates = directory.path().join("made");
     run(&mut hark(&[
         "init",
         "--nodes",
         "3",
         "--dir",
-        made.to_str().unwrap(),
+        certificates.to_str().unwrap(),
     ]))
     .exits(0);
-    let certified = |id: u16| made.join(format!("node-{id}")).display().to_string();
+    let certified = |id: u16| {
+        certificates
+            .join(format!("node-{id}"))
+            .display()
+            .to_string()
+    };
     let start = |id: u16, more: &[&str]| {
         let certified = certified(id);
         let options = ["--cluster-dir", &certified, "--peer-address", "127.0.0.1:0"];
@@ -450,7 +449,7 @@ fn a_new_node_takes_the_id_in_its_certificate() {
     assert_eq!(check_one_cluster(&[founder, joined]), [1, 0]);
 
     // With an id that its certificate does not name, the node could never connect to a peer.
-    let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--peer-address"]);
+    let mut command = hark_serve(&["--peer-address"]);
     command.args(["127.0.0.1:0", "--id", "0", "--cluster-dir", &certified(2)]);
     let refused = run(command.arg("--data").arg(directory.path().join("other"))).exits(5);
     refused.warns("hark init --dir DIR --ids 0");
@@ -468,7 +467,7 @@ fn a_node_that_others_reach_wants_certificates() {
         (&["--cluster-dir", "/nowhere"], "cluster-dir"),
     ];
     for (options, says) in cases {
-        let mut command = hark(&["serve", "--http", "127.0.0.1:0"]);
+        let mut command = hark_serve(&[]);
         let answer = run(command.args(options).arg("--data").arg(directory.path()));
         assert_eq!(answer.code, Some(78), "{options:?}: {answer:?}");
         assert!(answer.stderr.contains(says), "{options:?}: {answer:?}");

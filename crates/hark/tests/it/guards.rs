@@ -18,7 +18,7 @@ use peer::membership::{
 use test_support::eventually;
 
 use crate::forming::{discovery, free};
-use crate::support::{Node, Process, hark, next_line, run};
+use crate::support::{Node, Process, hark, hark_serve, next_line, run};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -82,8 +82,8 @@ fn gossip_of_a_later_incarnation_stops_no_node() {
     let log = fs::read_dir(data.join("logs")).unwrap().next().unwrap();
     let log = log.unwrap().path();
     eventually("the node has heard it", TIMEOUT, || {
-        let said = fs::read_to_string(&log).unwrap();
-        said.contains("gossip says that another process was registered as this node")
+        let printed = fs::read_to_string(&log).unwrap();
+        printed.contains("gossip says that another process was registered as this node")
     });
     first.ok(&["topic", "create", "t", "--partitions", "2"]);
     first.ok(&["pub", "t", "still here"]);
@@ -95,7 +95,7 @@ fn gossip_of_a_later_incarnation_stops_no_node() {
 }
 
 fn first_stderr_line(data: &Path, options: &[&str]) -> (Process, String) {
-    let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
+    let mut command = hark_serve(&["--log-level", "error"]);
     command.args(options).arg("--data").arg(data);
     let mut child = Process(
         command
@@ -105,16 +105,16 @@ fn first_stderr_line(data: &Path, options: &[&str]) -> (Process, String) {
             .unwrap(),
     );
     let mut stderr = BufReader::new(child.0.stderr.take().unwrap());
-    let said = next_line(&mut stderr);
-    (child, said)
+    let printed = next_line(&mut stderr);
+    (child, printed)
 }
 
 #[test]
 fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
-    let made = directory.path().join("made");
-    run(hark(&["init", "--nodes", "2", "--dir"]).arg(&made)).exits(0);
-    let [right, wrong] = ["node-0", "node-1"].map(|name| made.join(name));
+    let certificates = directory.path().join("made");
+    run(hark(&["init", "--nodes", "2", "--dir"]).arg(&certificates)).exits(0);
+    let [right, wrong] = ["node-0", "node-1"].map(|name| certificates.join(name));
     fs::write(wrong.join("cluster.key"), "ab".repeat(32)).unwrap();
     let [right, wrong] = [right, wrong].map(|path| path.display().to_string());
     let options = ["--cluster-dir", &right, "--peer-address", "127.0.0.1:0"];
@@ -133,9 +133,9 @@ fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
         (&options[..6], "all nodes the same 'cluster.key')\n"),
         (&options[..], "founds no cluster while a peer refuses"),
     ] {
-        let (_child, said) = first_stderr_line(&directory.path().join("d1"), options);
-        assert!(said.contains("the cluster keys differ"), "{said}");
-        assert!(said.contains(advice), "{said}");
+        let (_child, printed) = first_stderr_line(&directory.path().join("d1"), options);
+        assert!(printed.contains("the cluster keys differ"), "{printed}");
+        assert!(printed.contains(advice), "{printed}");
     }
 }
 
@@ -171,17 +171,17 @@ fn a_data_directory_is_private_or_causes_a_warning() {
     assert_eq!(mode(&data.join("control.db")), 0o600);
     // The operator may have opened the directory on purpose, so the node only warns.
     fs::set_permissions(&data, Permissions::from_mode(0o755)).unwrap();
-    let (_child, said) = first_stderr_line(&data, &[]);
-    assert!(said.contains("(mode 0755): run chmod 700"), "{said}");
+    let (_child, printed) = first_stderr_line(&data, &[]);
+    assert!(printed.contains("(mode 0755): run chmod 700"), "{printed}");
     assert_eq!(mode(&data), 0o755);
 
-    let made = directory.path().join("made");
-    fs::create_dir(&made).unwrap();
-    fs::set_permissions(&made, Permissions::from_mode(0o755)).unwrap();
-    let init = run(hark(&["init", "--any", "--dir"]).arg(&made));
+    let certificates = directory.path().join("made");
+    fs::create_dir(&certificates).unwrap();
+    fs::set_permissions(&certificates, Permissions::from_mode(0o755)).unwrap();
+    let init = run(hark(&["init", "--any", "--dir"]).arg(&certificates));
     assert_eq!((init.code, init.stderr.as_str()), (Some(0), ""));
-    assert_eq!(mode(&made), 0o700);
-    fs::set_permissions(&made, Permissions::from_mode(0o755)).unwrap();
-    let init = run(hark(&["init", "--ids", "3", "--dir"]).arg(&made));
+    assert_eq!(mode(&certificates), 0o700);
+    fs::set_permissions(&certificates, Permissions::from_mode(0o755)).unwrap();
+    let init = run(hark(&["init", "--ids", "3", "--dir"]).arg(&certificates));
     init.warns("run chmod 700");
 }

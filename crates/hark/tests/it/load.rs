@@ -41,17 +41,17 @@ fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same(
     for topic in ["led", "gossiped"] {
         let words =
             format!("load {topic} -n 1000 -s 3 --receivers 2 --size 200B -m hello --log log");
-        let told = report(node, dir, &words, 0);
-        assert_eq!(told["verdict"], "correct", "{told}");
+        let analysis = report(node, dir, &words, 0);
+        assert_eq!(analysis["verdict"], "correct", "{analysis}");
         assert_eq!(
-            column(&told, "senders", "node"),
+            column(&analysis, "senders", "node"),
             ["node 0", "node 1", "node 2"]
         );
         assert_eq!(
-            column(&told, "deliveries", "received"),
+            column(&analysis, "deliveries", "received"),
             [334, 333, 333, 334, 333, 333]
         );
-        assert_eq!(report(node, dir, "analyze log", 0), told);
+        assert_eq!(report(node, dir, "analyze log", 0), analysis);
         let messages = node.ok(&["sub", topic, "-f", "earliest", "-n", "1000", "-t", "60"]);
         assert!(
             messages
@@ -65,8 +65,8 @@ fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same(
 fn messages_go_through_the_named_node() {
     let (dir, nodes) = cluster();
     nodes[0].ok(&["topic", "create", "t", "--mode", "gossip"]);
-    let told = report(&nodes[1], dir.path(), "load t -n 2 -s 2", 0);
-    assert_eq!(column(&told, "senders", "node"), ["node 1", "node 2"]);
+    let analysis = report(&nodes[1], dir.path(), "load t -n 2 -s 2", 0);
+    assert_eq!(column(&analysis, "senders", "node"), ["node 1", "node 2"]);
     for (topic, options) in [("one", ""), ("all", "-s 3 --no-spread")] {
         nodes[2].ok(&["topic", "create", topic, "--mode", "gossip"]);
         report(
@@ -83,14 +83,17 @@ fn messages_go_through_the_named_node() {
 #[test]
 fn the_rate_and_the_duration_limit_a_run() {
     let (dir, node) = node();
-    let told = report(&node, dir.path(), "load -d 1s -r 100 -s 2 --receivers 0", 0);
+    let analysis = report(&node, dir.path(), "load -d 1s -r 100 -s 2 --receivers 0", 0);
     assert!(
-        (1..=102).contains(&told["acknowledged"].as_u64().unwrap()),
-        "{told}"
+        (1..=102).contains(&analysis["acknowledged"].as_u64().unwrap()),
+        "{analysis}"
     );
-    assert_eq!(told["verdict"], "unchecked");
-    let told = report(&node, dir.path(), "load -n 21 -r 20", 0);
-    assert!(told["duration_ms"].as_u64().unwrap() >= 1000, "{told}");
+    assert_eq!(analysis["verdict"], "unchecked");
+    let analysis = report(&node, dir.path(), "load -n 21 -r 20", 0);
+    assert!(
+        analysis["duration_ms"].as_u64().unwrap() >= 1000,
+        "{analysis}"
+    );
 }
 
 #[test]
@@ -137,22 +140,25 @@ fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports(
     node.signal("CONT");
     signal(&load, "INT");
     finish(load).exits(130).prints("Correct");
-    let told = report(&node, dir, "analyze log", 0);
-    assert!(told["unavailable_ms"].as_u64().unwrap() >= 900, "{told}");
+    let analysis = report(&node, dir, "analyze log", 0);
+    assert!(
+        analysis["unavailable_ms"].as_u64().unwrap() >= 900,
+        "{analysis}"
+    );
 }
 
 #[test]
 fn the_log_of_verify_has_the_figures_of_its_report() {
     let (dir, node) = node();
     let verified = report(&node, dir.path(), "verify --duration 500ms --log log", 0);
-    let told = report(&node, dir.path(), "analyze log", 0);
+    let analysis = report(&node, dir.path(), "analyze log", 0);
     let sent = &verified["acknowledged"];
     assert_eq!(
-        (&told["verdict"], &told["acknowledged"]),
+        (&analysis["verdict"], &analysis["acknowledged"]),
         (&"correct".into(), sent)
     );
     assert_eq!(
-        column(&told, "receivers", "received"),
+        column(&analysis, "receivers", "received"),
         vec![sent.clone(); 3]
     );
 }

@@ -58,9 +58,9 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     local.run(&["kill", "0"]).exits(0);
     let server = format!("127.0.0.1:{}", base + 1);
     eventually("the remaining nodes create a topic", DEADLINE, || {
-        let made = run(&mut hark(&["--server", &server, "topic", "create", "t"]));
+        let created = run(&mut hark(&["--server", &server, "topic", "create", "t"]));
         // An attempt that reported failure may still have created the topic.
-        made.code == Some(0) || made.stderr.contains("exists already")
+        created.code == Some(0) || created.stderr.contains("exists already")
     });
 }
 

@@ -48,14 +48,14 @@ fn a_node_without_a_majority_says_so_and_what_to_do() {
     let shown = run(&mut node.hark(&["status"]));
     assert_eq!((shown.code, shown.stderr.as_str()), (Some(8), ""));
     let refused = run(&mut node.hark(&["topic", "create", "u"])).exits(6);
-    for said in [&shown.stdout, &refused.stderr] {
+    for printed in [&shown.stdout, &refused.stderr] {
         for words in [
             "nodes 1 and 2 are down",
             "still serve",
             "cannot be changed",
             "hark node recover",
         ] {
-            assert!(said.contains(words), "{words}: {said}");
+            assert!(printed.contains(words), "{words}: {printed}");
         }
     }
 }

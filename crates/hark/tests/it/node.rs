@@ -7,14 +7,14 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::eventually;
 
-use crate::support::{Node, Process, hark, node, run, signal, unreachable_url};
+use crate::support::{Node, Process, hark, hark_serve, node, run, signal, unreachable_url};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn the_banner_says_where_it_is_and_what_to_type() {
     let data = tempfile::tempdir().unwrap();
-    let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
+    let mut command = hark_serve(&["--log-level", "error"]);
     command
         .arg("--data")
         .arg(data.path())
@@ -39,7 +39,7 @@ fn the_banner_says_where_it_is_and_what_to_type() {
 #[test]
 fn a_second_process_on_the_same_directory_is_refused() {
     let (data, first) = node();
-    let mut second = hark(&["serve", "--http", "127.0.0.1:0"]);
+    let mut second = hark_serve(&[]);
     let answer = run(second.arg("--data").arg(data.path().join("data"))).exits(5);
     answer.warns("in use by another process");
     answer.warns("--data");
@@ -94,10 +94,10 @@ fn a_signal_stops_the_node_gracefully_and_nothing_is_lost() {
 #[test]
 fn a_signal_aborts_a_hanging_startup() {
     let data = tempfile::tempdir().unwrap();
-    let made = std::process::Command::new("mkfifo")
+    let created = std::process::Command::new("mkfifo")
         .arg(data.path().join("ENGINE"))
         .status();
-    assert!(made.unwrap().success());
+    assert!(created.unwrap().success());
     let address = unreachable_url().replace("http://", "");
     let mut command = hark(&["serve", "--http", &address]);
     command
@@ -123,7 +123,7 @@ fn a_signal_aborts_a_hanging_startup() {
 fn the_engine_of_a_directory_does_not_change() {
     let data = tempfile::tempdir().unwrap();
     drop(Node::start(data.path(), &["--store", "sqlite"]));
-    let mut other = hark(&["serve", "--http", "127.0.0.1:0", "--store", "log"]);
+    let mut other = hark_serve(&["--store", "log"]);
     let answer = run(other.arg("--data").arg(data.path())).exits(78);
     answer.warns("--store sqlite");
 }
@@ -143,7 +143,7 @@ fn an_encrypted_directory_wants_its_key() {
     assert_eq!(node.wait().0, Some(0));
 
     let start = |key: Option<String>| {
-        let mut command = hark(&["serve", "--http", "127.0.0.1:0"]);
+        let mut command = hark_serve(&[]);
         command.arg("--data").arg(&directory);
         key.map(|key| command.env("HARK_STORAGE_KEY", key));
         run(&mut command)
@@ -161,7 +161,7 @@ fn an_encrypted_directory_wants_its_key() {
         );
     }
     fs::set_permissions(&keys, fs::Permissions::from_mode(0o644)).unwrap();
-    let mut command = hark(&["serve", "--http", "127.0.0.1:0"]);
+    let mut command = hark_serve(&[]);
     let answer = run(command.args(key_file).arg("--data").arg(&directory)).exits(78);
     answer.warns("chmod 600");
 }
@@ -186,7 +186,7 @@ fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
     fs::rename(&database, &newest).unwrap();
 
     let refused = || {
-        let mut serve = hark(&["serve", "--http", "127.0.0.1:0"]);
+        let mut serve = hark_serve(&[]);
         let answer = run(serve.arg("--data").arg(&data)).exits(5);
         answer.warns("hark node replace");
         answer.stderr

@@ -16,8 +16,8 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
         let mut sub = node.hark(&["sub", topic, "-n", "2", "--timeout", "20s"]);
         sub.args(args).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut sub = Process(sub.spawn().unwrap());
-        let mut said = BufReader::new(sub.0.stderr.take().unwrap());
-        let line = next_line(&mut said);
+        let mut printed = BufReader::new(sub.0.stderr.take().unwrap());
+        let line = next_line(&mut printed);
         assert!(line.contains("does not exist yet"), "{line}");
         node.ok(&["pub", topic, "first"]);
         node.ok(&["pub", topic, "second"]);
@@ -29,7 +29,7 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
             .read_to_string(&mut shown)
             .unwrap();
         assert_eq!(shown, "first\nsecond\n", "{topic}");
-        let rest = read_to_string(&mut said).unwrap();
+        let rest = read_to_string(&mut printed).unwrap();
         assert_eq!(rest, "", "it is said once");
     }
 }

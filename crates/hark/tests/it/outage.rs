@@ -82,10 +82,10 @@ fn publisher_and_followers_survive_a_killed_node() {
     input.write_all(lines(HALF..2 * HALF).as_bytes()).unwrap();
     drop(input);
 
-    let said = finish(publisher).exits(0).stdout;
+    let printed = finish(publisher).exits(0).stdout;
     assert!(
-        said.starts_with(&format!("published {count} lines")),
-        "{said}"
+        printed.starts_with(&format!("published {count} lines")),
+        "{printed}"
     );
     assert_eq!(finish(alone).exits(0).stdout, lines(0..2 * HALF));
     assert_eq!(finish(member).exits(0).stdout, lines(0..2 * HALF));
@@ -101,8 +101,8 @@ fn retry_for_waits_for_a_node_that_is_down_at_the_start() {
     let address = node.banner["address"].as_str().unwrap().to_owned();
     let begin = |args: &[&str]| {
         let mut command = node.begin(&[args, &["--retry-for", "60s"]].concat());
-        let mut said = BufReader::new(command.stderr.take().unwrap());
-        (command, move || next_line(&mut said))
+        let mut printed = BufReader::new(command.stderr.take().unwrap());
+        (command, move || next_line(&mut printed))
     };
     node.signal("STOP");
     node.signal("KILL");
@@ -110,9 +110,9 @@ fn retry_for_waits_for_a_node_that_is_down_at_the_start() {
         TcpStream::connect(&address).is_err()
     });
     let follow = ["sub", "t", "--from", "earliest", "-n", "1"];
-    let (publisher, mut said) = begin(&["pub", "t", "m"]);
-    let (follower, mut also_said) = begin(&follow);
-    for line in [said(), also_said()] {
+    let (publisher, mut printed) = begin(&["pub", "t", "m"]);
+    let (follower, mut also_printed) = begin(&follow);
+    for line in [printed(), also_printed()] {
         assert!(line.contains("no server answers"), "{line}");
     }
     let _node = Node::start_at(&address, &data.path().join("data"), &[]);
@@ -145,8 +145,8 @@ fn lines_in_flight_at_a_kill_are_stored_once() {
         }
     }
     drop(input);
-    let said = finish(publisher).exits(0).stdout;
-    assert!(said.starts_with("published 2000 lines"), "{said}");
+    let printed = finish(publisher).exits(0).stdout;
+    assert!(printed.starts_with("published 2000 lines"), "{printed}");
     let messages = by_key(&node, "t", PIECES * 50).remove("").unwrap();
     let expected: Vec<String> = lines(0..PIECES * 50).lines().map(str::to_owned).collect();
     assert_eq!(messages, expected);
@@ -200,33 +200,33 @@ fn giving_up_says_what_is_safe_and_what_is_not_known() {
     until_acknowledged(&acks, 2);
     input.write_all(b"three\n").unwrap();
     let answer = finish(publisher).exits(1);
-    let (said, why) = (answer.stdout, answer.stderr);
+    let (printed, why) = (answer.stdout, answer.stderr);
     assert!(why.contains("line 3 of the input"), "{why}");
-    assert!(said.starts_with("published 2 lines"), "{said}");
-    assert!(said.contains("1 more line sent"), "{said}");
+    assert!(printed.starts_with("published 2 lines"), "{printed}");
+    assert!(printed.contains("1 more line sent"), "{printed}");
     assert_eq!(std::fs::read_to_string(&acks).unwrap(), "1 2\n");
 }
 
 #[test]
 fn a_topic_that_goes_away_ends_the_publishing() {
-    for (made_again, code, name) in [(false, 4, "unknown_topic"), (true, 5, "topic_replaced")] {
+    for (recreated, code, name) in [(false, 4, "unknown_topic"), (true, 5, "topic_replaced")] {
         let (data, node) = node();
         let acks = data.path().join("acks");
         let (publisher, mut input) = start_publisher(&node, "t", &acks);
         input.write_all(b"one\n").unwrap();
         until_acknowledged(&acks, 1);
         node.ok(&["topic", "delete", "t", "--yes"]);
-        if made_again {
+        if recreated {
             node.ok(&["topic", "create", "t"]);
         }
         input.write_all(b"two\n").unwrap();
         drop(input);
         let answer = finish(publisher).exits(code);
-        let (said, why) = (answer.stdout, answer.stderr);
+        let (printed, why) = (answer.stdout, answer.stderr);
         assert!(why.contains("line 2") && why.contains(name), "{why}");
         assert!(
-            said.starts_with("published 1 line ") && !said.contains("more"),
-            "{said}"
+            printed.starts_with("published 1 line ") && !printed.contains("more"),
+            "{printed}"
         );
     }
 }
@@ -239,6 +239,6 @@ fn an_interrupt_stops_the_publisher_gracefully() {
     input.write_all(b"one\n").unwrap();
     until_acknowledged(&acks, 1);
     signal(&publisher, "INT");
-    let said = finish(publisher).exits(130).stdout;
-    assert!(said.starts_with("published 1 line "), "{said}");
+    let printed = finish(publisher).exits(130).stdout;
+    assert!(printed.starts_with("published 1 line "), "{printed}");
 }

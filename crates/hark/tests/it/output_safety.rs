@@ -8,7 +8,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Process, hark, run, unreachable_url};
+use crate::support::{Process, hark, hark_serve, run, unreachable_url};
 
 const PASSWORD: &str = "PassWord1";
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,23 +33,23 @@ fn answering(head: &'static str, body: String) -> String {
     address
 }
 
-fn said(command: &mut Command) -> String {
+fn printed(command: &mut Command) -> String {
     let answer = run(command);
     answer.stdout + &answer.stderr
 }
 
-fn assert_hidden(said: &str, of: &str) {
-    assert!(!said.is_empty(), "{of}");
-    assert!(!said.contains("Word1"), "{of}: {said}");
+fn assert_hidden(printed: &str, of: &str) {
+    assert!(!printed.is_empty(), "{of}");
+    assert!(!printed.contains("Word1"), "{of}: {printed}");
 }
 
-fn assert_shown_as_text(said: &str, of: &str) {
+fn assert_shown_as_text(printed: &str, of: &str) {
     let is_escape =
         |letter: char| letter == '\u{202e}' || letter.is_control() && !"\n\t".contains(letter);
-    assert!(!said.contains(is_escape), "{of}: {said:?}");
+    assert!(!printed.contains(is_escape), "{of}: {printed:?}");
     assert!(
-        said.contains(r"a\x1b[2J\x9b2J\x07\u{202e}z"),
-        "{of}: {said:?}"
+        printed.contains(r"a\x1b[2J\x9b2J\x07\u{202e}z"),
+        "{of}: {printed:?}"
     );
 }
 
@@ -84,19 +84,19 @@ fn no_command_shows_the_password_of_a_server() {
             &["verify"],
         ];
         for command in commands {
-            let named = said(&mut hark(&[command, &["--server", server]].concat()));
+            let named = printed(&mut hark(&[command, &["--server", server]].concat()));
             assert_hidden(&named, server);
-            assert_hidden(&said(hark(command).env("HARK_SERVER", server)), server);
+            assert_hidden(&printed(hark(command).env("HARK_SERVER", server)), server);
         }
         // The URL as a stray argument, as the wrong option's value, and as a variable shown in the help.
-        assert_hidden(&said(&mut hark(&["status", server])), server);
-        assert_hidden(&said(&mut hark(&["serve", "--http", server])), server);
+        assert_hidden(&printed(&mut hark(&["status", server])), server);
+        assert_hidden(&printed(&mut hark(&["serve", "--http", server])), server);
         for help in [&["--help"], &[][..], &["serve", "--help"]] {
             let mut help = hark(help);
             let help = help
                 .env("HARK_SERVER", server)
                 .env("HARK_DISCOVERY", server);
-            assert_hidden(&said(help.env("HARK_HTTP", &servers[0])), server);
+            assert_hidden(&printed(help.env("HARK_HTTP", &servers[0])), server);
         }
     }
 }
@@ -119,7 +119,7 @@ fn no_settings_file_shows_a_password() {
     ];
     for text in cases {
         fs::write(&file, &text).unwrap();
-        assert_hidden(&said(hark(&["status", "--config"]).arg(&file)), &text);
+        assert_hidden(&printed(hark(&["status", "--config"]).arg(&file)), &text);
     }
 }
 
@@ -131,13 +131,7 @@ fn no_log_shows_the_password_of_the_discovery_service() {
         unreachable_url().replace("http://", "")
     );
     let data = directory.path().join("data");
-    let mut command = hark(&[
-        "serve",
-        "--http",
-        "127.0.0.1:0",
-        "--peer-address",
-        "127.0.0.1:0",
-    ]);
+    let mut command = hark_serve(&["--peer-address", "127.0.0.1:0"]);
     command.args(["--discovery", &url, "--log-level", "debug", "--data"]);
     let errors = fs::File::create(directory.path().join("errors")).unwrap();
     let _node = Process(command.arg(&data).stderr(errors).spawn().unwrap());
@@ -172,8 +166,8 @@ fn escape_sequences_are_shown_as_text() {
         &["status", "--server", &refusing()],
     ];
     for arguments in cases {
-        assert_shown_as_text(&said(&mut hark(arguments)), &format!("{arguments:?}"));
+        assert_shown_as_text(&printed(&mut hark(arguments)), &format!("{arguments:?}"));
     }
-    let help = said(hark(&["serve", "--help"]).env("HARK_RACK", ESCAPES));
+    let help = printed(hark(&["serve", "--help"]).env("HARK_RACK", ESCAPES));
     assert_shown_as_text(&help, "help");
 }

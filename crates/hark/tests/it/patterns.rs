@@ -201,10 +201,10 @@ fn a_topic_is_resumed_when_its_right_comes_back() {
     admin("acl deny anonymous read t.closed");
     admin("pub t.closed meanwhile");
     let readers = readers.map(|mut reader| {
-        let mut said = BufReader::new(reader.process.0.stderr.take().unwrap());
-        let line = next_line(&mut said);
+        let mut printed = BufReader::new(reader.process.0.stderr.take().unwrap());
+        let line = next_line(&mut printed);
         assert!(line.contains("'t.closed' is left out"), "{line}");
-        (reader, said)
+        (reader, printed)
     });
     admin("acl remove anonymous read t.closed");
     admin("pub t.closed after");

@@ -23,8 +23,8 @@ fn end(child: Child) -> (Option<i32>, String) {
     let mut child = Process(child);
     until("it ends", || child.0.try_wait().unwrap().is_some());
     let stderr = child.0.stderr.as_mut().unwrap();
-    let said = read_to_string(stderr).unwrap();
-    (child.0.wait().unwrap().code(), said)
+    let printed = read_to_string(stderr).unwrap();
+    (child.0.wait().unwrap().code(), printed)
 }
 
 pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
@@ -121,8 +121,8 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
         for args in [&["--from", "earliest"][..], &["--group", name]] {
             let mut sub = node.begin(&[&["sub", "t"], args].concat());
             let output = BufReader::new(sub.stdout.take().unwrap());
-            let (tell, lines) = mpsc::channel();
-            let reader = spawn(move || output.lines().for_each(|line| tell.send(line).unwrap()));
+            let (sender, lines) = mpsc::channel();
+            let reader = spawn(move || output.lines().for_each(|line| sender.send(line).unwrap()));
             for _ in 0..3 {
                 lines.recv_timeout(EXIT_TIMEOUT).unwrap().unwrap();
             }

@@ -195,12 +195,12 @@ fn a_wrong_key_is_refused_before_anything_is_published_and_no_secret_is_repeated
         assert!(!refused.stderr.contains(&secret[20..40]), "{words}");
     }
     for words in ["pub t m", "sub t", "sub --help"] {
-        let said = run(it
+        let printed = run(it
             .hark(words)
             .env("HARK_SEAL", &file)
             .env("HARK_OPEN", &file));
         assert!(
-            !(said.stdout + &said.stderr).contains(&secret[20..40]),
+            !(printed.stdout + &printed.stderr).contains(&secret[20..40]),
             "{words}"
         );
     }

@@ -21,17 +21,17 @@ fn use_it(node: &Node) {
 
 fn stop_and_read_stderr(node: Node) -> String {
     node.signal("TERM");
-    let (code, said) = node.complaint();
-    assert_eq!(code, Some(0), "{said}");
-    said
+    let (code, printed) = node.complaint();
+    assert_eq!(code, Some(0), "{printed}");
+    printed
 }
 
 #[test]
 fn a_single_node_stops_without_warnings() {
     let (_data, node) = node();
     use_it(&node);
-    let said = stop_and_read_stderr(node);
-    assert!(!said.contains("WARN"), "{said}");
+    let printed = stop_and_read_stderr(node);
+    assert!(!printed.contains("WARN"), "{printed}");
 }
 
 #[test]
@@ -47,6 +47,6 @@ fn a_node_warns_of_messages_that_no_other_node_has() {
         first.ok(&["node", "list"]).contains(" down ")
     });
     first.ok(&["pub", "spread", "hello"]);
-    let said = stop_and_read_stderr(first);
-    assert!(said.contains("are on this node only"), "{said}");
+    let printed = stop_and_read_stderr(first);
+    assert!(printed.contains("are on this node only"), "{printed}");
 }

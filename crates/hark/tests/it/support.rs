@@ -27,6 +27,11 @@ pub(crate) fn hark(args: &[&str]) -> Command {
     command
 }
 
+/// Returns a `hark serve` command that listens on a free port.
+pub(crate) fn hark_serve(options: &[&str]) -> Command {
+    hark(&[&["serve", "--http", "127.0.0.1:0"], options].concat())
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) code: Option<i32>,
@@ -165,18 +170,18 @@ impl Node {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = Process(command.spawn().unwrap());
         let mut stdout = BufReader::new(process.0.stdout.take().unwrap());
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         thread::spawn(move || {
             let line = next_line(&mut stdout);
             // The receiver is gone if the start has timed out.
-            let _ = tell.send((stdout, line));
+            let _ = sender.send((stdout, line));
         });
-        let Ok((stdout, line)) = told.recv_timeout(START_TIMEOUT) else {
-            panic!("the node says nothing");
+        let Ok((stdout, line)) = receiver.recv_timeout(START_TIMEOUT) else {
+            panic!("the node printed no banner");
         };
         if line.is_empty() {
-            let said = read_to_string(process.0.stderr.take().unwrap()).unwrap();
-            panic!("the node did not start: {said}");
+            let printed = read_to_string(process.0.stderr.take().unwrap()).unwrap();
+            panic!("the node did not start: {printed}");
         }
         let banner: Value = serde_json::from_str(&line).unwrap();
         let url = banner["http"].as_str().unwrap().to_owned();
@@ -236,8 +241,8 @@ impl Node {
 
     /// Waits for the node to exit. Returns the exit code and stderr.
     pub(crate) fn complaint(mut self) -> (Option<i32>, String) {
-        let said = read_to_string(self.process.0.stderr.take().unwrap()).unwrap();
-        (self.process.0.wait().unwrap().code(), said)
+        let printed = read_to_string(self.process.0.stderr.take().unwrap()).unwrap();
+        (self.process.0.wait().unwrap().code(), printed)
     }
 }
 

@@ -43,8 +43,8 @@ fn incomplete_results_are_never_shown_as_complete() {
     let read = ["sub", "t", "--from", "earliest", "--timeout", "3s"];
     let answer = run(&mut node.hark(&read)).exits(6);
     assert_eq!(answer.stdout.lines().count(), 4, "{answer:?}");
-    let told = answer.stderr.matches(&names).count();
-    assert_eq!(told, 2, "once on the way, and at the end: {answer:?}");
+    let warnings = answer.stderr.matches(&names).count();
+    assert_eq!(warnings, 2, "once on the way, and at the end: {answer:?}");
     answer.warns("node 2");
 
     let topics = node.json(&["topic", "list"]);

@@ -78,10 +78,10 @@ fn lost_records_are_reported_and_their_topic_is_kept() {
     let few = ["topic", "config", "holey", "--retention-bytes", "128KiB"];
     node.ok(&few);
     let output = child.wait_with_output().unwrap();
-    let (shown, said) = (text(output.stdout), text(output.stderr));
-    assert_eq!(output.status.code(), Some(1), "{shown}{said}");
+    let (shown, printed) = (text(output.stdout), text(output.stderr));
+    assert_eq!(output.status.code(), Some(1), "{shown}{printed}");
     assert!(shown.contains("writer 0, number 0, partition"), "{shown}");
-    assert!(said.contains(" lost"), "{said}");
+    assert!(printed.contains(" lost"), "{printed}");
     assert!(node.ok(&["topic", "list"]).contains("holey"));
 }
 

@@ -188,8 +188,8 @@ fn a_worker_finishes_its_last_message_when_the_reading_ends() {
         publish(&node, 1);
         let script = format!("while read -r job; do echo begun; {job}; done");
         let (mut sub, mut worker) = pipeline(&node, &script, count);
-        let mut said = BufReader::new(worker.stdout.take().unwrap());
-        said.read_line(&mut String::new()).unwrap();
+        let mut printed = BufReader::new(worker.stdout.take().unwrap());
+        printed.read_line(&mut String::new()).unwrap();
         if count.is_empty() {
             signal(&sub.0, "TERM");
         }
@@ -209,24 +209,24 @@ fn a_member_without_partitions_prints_advice() {
         let described = run(&mut node.hark(&["group", "describe", "workers"]));
         described.stdout.contains(helps)
     });
-    let told = members
+    let pipes = members
         .each_mut()
         .map(|(sub, _)| sub.0.stderr.take().unwrap());
-    let (tell, told_one) = std::sync::mpsc::channel();
-    for stderr in told {
-        let tell = tell.clone();
+    let (sender, receiver) = std::sync::mpsc::channel();
+    for stderr in pipes {
+        let sender = sender.clone();
         spawn(move || {
             let lines = BufReader::new(stderr).lines().map_while(Result::ok);
-            lines.for_each(|line| drop(tell.send(line)));
+            lines.for_each(|line| drop(sender.send(line)));
         });
     }
     let timeout = Duration::from_secs(10);
-    let said = [0, 1].map(|_| told_one.recv_timeout(timeout).unwrap());
+    let printed = [0, 1].map(|_| receiver.recv_timeout(timeout).unwrap());
     assert!(
-        said[0].contains("'jobs' has 1 partition for 2 members"),
-        "{said:?}"
+        printed[0].contains("'jobs' has 1 partition for 2 members"),
+        "{printed:?}"
     );
-    assert!(said[1].contains(helps), "{said:?}");
+    assert!(printed[1].contains(helps), "{printed:?}");
     for (sub, worker) in &mut members {
         sub.0.kill().unwrap();
         worker.wait().unwrap();

@@ -32,7 +32,6 @@ pub(super) enum Method {
 
 impl Origins {
     /// Reads the origins from parsed arguments. An option that is missing there can only come from the settings file.
-    #[must_use]
     pub fn of(matches: &ArgMatches) -> Self {
         let origin = |id| match matches.value_source(id) {
             None => Origin::File,

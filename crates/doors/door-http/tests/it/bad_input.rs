@@ -478,7 +478,7 @@ async fn query_parameters() {
                 "invalid_query",
             ),
             case(
-                "partitions of a gossiped topic",
+                "partitions of a gossip topic",
                 "POST /admin/topics?name=x&mode=gossip&partitions=2 HTTP/1.1\r\n{H}\r\n",
                 400,
                 "invalid_setting",

@@ -107,9 +107,12 @@ async fn slow_uploads_lose_their_memory_to_other_clients() {
     assert_eq!(execute(large_message(&node)).await.0, 200);
     // The socket stays open, and reports the error once the message is complete.
     slow.write_all(&[b' '; 900_000 - LARGE]).await.unwrap();
-    let mut said = Vec::new();
-    while !String::from_utf8_lossy(&said).contains("came slowly") {
-        assert!(slow.read_buf(&mut said).await.unwrap() > 0, "{said:?}");
+    let mut received = Vec::new();
+    while !String::from_utf8_lossy(&received).contains("came slowly") {
+        assert!(
+            slow.read_buf(&mut received).await.unwrap() > 0,
+            "{received:?}"
+        );
     }
 }
 

@@ -72,8 +72,7 @@ async fn a_link_changes_no_group() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_subscribes_no_node() {
     let node = node().await;
-    let gossiped = json!({"name": "t", "mode": "gossip"});
-    node.create(gossiped).await;
+    node.create(json!({"name": "t", "mode": "gossip"})).await;
     node.publish("t", "hello").await;
     let subscribers = async || node.get("/subscribers").await.1["topics"][0]["nodes"].clone();
     for path in [

@@ -49,7 +49,7 @@ fn alone(test: fn()) {
     let mut child = Command::new(std::env::current_exe().unwrap());
     let child = child.args(["--exact", "--nocapture", thread.name().unwrap()]);
     let output = child.env(CHILD, "1").output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}");
     assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"));
 }

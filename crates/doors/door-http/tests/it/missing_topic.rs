@@ -147,8 +147,7 @@ async fn a_node_subscribes_before_the_topic_is_there() {
     let response = node.post_ok("/subscribe", subscribe).await;
     assert_eq!(response["subscribed"], true, "{response}");
     assert_eq!(topics(&node).await, json!([]));
-    let gossiped = json!({"name": "t", "mode": "gossip"});
-    node.create(gossiped).await;
+    node.create(json!({"name": "t", "mode": "gossip"})).await;
     let started = std::time::Instant::now();
     loop {
         let found = node.get("/subscribers").await.1;

@@ -407,13 +407,13 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
             _ => Ok(()),
         }
         .unwrap();
-        let mut said = vec![stream.text().await.unwrap()];
+        let mut texts = vec![stream.text().await.unwrap()];
         for poll in polls {
-            said.push(poll.await.unwrap().1.to_string());
+            texts.push(poll.await.unwrap().1.to_string());
         }
         for mut socket in sockets {
             let frame = tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap();
-            said.push(frame.unwrap().unwrap().to_string());
+            texts.push(frame.unwrap().unwrap().to_string());
             assert!(socket.next().await.unwrap().unwrap().is_close());
         }
         let code = if end == "rule" {
@@ -422,8 +422,8 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
             "not_authenticated"
         };
         assert!(
-            said.iter().all(|text| text.contains(code)),
-            "{end}: {said:?}"
+            texts.iter().all(|text| text.contains(code)),
+            "{end}: {texts:?}"
         );
     }
 }

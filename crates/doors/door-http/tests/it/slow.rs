@@ -43,6 +43,16 @@ pub(crate) async fn until(node: &Node, name: &str, condition: impl Fn(usize) -> 
     }
 }
 
+fn room_for_one_response() -> Limits {
+    Limits {
+        memory: Plan {
+            answers: ANSWER_BYTES_MAX,
+            ..Plan::default()
+        },
+        ..Limits::default()
+    }
+}
+
 async fn node_with_large_messages(limits: Limits) -> Node {
     let node = node_with(limits).await;
     publish_large_messages(&node).await;
@@ -81,14 +91,7 @@ async fn read(path: &str, response: Response) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_clients_share_little_memory_and_get_everything() {
-    let node = node_with_large_messages(Limits {
-        memory: Plan {
-            answers: ANSWER_BYTES_MAX,
-            ..Plan::default()
-        },
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with_large_messages(room_for_one_response()).await;
     for path in [
         "/poll?topic=t&from=earliest",
         "/poll?topic=t&from=earliest&consumer=c&group=",
@@ -138,14 +141,7 @@ async fn a_client_that_stops_reading_is_disconnected() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
-    let node = node_with_large_messages(Limits {
-        memory: Plan {
-            answers: ANSWER_BYTES_MAX,
-            ..Plan::default()
-        },
-        ..Limits::default()
-    })
-    .await;
+    let node = node_with_large_messages(room_for_one_response()).await;
     let path = "/poll?topic=t&from=earliest";
     let slow = start_get(&node, path).await;
     // The budget fits only one response, so completing the second evicts the first.
@@ -163,16 +159,8 @@ async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
 /// An ordinary read subscribes the node to a gossip topic. Reading evicted records again for an image must not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_image_subscribes_no_node() {
-    let node = node_with(Limits {
-        memory: Plan {
-            answers: ANSWER_BYTES_MAX,
-            ..Plan::default()
-        },
-        ..Limits::default()
-    })
-    .await;
-    let gossiped = json!({"name": "t", "mode": "gossip"});
-    node.create(gossiped).await;
+    let node = node_with(room_for_one_response()).await;
+    node.create(json!({"name": "t", "mode": "gossip"})).await;
     publish_large_messages(&node).await;
     let image = async |path: &str| {
         let request = node.request(Method::GET, path);

@@ -331,8 +331,8 @@ async fn close_frames_carry_the_code_and_reason() {
     for (frame, code, why) in cases {
         let mut socket = open(&node, "/topics/t/ws").await;
         socket.send(Message::Frame(frame)).await.unwrap();
-        let (said, reason) = close_frame(&mut socket).await;
-        assert_eq!(said, code, "{reason}");
+        let (received, reason) = close_frame(&mut socket).await;
+        assert_eq!(received, code, "{reason}");
         assert!(reason.contains(why), "{reason}");
     }
 }

@@ -58,8 +58,8 @@ async fn a_real_text_survives_the_death_of_nodes() {
         assert!(!subscriber.is_finished(), "{:?}", subscriber.await);
         subscriber.abort();
     }
-    assert_eq!(per_key(&group), expected(&lines), "what the group has seen");
-    assert_eq!(per_key(&events), expected(&lines), "what the events said");
+    assert_eq!(per_key(&group), expected(&lines), "the group");
+    assert_eq!(per_key(&events), expected(&lines), "the events");
 }
 
 /// Starts two group members and an SSE consumer, each on a different node.
@@ -68,11 +68,7 @@ fn subscribe(
     group: &ReceivedRecords,
     events: &ReceivedRecords,
 ) -> Vec<JoinHandle<anyhow::Result<()>>> {
-    let urls: Vec<String> = cluster
-        .nodes
-        .iter()
-        .map(crate::fixtures::Node::url)
-        .collect();
+    let urls = cluster.urls();
     let first = by_group(urls[0].clone(), TOPIC, "readers", "first", group.clone());
     let second = by_group(urls[2].clone(), TOPIC, "readers", "second", group.clone());
     let third = by_sse(urls[1].clone(), TOPIC, events.clone());

@@ -163,16 +163,16 @@ async fn prepare(cluster: &Cluster) -> String {
         member.post("/admin/topics", Some(topic)).await.unwrap();
     }
     let subscribers = member.get("/subscribers").await.unwrap();
-    let home = subscribers["topics"].as_array().unwrap();
-    let home = home.iter().find(|topic| topic["topic"] == TOPIC).unwrap();
-    let home = usize::try_from(home["homes"][0].as_u64().unwrap()).unwrap();
-    let home = &cluster.nodes[home];
+    let topics = subscribers["topics"].as_array().unwrap();
+    let topic = topics.iter().find(|topic| topic["topic"] == TOPIC).unwrap();
+    let replica = usize::try_from(topic["homes"][0].as_u64().unwrap()).unwrap();
+    let replica = &cluster.nodes[replica];
     for topic in [TOPIC, "led"] {
         let message = json!({"topic": topic, "key": "k", "message": "m"});
-        home.post("/publish", Some(message)).await.unwrap();
+        replica.post("/publish", Some(message)).await.unwrap();
     }
     let join = format!("/poll?topic=led&group={GROUP}&consumer=c&session_timeout_ms=1800000");
-    let polled = home.post(&join, None).await.unwrap();
+    let polled = replica.post(&join, None).await.unwrap();
     assert_eq!(polled["records"].as_array().unwrap().len(), 1, "{polled}");
     polled["cursor"].as_str().unwrap().to_owned()
 }
@@ -202,8 +202,8 @@ async fn state(cluster: &Cluster) -> BTreeSet<String> {
             "/admin/groups/work",
             "/admin/nodes",
         ] {
-            let told = member.get(target).await.unwrap();
-            list(&format!("node {node}: {target}"), &told, &mut state);
+            let view = member.get(target).await.unwrap();
+            list(&format!("node {node}: {target}"), &view, &mut state);
         }
     }
     state

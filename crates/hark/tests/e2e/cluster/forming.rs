@@ -79,12 +79,12 @@ async fn by_a_discovery_service() {
 async fn with_certificates() {
     let mut cluster = Cluster::new(3).unwrap();
     let secrets = cluster.path("secrets");
-    let made = command()
+    let init = command()
         .args(["init", "--nodes", "4", "--dir"])
         .arg(&secrets)
         .output()
         .unwrap();
-    assert!(made.status.success(), "{made:?}");
+    assert!(init.status.success(), "{init:?}");
     let peers = cluster.peers();
     for (id, member) in cluster.nodes.iter_mut().enumerate() {
         let own = secrets.join(format!("node-{id}"));
@@ -102,9 +102,9 @@ async fn with_certificates() {
     let another = secrets.join("node-3");
     false_one.options(["--id", "5", "--peers", &peers]);
     false_one.options(["--cluster-dir", another.to_str().unwrap()]);
-    let (code, said) = false_one.refused().await.unwrap();
-    assert!([5, 78].contains(&code), "{code}: {said}");
-    assert!(said.contains("certificate"), "{said}");
+    let (code, printed) = false_one.refused().await.unwrap();
+    assert!([5, 78].contains(&code), "{code}: {printed}");
+    assert!(printed.contains("certificate"), "{printed}");
 
     until("the one without says that it waits", DEADLINE, async || {
         without.printed().contains("waiting for")

@@ -138,10 +138,10 @@ async fn refused_at(data: &Path, options: &[&str]) -> String {
     let mut member = crate::fixtures::node(data).unwrap();
     member.options(options.iter().copied());
     let before = member.printed();
-    let (code, said) = member.refused().await.unwrap();
-    let said = said.strip_prefix(&before).unwrap_or(&said).to_owned();
-    assert_eq!(code, REFUSED, "{said}");
-    said
+    let (code, printed) = member.refused().await.unwrap();
+    let printed = printed.strip_prefix(&before).unwrap_or(&printed).to_owned();
+    assert_eq!(code, REFUSED, "{printed}");
+    printed
 }
 
 async fn start_again(cluster: &mut Cluster, id: usize) {

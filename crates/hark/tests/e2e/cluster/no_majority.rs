@@ -42,8 +42,8 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
     assert_eq!(status["health"], "ok");
     let (code, refusal) = refused(first, Method::GET, "/readyz", None).await;
     assert_eq!((code, &refusal["code"]), (503, &json!("not_registered")));
-    let told = format!("not ready: waiting for {waits_for}");
-    assert_eq!(refusal["message"], told);
+    let expected = format!("not ready: waiting for {waits_for}");
+    assert_eq!(refusal["message"], expected);
 
     let polled = first.get("/poll?topic=t&from=earliest").await.unwrap();
     assert_eq!(polled["records"][0]["message"], "before", "{polled}");
@@ -91,6 +91,6 @@ async fn refused(member: &Node, method: Method, target: &str, body: Option<Value
     let request = body.iter().fold(request, RequestBuilder::json);
     let answer = request.send().await.unwrap();
     let code = answer.status().as_u16();
-    let mut said: Value = answer.json().await.unwrap();
-    (code, said["error"].take())
+    let mut refusal: Value = answer.json().await.unwrap();
+    (code, refusal["error"].take())
 }

@@ -105,12 +105,12 @@ pub(super) fn net() -> Option<Net> {
 pub(super) fn cluster(net: &Net) -> Cluster {
     let mut cluster = Cluster::new(NODES.into()).unwrap();
     let secrets = cluster.path("secrets");
-    let made = command()
+    let init = command()
         .args(["init", "--nodes", &NODES.to_string(), "--dir"])
         .arg(&secrets)
         .output()
         .unwrap();
-    assert!(made.status.success(), "{made:?}");
+    assert!(init.status.success(), "{init:?}");
     for (n, node) in (0..).zip(&mut cluster.nodes) {
         net.attach(n, node);
         let own = secrets.join(format!("node-{n}"));

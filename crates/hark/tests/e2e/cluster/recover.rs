@@ -28,11 +28,11 @@ async fn the_only_survivor_of_three_recovers_and_accepts_new_nodes() {
     for id in [0, 2] {
         lose(cluster.node(id));
     }
-    let (code, told) = recover(&data, &[]);
-    let explains = told.contains("last entry") && told.contains("Nothing is changed yet");
-    assert!(code == 0 && explains, "{told}");
-    let (code, told) = recover(&data, &["--yes"]);
-    assert!(code == 0 && told.contains("--rejoin"), "{told}");
+    let (code, printed) = recover(&data, &[]);
+    let explains = printed.contains("last entry") && printed.contains("Nothing is changed yet");
+    assert!(code == 0 && explains, "{printed}");
+    let (code, printed) = recover(&data, &["--yes"]);
+    assert!(code == 0 && printed.contains("--rejoin"), "{printed}");
     let twice = recover(&data, &["--yes"]);
     assert!(is_refused(&twice, "only voter"), "{twice:?}");
 
@@ -81,17 +81,20 @@ async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
     let recovered = answer["becomes"].as_str().unwrap();
     cluster.node(1).up().await.unwrap();
 
-    let (code, said) = cluster.node(3).refused().await.unwrap();
+    let (code, printed) = cluster.node(3).refused().await.unwrap();
     let rejoin = format!("hark node recover --rejoin {recovered}");
-    assert!(code == REFUSED && said.contains(&rejoin), "{code} {said}");
+    assert!(
+        code == REFUSED && printed.contains(&rejoin),
+        "{code} {printed}"
+    );
     let data = cluster.node(3).data.clone();
     let foreign = recover(&data, &["--yes", "--rejoin", &"7".repeat(32)]);
     assert!(
         is_refused(&foreign, "was not recovered from"),
         "{foreign:?}"
     );
-    let (code, told) = recover(&data, &["--yes", "--rejoin", recovered]);
-    assert_eq!(code, 0, "{told}");
+    let (code, printed) = recover(&data, &["--yes", "--rejoin", recovered]);
+    assert_eq!(code, 0, "{printed}");
     cluster.node(3).up().await.unwrap();
     cluster.agreed().await.unwrap();
     let receipt = cluster
@@ -104,14 +107,14 @@ async fn another_survivor_keeps_its_records_and_needs_an_explicit_rejoin() {
     // The old data directory of a replaced node cannot rejoin.
     let replace = ["node", "replace", "4", "--yes", "--lose-partitions"];
     hark_ok(&cluster.node(1).url(), &replace);
-    let (code, told) = recover(&old, &["--yes", "--rejoin", recovered]);
-    assert_eq!(code, 0, "{told}");
+    let (code, printed) = recover(&old, &["--yes", "--rejoin", recovered]);
+    assert_eq!(code, 0, "{printed}");
     let mut late = crate::fixtures::node(&old).unwrap();
     late.options(["--peers", &cluster.node(1).peer.to_string()]);
-    let (code, said) = late.refused().await.unwrap();
+    let (code, printed) = late.refused().await.unwrap();
     assert!(
-        code == REFUSED && said.contains("given up"),
-        "{code} {said}"
+        code == REFUSED && printed.contains("given up"),
+        "{code} {printed}"
     );
     cluster.agreed().await.unwrap();
 }
@@ -136,13 +139,13 @@ fn recover(data: &Path, options: &[&str]) -> (i32, String) {
     let mut recover = command();
     recover.args(["node", "recover", "--data"]).arg(data);
     let output = recover.args(options).output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
+    let printed = [output.stdout, output.stderr].concat();
     (
         output.status.code().unwrap(),
-        String::from_utf8(said).unwrap(),
+        String::from_utf8(printed).unwrap(),
     )
 }
 
-fn is_refused((code, said): &(i32, String), why: &str) -> bool {
-    *code == REFUSED && said.contains(why)
+fn is_refused((code, printed): &(i32, String), why: &str) -> bool {
+    *code == REFUSED && printed.contains(why)
 }

@@ -19,11 +19,7 @@ async fn admin_calls_stay_available_during_a_rolling_restart() {
     let mut cluster = Cluster::form(5).await.unwrap();
     create_topic(cluster.node(0), "changed", 5).await;
     let done = Arc::new(AtomicBool::new(false));
-    let urls = cluster
-        .nodes
-        .iter()
-        .map(crate::fixtures::Node::url)
-        .collect();
+    let urls = cluster.urls();
     let calls = tokio::spawn(call_all_the_time(urls, Arc::clone(&done)));
     for id in 0..5 {
         cluster.node(id).stop().await.unwrap();

@@ -20,14 +20,10 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
     hark_ok(&servers, &["topic", "create", TOPIC, "--partitions", "6"]);
 
     let (group, events) = (ReceivedRecords::default(), ReceivedRecords::default());
-    let urls: Vec<String> = cluster
-        .nodes
-        .iter()
-        .map(crate::fixtures::Node::url)
-        .collect();
+    let urls = cluster.urls();
     let grouped = by_group(urls[2].clone(), TOPIC, "readers", "one", group.clone());
-    let told = by_sse(urls[1].clone(), TOPIC, events.clone());
-    let subscribers = [tokio::spawn(grouped), tokio::spawn(told)];
+    let streamed = by_sse(urls[1].clone(), TOPIC, events.clone());
+    let subscribers = [tokio::spawn(grouped), tokio::spawn(streamed)];
     let (publisher, allow) = publish(&servers, TOPIC, lines.clone());
     for (turn, mode) in ["gossip", "leader"].into_iter().enumerate() {
         allow.send(LINES * (turn + 1) / 3).unwrap();
@@ -36,8 +32,8 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
             events.len() > before
         })
         .await;
-        let told = hark_ok(&servers, &["topic", "mode", TOPIC, mode]);
-        assert!(told.contains(mode), "{told}");
+        let printed = hark_ok(&servers, &["topic", "mode", TOPIC, mode]);
+        assert!(printed.contains(mode), "{printed}");
     }
     allow.send(LINES).unwrap();
     drop(allow);

@@ -69,8 +69,8 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
     let verify = shell.begin_verify();
     for command in ["restart --rolling", "upgrade new"] {
         let before = pids();
-        let said = shell.ok(&format!("hark fleet {command} | cut -c1-8"));
-        assert_eq!(said, "a  ready\nb  ready\nc  ready");
+        let printed = shell.ok(&format!("hark fleet {command} | cut -c1-8"));
+        assert_eq!(printed, "a  ready\nb  ready\nc  ready");
         assert!(
             pids()
                 .iter()
@@ -172,8 +172,8 @@ fn commands_run_in_parallel_and_arguments_stay_quoted() {
     let shell = &fleet.shell;
     // Each host waits for all other hosts, which succeeds only if they run in parallel.
     shell.ok("hark fleet run 'touch ../$HARK_HOST.here; timeout 60 sh -c \"until ls ../a.here ../b.here ../c.here; do sleep 0.1; done\"'");
-    let said = shell.ok(r#"hark fleet run --only b -- printf '[%s]\n' 'a b' '$(c)' "d'e""#);
-    assert_eq!(said, "b  [a b]\nb  [$(c)]\nb  [d'e]");
+    let printed = shell.ok(r#"hark fleet run --only b -- printf '[%s]\n' 'a b' '$(c)' "d'e""#);
+    assert_eq!(printed, "b  [a b]\nb  [$(c)]\nb  [d'e]");
     assert!(
         shell
             .ok("hark fleet run --only a pwd")
@@ -197,10 +197,10 @@ fn commands_run_in_parallel_and_arguments_stay_quoted() {
     assert!(other.0.try_wait().unwrap().is_none());
 
     drop(fleet.servers.pop());
-    let said = shell.exits(3, "hark fleet run 'echo here'");
+    let printed = shell.exits(3, "hark fleet run 'echo here'");
     assert!(
-        said.out.contains("a  here") && said.err.contains("failed on c"),
-        "{said:?}"
+        printed.out.contains("a  here") && printed.err.contains("failed on c"),
+        "{printed:?}"
     );
     assert_eq!(column(shell, "status", "state")[2], "unreachable");
     let dry = shell.ok("hark fleet --dry-run run 'touch dry'; ! ls */dry");

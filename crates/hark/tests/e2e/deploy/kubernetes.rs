@@ -20,8 +20,12 @@ fn the_manifests_fit_the_schema() {
         return;
     };
     let validate = format!("{PYTHON}/kubernetes-validate --strict");
-    let said = shell.ok(&format!("{validate} {MANIFESTS}"));
-    assert_eq!(said.matches("passed for resource").count(), 4, "{said}");
+    let printed = shell.ok(&format!("{validate} {MANIFESTS}"));
+    assert_eq!(
+        printed.matches("passed for resource").count(),
+        4,
+        "{printed}"
+    );
     let mistyped =
         format!("sed s/readinessProbe/readyProbe/ {MANIFESTS} >wrong.yaml; {validate} wrong.yaml");
     assert_ne!(shell.run(&mistyped).code, 0);

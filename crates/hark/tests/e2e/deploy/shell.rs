@@ -151,13 +151,13 @@ impl Shell {
     pub(crate) fn end_verify(&self, mut verify: Process) -> Value {
         verify.signal(crate::fixtures::Signal::INT).unwrap();
         let code = verify.0.wait().unwrap().code();
-        let said = self.read("verified");
+        let printed = self.read("verified");
         assert!(
-            code == Some(130) && !said.contains("not answered"),
-            "{code:?}\n{said}"
+            code == Some(130) && !printed.contains("not answered"),
+            "{code:?}\n{printed}"
         );
         let report = self.json("hark analyze verify.log --output json");
-        assert_eq!(report["verdict"], "correct", "{said}");
+        assert_eq!(report["verdict"], "correct", "{printed}");
         report
     }
 

@@ -84,11 +84,11 @@ fn a_new_jump_host_asks_nothing_on_a_terminal() {
     network.serve("jump", "", "");
     network.serve("a", &format!("{TRUSTING}\nProxyJump jump"), "");
     network.shell.write("fleet.toml", "[hosts.a]");
-    let said = network
+    let printed = network
         .shell
         .exits(3, "script -qec 'hark fleet run true' /dev/null");
     assert!(
-        said.out.contains("for a new jump host") && !said.out.contains("yes/no"),
-        "{said:?}"
+        printed.out.contains("for a new jump host") && !printed.out.contains("yes/no"),
+        "{printed:?}"
     );
 }

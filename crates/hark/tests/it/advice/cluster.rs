@@ -41,8 +41,8 @@ impl Pair {
 
     /// Runs a command that requires confirmation, then retries the suggested confirmed command until it succeeds.
     fn confirmed(&self, line: &str) {
-        let said = self.shell.refused(line);
-        let confirmed = between(&said, "To confirm, run: ", "\n");
+        let printed = self.shell.refused(line);
+        let confirmed = between(&printed, "To confirm, run: ", "\n");
         eventually("it is done", TIMEOUT, || {
             let answer = self.shell.line(&confirmed);
             let is_done = answer.code == Some(0);
@@ -55,26 +55,26 @@ impl Pair {
 #[test]
 fn a_copied_certificate_or_directory() {
     let pair = Pair::new();
-    let said = pair
+    let printed = pair
         .shell
         .refused(&pair.serve("second", "--cluster-dir ca/node-0"));
     assert!(
-        said.contains("choose another --cluster-dir instead"),
-        "{said}"
+        printed.contains("choose another --cluster-dir instead"),
+        "{printed}"
     );
     let second = pair.serve("second", "--cluster-dir ca/node-1");
     stop(pair.shell.node(&second));
 
-    let said = pair.shell.refused(&format!("{second} --id 7"));
-    let own = between(&said, "start it with ", ",");
+    let printed = pair.shell.refused(&format!("{second} --id 7"));
+    let own = between(&printed, "start it with ", ",");
     stop(pair.shell.node(&format!("{second} {own}")));
     pair.shell.ok("cp -r second old");
     stop(pair.shell.node(&second));
     let old = pair.serve("old", "--cluster-dir ca/node-1");
-    let said = pair.shell.refused(&old);
-    pair.confirmed(&between(&said, "or run `", "`"));
+    let printed = pair.shell.refused(&old);
+    pair.confirmed(&between(&printed, "or run `", "`"));
     pair.shell.ok("rm -r old");
-    let id = between(&said, "empty this one and start it with ", "\n");
+    let id = between(&printed, "empty this one and start it with ", "\n");
     let replaced = pair.shell.node(&format!("{old} {id}"));
     assert_eq!(replaced.banner["id"], json!(1));
 }
@@ -90,16 +90,16 @@ fn a_node_that_never_comes_back() {
     eventually("the cluster notices", TIMEOUT, || {
         pair.shell.ok("hark node list").contains(" down ")
     });
-    let said = pair.shell.ok("hark topic mode new leader");
-    pair.confirmed(&between(&said, "has: `", "`"));
-    let said = pair.shell.refused(&second);
+    let printed = pair.shell.ok("hark topic mode new leader");
+    pair.confirmed(&between(&printed, "has: `", "`"));
+    let printed = pair.shell.refused(&second);
     assert!(
-        said.contains("choose another --id and an empty directory for --data"),
-        "{said}"
+        printed.contains("choose another --id and an empty directory for --data"),
+        "{printed}"
     );
     assert!(
-        said.contains("another --cluster-dir if its certificate names the id"),
-        "{said}"
+        printed.contains("another --cluster-dir if its certificate names the id"),
+        "{printed}"
     );
     pair.shell.ok("hark init --dir ca --ids 2");
     let next = pair.serve("third", "--cluster-dir ca/node-2 --id 2");

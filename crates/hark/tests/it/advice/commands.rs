@@ -64,8 +64,8 @@ fn commands_that_are_refused_say_which_one_works() {
 #[test]
 fn without_a_server_one_is_named() {
     let (_data, node) = node();
-    let said = Shell::of(&unreachable_url()).refused("hark status");
-    let option = between(&said, "name yours with ", ".").replace("URL", &node.url);
+    let printed = Shell::of(&unreachable_url()).refused("hark status");
+    let option = between(&printed, "name yours with ", ".").replace("URL", &node.url);
     Shell::of(&unreachable_url()).ok(&format!("hark status {option}"));
 }
 
@@ -77,12 +77,12 @@ fn a_local_cluster_that_is_there_already() {
     let base = free_base(7);
     let up = format!("hark local up --nodes 1 --base-port {base} --dir nodes");
     shell.ok(&up);
-    let said = shell.refused(&up);
-    shell.ok(&between(&said, "look with `", "`"));
-    shell.ok(&between(&said, "or stop it with `", "`"));
-    let said = shell.refused("hark local up --nodes 2 --dir nodes");
-    shell.ok(&between(&said, "or remove it with `", "`"));
-    let said = shell.refused("hark local status --dir nodes");
-    let again = between(&said, "start one with `", "`");
+    let printed = shell.refused(&up);
+    shell.ok(&between(&printed, "look with `", "`"));
+    shell.ok(&between(&printed, "or stop it with `", "`"));
+    let printed = shell.refused("hark local up --nodes 2 --dir nodes");
+    shell.ok(&between(&printed, "or remove it with `", "`"));
+    let printed = shell.refused("hark local status --dir nodes");
+    let again = between(&printed, "start one with `", "`");
     shell.ok(&format!("{again} --nodes 1 --base-port {base}"));
 }

@@ -30,21 +30,21 @@ fn advice_repeats_server_tls_and_login() {
             "user delete nobody",
             "acl remove nobody read t",
         ] {
-            let said = shell.refused(&format!("{hark} {refused}"));
-            shell.ok(&between(&said, "`", "`"));
+            let printed = shell.refused(&format!("{hark} {refused}"));
+            shell.ok(&between(&printed, "`", "`"));
         }
         // The topic name looks like an option. The oversized photo is sent as a file, then as a line of stdin.
         for publish in ["pub --file photo -- -photos", "pub -- -photos < photo"] {
             let publish = format!("{hark} {publish}");
             shell.ok(&between(&shell.refused(&publish), "run `", "`"));
             shell.ok(&publish);
-            let said = shell.refused(&format!("{hark} topic delete -- -photos"));
-            shell.ok(&between(&said, "run: ", "\n"));
+            let printed = shell.refused(&format!("{hark} topic delete -- -photos"));
+            shell.ok(&between(&printed, "run: ", "\n"));
         }
     }
     shell.ok(&format!("hark {typed} user add root --admin --no-password"));
-    let said = shell.ok(&format!("hark {typed} user add --no-password -- -al"));
-    shell.ok(&between(&said, "as after `", "`"));
+    let printed = shell.ok(&format!("hark {typed} user add --no-password -- -al"));
+    shell.ok(&between(&printed, "as after `", "`"));
 }
 
 #[test]
@@ -57,11 +57,14 @@ fn node_add_prints_commands_that_join_a_cluster_with_certificates() {
     let mut nodes = Vec::new();
     // The certificate of node 1 exists, that of node 2 does not.
     for id in [1, 2] {
-        let said = shell.ok("hark node add");
-        shell.ok(&format!("hark init{}", between(&said, "  hark init", "\n")));
+        let printed = shell.ok("hark node add");
+        shell.ok(&format!(
+            "hark init{}",
+            between(&printed, "  hark init", "\n")
+        ));
         let node = shell.node(&format!(
             "hark serve{}",
-            between(&said, "  hark serve", "\n")
+            between(&printed, "  hark serve", "\n")
         ));
         assert_eq!(node.banner["id"], id);
         assert_eq!(node.banner["cluster"], first.banner["cluster"]);
@@ -83,6 +86,6 @@ fn the_index_page_names_the_address_that_was_asked() {
 fn an_existing_key_file_is_named_in_the_advice() {
     let shell = Shell::new();
     shell.ok("hark key new -- '-my key'");
-    let said = shell.refused("hark key new -- '-my key'");
-    shell.ok(&between(&said, "`", "`"));
+    let printed = shell.refused("hark key new -- '-my key'");
+    shell.ok(&between(&printed, "`", "`"));
 }

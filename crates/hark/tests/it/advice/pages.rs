@@ -95,10 +95,10 @@ fn requests_that_follow_the_page_of_their_error_work() {
 }
 
 fn check(node: &Node, code: &str, refused: Request<'_>, advised: Request<'_>) {
-    let said = http(&node.url, refused.0, refused.1, refused.2);
-    let (_, body) = said.split_once("\r\n\r\n").unwrap();
+    let response = http(&node.url, refused.0, refused.1, refused.2);
+    let (_, body) = response.split_once("\r\n\r\n").unwrap();
     let error: Value = serde_json::from_str(body).unwrap();
-    assert_eq!(error["error"]["code"], code, "{said}");
-    let said = http(&node.url, advised.0, advised.1, advised.2);
-    assert!(said.starts_with("HTTP/1.1 2"), "{code}: {said}");
+    assert_eq!(error["error"]["code"], code, "{response}");
+    let response = http(&node.url, advised.0, advised.1, advised.2);
+    assert!(response.starts_with("HTTP/1.1 2"), "{code}: {response}");
 }
