@@ -19,12 +19,10 @@ const FILE: &str = "local.json";
 const NODES_DEFAULT: u16 = 3;
 /// More nodes would not run well on one machine.
 const NODES_MAX: u16 = 64;
-/// The default HTTP port of the first node.
 const BASE_PORT_DEFAULT: u16 = 7070;
 /// The offset from a node's HTTP port to its peer port: 7070 and 7946.
 const PEER_PORT_STEP: u16 = 876;
 
-/// A local cluster, as recorded in its state file.
 #[derive(Debug)]
 pub struct LocalCluster {
     dir: PathBuf,
@@ -122,7 +120,6 @@ impl LocalCluster {
         self.dir.join(format!("{}.out", node.data.display()))
     }
 
-    /// Returns a node's data directory.
     pub(crate) fn data(&self, node: &LocalNode) -> PathBuf {
         self.dir.join(&node.data)
     }
@@ -145,7 +142,6 @@ impl LocalCluster {
         self.set_process(id, Some(process))
     }
 
-    /// Records that a node's process has exited.
     pub fn forget_process(&mut self, id: NodeId) -> Outcome {
         self.set_process(id, None)
     }
@@ -218,10 +214,10 @@ impl LocalCluster {
     }
 
     fn check_same(&self, nodes: Option<u16>, base_port: Option<u16>) -> Outcome {
-        let (count, made) = (self.nodes().count(), self.content.nodes.len());
+        let (count, created) = (self.nodes().count(), self.content.nodes.len());
         let base = self.content.nodes.first().map(|node| node.http.port());
         // Also accept the original size, so that the first `up` command still works after a node was removed.
-        let other_count = nodes.is_some_and(|nodes| ![count, made].contains(&nodes.into()));
+        let other_count = nodes.is_some_and(|nodes| ![count, created].contains(&nodes.into()));
         let other_port = base_port.is_some() && base_port != base;
         if other_count || other_port {
             return Err(Failure::new(
@@ -271,7 +267,6 @@ impl LocalNode {
         }
     }
 
-    /// Returns the process id if the node is running.
     pub(crate) fn pid(&self) -> Option<i32> {
         let process = self.process.as_ref()?;
         process.is_running().then(|| process.pid())
@@ -319,7 +314,6 @@ fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
     Ok((0..nodes).map(node).collect())
 }
 
-/// Formats a `hark local` command for the cluster in `dir`.
 fn command(dir: &Path, what: &str) -> String {
     if dir == Path::new(DIR_DEFAULT) {
         return format!("hark local {what}");
@@ -370,16 +364,16 @@ mod tests {
             LocalCluster::open(dir.path()).unwrap_err().exit,
             Exit::NotFound
         );
-        let made = make(Some(2), Some(9000)).unwrap();
+        let created = make(Some(2), Some(9000)).unwrap();
         let again = make(None, None).unwrap();
-        assert_eq!(made.content, again.content);
+        assert_eq!(created.content, again.content);
         fs::write(dir.path().join(FILE), "").unwrap();
         assert_eq!(make(Some(2), Some(9000)).unwrap().content, again.content);
         assert_eq!(make(Some(3), None).unwrap_err().exit, Exit::Refused);
         assert_eq!(make(None, Some(9001)).unwrap_err().exit, Exit::Refused);
-        assert_eq!(made.node(NodeId(7)).unwrap_err().exit, Exit::NotFound);
+        assert_eq!(created.node(NodeId(7)).unwrap_err().exit, Exit::NotFound);
         // A removed node is not started, but a wipe deletes its data.
-        let mut left = made;
+        let mut left = created;
         left.mark_removed(NodeId(0)).unwrap();
         fs::create_dir(dir.path().join("node-0")).unwrap();
         let again = make(Some(2), Some(9000)).unwrap();

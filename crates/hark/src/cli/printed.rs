@@ -27,7 +27,6 @@ pub(crate) fn assert_works(line: &str) {
     }
 }
 
-/// Returns the lines of `text` that are `hark` commands.
 pub(crate) fn commands(text: &str) -> Vec<&str> {
     let lines = text.lines().map(str::trim);
     lines.filter(|line| line.starts_with("hark ")).collect()
@@ -71,7 +70,6 @@ fn mentioned(text: &str) -> Vec<String> {
     found
 }
 
-/// Joins lines that are continued with a trailing backslash.
 pub(super) fn joined(text: &str) -> String {
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
@@ -184,8 +182,8 @@ fn faults_are_found() {
 fn commands_that_local_up_suggests_work() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("my cluster");
-    let roster = LocalCluster::open_or_create(&dir, Some(2), Some(9200), Vec::new()).unwrap();
-    let text = try_out(&roster, Duration::ZERO);
+    let cluster = LocalCluster::open_or_create(&dir, Some(2), Some(9200), Vec::new()).unwrap();
+    let text = try_out(&cluster, Duration::ZERO);
     let (_, lines) = text.split_once("Try:\n").unwrap();
     let parts = lines.split(['|', '&', '\n']).map(str::trim);
     let typed: Vec<&str> = parts.filter(|part| part.starts_with("hark")).collect();

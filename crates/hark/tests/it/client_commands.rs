@@ -153,7 +153,6 @@ fn lines_go_in_and_come_out_in_order_per_key() {
     }
 }
 
-/// Groups lines by key, preserving their order.
 fn by_key(text: &str) -> std::collections::BTreeMap<&str, Vec<&str>> {
     let mut keys = std::collections::BTreeMap::new();
     for line in text.lines() {
@@ -192,12 +191,12 @@ fn a_failed_publish_lists_the_missing_lines() {
     assert_eq!(summary, expected);
 
     let answer = run_with_input(&mut node.hark(&["pub", "t"]), &input);
-    let said = answer.stdout.lines().collect::<Vec<_>>();
+    let printed = answer.stdout.lines().collect::<Vec<_>>();
     assert!(
-        said[0].starts_with("published 1 line (6 B) to t"),
-        "{said:?}"
+        printed[0].starts_with("published 1 line (6 B) to t"),
+        "{printed:?}"
     );
-    assert_eq!(said[1..], ["3 lines not published: 2-4"]);
+    assert_eq!(printed[1..], ["3 lines not published: 2-4"]);
 }
 
 #[test]

@@ -13,10 +13,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
-/// The timeout for a node to print its banner.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The timeout for polled conditions.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a `hark` command that ignores the developer's own settings.
@@ -29,6 +27,11 @@ pub(crate) fn hark(args: &[&str]) -> Command {
     command
 }
 
+/// Returns a `hark serve` command that listens on a free port.
+pub(crate) fn hark_serve(options: &[&str]) -> Command {
+    hark(&[&["serve", "--http", "127.0.0.1:0"], options].concat())
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) code: Option<i32>,
@@ -37,20 +40,17 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Asserts the exit code.
     #[track_caller]
     pub(crate) fn exits(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self:?}");
         self
     }
 
-    /// Asserts that standard output contains the text.
     #[track_caller]
     pub(crate) fn prints(&self, text: &str) {
         assert!(self.stdout.contains(text), "{text}: {self:?}");
     }
 
-    /// Asserts that standard error contains the text.
     #[track_caller]
     pub(crate) fn warns(&self, text: &str) {
         assert!(self.stderr.contains(text), "{text}: {self:?}");
@@ -98,13 +98,11 @@ pub(crate) fn signal(child: &Child, name: &str) {
     assert!(sent.unwrap().success());
 }
 
-/// Spawns a command with piped stdin, stdout and stderr.
 pub(crate) fn piped(command: &mut Command) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Waits for a [`piped`] command to exit.
 pub(crate) fn finish(child: Child) -> Answer {
     answer(child.wait_with_output().unwrap())
 }
@@ -158,12 +156,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node on a free port, with extra options for `hark serve`.
     pub(crate) fn start(data: &Path, options: &[&str]) -> Self {
         Self::start_at("127.0.0.1:0", data, options)
     }
 
-    /// Starts a node on the HTTP address `address`.
     pub(crate) fn start_at(address: &str, data: &Path, options: &[&str]) -> Self {
         let mut command = hark(&["--output", "json", "serve", "--http", address]);
         command.arg("--data").arg(data).args(options);
@@ -174,18 +170,18 @@ impl Node {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = Process(command.spawn().unwrap());
         let mut stdout = BufReader::new(process.0.stdout.take().unwrap());
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         thread::spawn(move || {
             let line = next_line(&mut stdout);
             // The receiver is gone if the start has timed out.
-            let _ = tell.send((stdout, line));
+            let _ = sender.send((stdout, line));
         });
-        let Ok((stdout, line)) = told.recv_timeout(START_TIMEOUT) else {
-            panic!("the node says nothing");
+        let Ok((stdout, line)) = receiver.recv_timeout(START_TIMEOUT) else {
+            panic!("the node printed no banner");
         };
         if line.is_empty() {
-            let said = read_to_string(process.0.stderr.take().unwrap()).unwrap();
-            panic!("the node did not start: {said}");
+            let printed = read_to_string(process.0.stderr.take().unwrap()).unwrap();
+            panic!("the node did not start: {printed}");
         }
         let banner: Value = serde_json::from_str(&line).unwrap();
         let url = banner["http"].as_str().unwrap().to_owned();
@@ -197,7 +193,6 @@ impl Node {
         }
     }
 
-    /// Returns a command that connects to this node.
     pub(crate) fn hark(&self, args: &[&str]) -> Command {
         let mut command = hark(args);
         command.env("HARK_SERVER", &self.url);
@@ -211,7 +206,6 @@ impl Node {
         answer.stdout
     }
 
-    /// Spawns a [`piped`] command against this node.
     pub(crate) fn begin(&self, args: &[&str]) -> Child {
         piped(&mut self.hark(args))
     }
@@ -226,7 +220,6 @@ impl Node {
         run_with_input(&mut curl, &lines).exits(0);
     }
 
-    /// Runs a command with `--output json`, and parses its output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         serde_json::from_str(&self.ok(&[&["--output", "json"], args].concat())).unwrap()
     }
@@ -248,19 +241,17 @@ impl Node {
 
     /// Waits for the node to exit. Returns the exit code and stderr.
     pub(crate) fn complaint(mut self) -> (Option<i32>, String) {
-        let said = read_to_string(self.process.0.stderr.take().unwrap()).unwrap();
-        (self.process.0.wait().unwrap().code(), said)
+        let printed = read_to_string(self.process.0.stderr.take().unwrap()).unwrap();
+        (self.process.0.wait().unwrap().code(), printed)
     }
 }
 
-/// Starts a node in a temporary directory.
 pub(crate) fn node() -> (TempDir, Node) {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(&data.path().join("data"), &[]);
     (data, node)
 }
 
-/// Returns the URL of a closed port.
 pub(crate) fn unreachable_url() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())

@@ -24,7 +24,6 @@ fn without_one() -> (TempDir, Vec<Node>) {
     (directory, nodes)
 }
 
-/// Returns the partitions that a response lists as unavailable.
 fn named(answer: &Value) -> Vec<u64> {
     let unavailable = answer["unavailable"].as_array().unwrap();
     assert!(unavailable.iter().all(|it| it["node"] == 2), "{answer}");
@@ -44,8 +43,8 @@ fn incomplete_results_are_never_shown_as_complete() {
     let read = ["sub", "t", "--from", "earliest", "--timeout", "3s"];
     let answer = run(&mut node.hark(&read)).exits(6);
     assert_eq!(answer.stdout.lines().count(), 4, "{answer:?}");
-    let told = answer.stderr.matches(&names).count();
-    assert_eq!(told, 2, "once on the way, and at the end: {answer:?}");
+    let warnings = answer.stderr.matches(&names).count();
+    assert_eq!(warnings, 2, "once on the way, and at the end: {answer:?}");
     answer.warns("node 2");
 
     let topics = node.json(&["topic", "list"]);

@@ -6,14 +6,12 @@ use clap::parser::ValueSource;
 /// The source of a setting, in ascending precedence.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Origin {
-    /// The settings file.
     #[default]
     File,
     Environment,
     CommandLine,
 }
 
-/// The origins of the options that make up a login.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Origins {
     pub(super) user: Origin,
@@ -34,7 +32,6 @@ pub(super) enum Method {
 
 impl Origins {
     /// Reads the origins from parsed arguments. An option that is missing there can only come from the settings file.
-    #[must_use]
     pub fn of(matches: &ArgMatches) -> Self {
         let origin = |id| match matches.value_source(id) {
             None => Origin::File,

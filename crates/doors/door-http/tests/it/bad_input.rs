@@ -267,7 +267,6 @@ async fn paths_and_methods() {
     }
 }
 
-/// Checks the headers that HTTP requires with certain statuses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_have_the_headers_that_their_status_requires() {
     let node = node_with(options()).await;
@@ -479,7 +478,7 @@ async fn query_parameters() {
                 "invalid_query",
             ),
             case(
-                "partitions of a gossiped topic",
+                "partitions of a gossip topic",
                 "POST /admin/topics?name=x&mode=gossip&partitions=2 HTTP/1.1\r\n{H}\r\n",
                 400,
                 "invalid_setting",

@@ -36,7 +36,6 @@ fn large_message(node: &Node) -> RequestBuilder {
         .body(vec![b'x'; LARGE])
 }
 
-/// Sends a request head and the first `bytes` of its body.
 async fn begin(node: &Node, head: &str, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect(node.address).await.unwrap();
     let head = format!("{head}\r\nhost: localhost\r\n\r\n");
@@ -49,7 +48,6 @@ async fn body_bytes(node: &Node) -> usize {
     crate::slow::metric(node, "hark_http_body_bytes").await
 }
 
-/// Waits until request bodies hold at least this much memory.
 async fn until_held(node: &Node, bytes: usize) {
     crate::slow::until(node, "hark_http_body_bytes", |held| held >= bytes).await;
 }
@@ -109,9 +107,12 @@ async fn slow_uploads_lose_their_memory_to_other_clients() {
     assert_eq!(execute(large_message(&node)).await.0, 200);
     // The socket stays open, and reports the error once the message is complete.
     slow.write_all(&[b' '; 900_000 - LARGE]).await.unwrap();
-    let mut said = Vec::new();
-    while !String::from_utf8_lossy(&said).contains("came slowly") {
-        assert!(slow.read_buf(&mut said).await.unwrap() > 0, "{said:?}");
+    let mut received = Vec::new();
+    while !String::from_utf8_lossy(&received).contains("came slowly") {
+        assert!(
+            slow.read_buf(&mut received).await.unwrap() > 0,
+            "{received:?}"
+        );
     }
 }
 

@@ -279,7 +279,6 @@ async fn messages_sent_before_a_close_are_published() {
     until(&node, |counters| counters.published.records == 2 * MESSAGES).await;
 }
 
-/// Returns the code and the reason of the node's close frame.
 async fn close_frame(socket: &mut Socket) -> (u16, String) {
     loop {
         match tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap() {
@@ -332,8 +331,8 @@ async fn close_frames_carry_the_code_and_reason() {
     for (frame, code, why) in cases {
         let mut socket = open(&node, "/topics/t/ws").await;
         socket.send(Message::Frame(frame)).await.unwrap();
-        let (said, reason) = close_frame(&mut socket).await;
-        assert_eq!(said, code, "{reason}");
+        let (received, reason) = close_frame(&mut socket).await;
+        assert_eq!(received, code, "{reason}");
         assert!(reason.contains(why), "{reason}");
     }
 }
