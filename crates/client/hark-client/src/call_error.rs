@@ -115,7 +115,7 @@ impl CallError {
         }
     }
 
-    /// Returns whether an idempotent request should be retried. Unlike [`is_transient`](Self::is_passing), this includes
+    /// Returns whether an idempotent request should be retried. Unlike [`is_transient`](Self::is_transient), this includes
     /// internal server errors, because a failed node may be restarted.
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -189,10 +189,8 @@ impl CallError {
             ) => StatusCode::SERVICE_UNAVAILABLE,
             Some(NotAuthenticated) => StatusCode::UNAUTHORIZED,
             Some(NotAuthorized) => StatusCode::FORBIDDEN,
-            Some(
-                UnknownGroup | UnknownNode | UnknownPartition | UnknownRule | UnknownToken
-                | UnknownTopic | UnknownUser,
-            ) => StatusCode::NOT_FOUND,
+            // The prefix also covers the codes of newer servers.
+            _ if error.code.starts_with("unknown_") => StatusCode::NOT_FOUND,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::from_answer(status, error)
@@ -286,6 +284,15 @@ mod tests {
             refused(409, "topic_exists").code(),
             Some(ErrorCode::TopicExists)
         );
+    }
+
+    #[test]
+    fn any_unknown_object_ends_a_stream_as_not_found() {
+        for (code, status) in [("unknown_topic", 404), ("unknown_new", 404), ("new", 500)] {
+            let body = serde_json::json!({"code": code, "message": ""}).to_string();
+            let error = CallError::ended(serde_json::from_str(&body).unwrap());
+            assert_eq!(error, refused(status, code));
+        }
     }
 
     #[test]

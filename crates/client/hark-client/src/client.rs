@@ -242,12 +242,19 @@ impl Client {
     pub async fn discover_servers(&self) {
         if self.servers.lock().start_refreshing() {
             self.learn().await;
-            self.keep_refreshing_servers();
+            self.spawn_refresh_task();
         }
     }
 
     /// Refreshes the server list in a task that ends when all other clones of this client are dropped.
     pub fn keep_refreshing_servers(&self) {
+        if self.servers.lock().start_refreshing() {
+            self.spawn_refresh_task();
+        }
+    }
+
+    /// Must be called at most once: two tasks would keep each other alive.
+    fn spawn_refresh_task(&self) {
         let client = self.clone();
         tokio::spawn(async move {
             let mut refreshed = Instant::now();
@@ -366,6 +373,15 @@ fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, Inva
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_client_has_at_most_one_refresh_task() {
+        // The test never yields, so the task does not run.
+        let client = Client::new(&"a".into()).unwrap();
+        client.keep_refreshing_servers();
+        client.keep_refreshing_servers();
+        assert_eq!(Arc::strong_count(&client.servers), 2);
+    }
 
     #[test]
     fn server_addresses_get_a_default_scheme_and_port() {

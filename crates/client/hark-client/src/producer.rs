@@ -113,8 +113,10 @@ impl ProducerBuilder {
     }
 
     /// Obtains a producer id and starts the producer. A missing topic is created, if the cluster allows that.
-    pub async fn connect(self) -> Result<Producer, Error> {
+    pub async fn connect(mut self) -> Result<Producer, Error> {
         let parts = self.connect_parts().await?;
+        // The address is now known to be right, so a reconnect must not fail fast.
+        self.retry.is_explicit = true;
         let (queue, queued) = mpsc::unbounded_channel();
         tokio::spawn(task::run(self, parts, queued));
         Ok(Producer {

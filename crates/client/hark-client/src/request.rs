@@ -1,5 +1,6 @@
 //! Requests to the HTTP API.
 
+use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,7 +19,7 @@ const WAIT_MARGIN: Duration = Duration::from_secs(10);
 const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];
 
 /// An HTTP request that is independent of any server, so that it can be retried on another.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Request {
     method: Method,
     path: Vec<String>,
@@ -208,6 +209,13 @@ impl Request {
     }
 }
 
+/// Omits the query, the headers and the body, which may contain secrets.
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Request({} /{})", self.method, self.path.join("/"))
+    }
+}
+
 fn owned(path: &[&str]) -> Vec<String> {
     path.iter().map(|&segment| segment.to_owned()).collect()
 }
@@ -253,6 +261,12 @@ mod tests {
             body,
             serde_json::json!({"max": 5, "group": "7", "cursor": cursor})
         );
+    }
+
+    #[test]
+    fn debug_output_omits_secrets() {
+        let request = Request::post(&["admin", "users"]).json(&"password");
+        assert_eq!(format!("{request:?}"), "Request(POST /admin/users)");
     }
 
     #[test]

@@ -305,6 +305,32 @@ async fn nothing_hangs_during_an_outage_and_the_producer_recovers() {
 }
 
 #[tokio::test]
+async fn a_producer_still_waits_for_a_restart_after_a_failed_batch() {
+    let (_dir, mut node, client) = start().await;
+    let producer = create(&client, 1).await;
+    soon(client.delete_topic("t")).await.unwrap();
+    create(&client, 1).await;
+    let replaced = soon(producer.send("old")).await.unwrap_err();
+    assert_eq!(replaced.code(), Some(ErrorCode::TopicReplaced));
+    node.kill();
+    let receipt = producer.enqueue("new").await;
+    sleep(Duration::from_secs(2)).await;
+    node.up().await.unwrap();
+    assert_eq!(soon(receipt).await.unwrap().offset, 0);
+}
+
+#[tokio::test]
+async fn a_member_closes_without_error_after_its_topic_was_deleted() {
+    let (_dir, _node, client) = start().await;
+    publish(&create(&client, 1).await, 0..2).await;
+    let mut member = join(&client).await;
+    soon(member.recv()).await.unwrap();
+    soon(client.delete_topic("t")).await.unwrap();
+    member.mark_processed();
+    soon(member.close()).await.unwrap();
+}
+
+#[tokio::test]
 async fn clients_fail_over_when_their_only_configured_node_is_killed() {
     let mut cluster = fixtures::Cluster::form(3).await.unwrap();
     let client = Client::connect(&cluster.node(0).url()).await.unwrap();

@@ -283,6 +283,8 @@ impl Driver {
             }
             None => Ok(()),
         };
+        // The offsets of a deleted topic need no commit.
+        let committed = committed.or_else(|it| it.is_stale_cursor().then_some(()).ok_or(it));
         committed.and(self.membership.leave(&self.client).await)
     }
 }
