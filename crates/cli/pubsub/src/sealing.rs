@@ -13,7 +13,6 @@ pub(crate) const FILE_BYTES_MAX: usize = 256 * 1024;
 /// The minimum interval between reloads.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The recipients of `--seal`.
 #[derive(Debug)]
 pub(crate) struct SealingKeys {
     sources: Vec<String>,
@@ -58,7 +57,6 @@ pub(crate) struct OpeningKeys {
     last_reload: Option<(OpenError, Instant)>,
 }
 
-/// The result of trying to decrypt a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum OpenResult {
     Message(Vec<u8>),

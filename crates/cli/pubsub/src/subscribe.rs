@@ -60,7 +60,6 @@ use self::topic_reader::{TopicReader, TopicSource};
 use crate::sealing::OpeningKeys;
 use crate::unavailable::UnavailablePartitions;
 
-/// The timeout for fetching the cluster's time.
 const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
 /// The grace period for commands and workers after a signal. Most init systems kill a service after 30 seconds.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);

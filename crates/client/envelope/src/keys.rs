@@ -133,7 +133,6 @@ impl fmt::Debug for SecretKey {
     }
 }
 
-/// Returns the first `N` bytes of the SHA-256.
 fn digest<const N: usize>(bytes: &[u8]) -> [u8; N] {
     let mut hash = Sha256::digest(bytes).into_iter();
     std::array::from_fn(|_| hash.next().unwrap_or_default())

@@ -241,8 +241,7 @@ impl PartitionQueue {
             }),
         };
         let before = open.size();
-        let fits = open.push(record, settings.max_bytes);
-        if let Err(error) = fits {
+        if let Err(error) = open.push(record, settings.max_bytes) {
             // Discards the open batch if it is still empty.
             self.open.take_if(|_| before == 0);
             return Err(error);

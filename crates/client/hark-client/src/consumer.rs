@@ -25,6 +25,8 @@ use crate::{Client, Gap};
 
 /// The duration of a long poll: short enough to detect a dead connection, long enough to keep idle traffic low.
 pub const POLL_WAIT: Duration = Duration::from_secs(20);
+/// The duration of a poll that must return soon: the first one, a retry, or one that precedes a commit.
+pub const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
 /// The number of gaps kept for an application that does not collect them.
 const GAPS_MAX: usize = 1024;
 

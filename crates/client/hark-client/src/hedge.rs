@@ -22,7 +22,6 @@ const HEDGE_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Hedging(AtomicBool);
 
-/// The permission to hedge a request.
 struct Permit<'a>(&'a Hedging);
 
 impl Hedging {

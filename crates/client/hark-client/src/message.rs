@@ -29,7 +29,7 @@ pub struct ReceivedMessage {
     pub key: Option<Bytes>,
     /// The payload, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// The headers. A name may occur more than once.
+    /// The headers. A name may occur more than once; a group consumer returns its values together.
     pub headers: Vec<Header>,
 }
 

@@ -30,7 +30,6 @@ pub struct Request {
     body: Bytes,
     /// `None` for streams.
     timeout: Option<Duration>,
-    /// The long poll duration.
     pub(crate) wait: Duration,
     /// Whether the request is idempotent.
     pub is_idempotent: bool,

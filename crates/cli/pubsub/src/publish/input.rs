@@ -21,7 +21,6 @@ use super::lines::LineReader;
 
 /// The number of chunks read ahead of the sender.
 const CHUNKS_WAITING_MAX: usize = 8;
-/// The size of one read.
 const BLOCK_BYTES: usize = 64 * 1024;
 /// The magic bytes and names of compressed file formats.
 const COMPRESSED: [(&[u8], &str); 4] = [
@@ -74,7 +73,6 @@ enum Reader {
     Json(JsonReader),
 }
 
-/// A reader of multi-line JSON.
 struct JsonReader {
     input: Box<dyn Read>,
     line_options: LineOptions,

@@ -16,7 +16,6 @@ pub(super) enum JsonError {
     TooLong(usize),
 }
 
-/// An incremental splitter of JSON values.
 #[derive(Debug)]
 pub(super) struct Splitter {
     /// The maximum size of a value, in bytes.
@@ -44,7 +43,6 @@ enum InString {
 }
 
 impl Splitter {
-    /// Creates a splitter for values of at most `max` bytes.
     pub(super) const fn new(max: usize) -> Self {
         Self {
             max,
@@ -73,7 +71,6 @@ impl Splitter {
             .try_for_each(|byte| self.read_byte(*byte, values))
     }
 
-    /// Handles the end of the input.
     pub(super) fn end(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
         if self.depth == 0 && self.string == InString::No {
             self.finish(values)?;

@@ -62,7 +62,6 @@ impl<R: Read> LineReader<R> {
         }
     }
 
-    /// Returns the next records, or `None` at the end of the input.
     pub(super) fn next_chunk(&mut self) -> Option<Outcome<Chunk>> {
         while !self.ended {
             if let Err(failure) = self.step() {
@@ -129,7 +128,6 @@ impl<R: Read> LineReader<R> {
         Ok(read)
     }
 
-    /// Splits off the first `bytes` of the buffer.
     fn take(&mut self, bytes: usize) -> Bytes {
         self.filled -= bytes;
         self.buffer.split_to(bytes).freeze()

@@ -10,7 +10,6 @@ use hark_client::batcher::ClosedBatch;
 use hark_client::ranges::Ranges;
 use terminal::exit::{Outcome, While as _};
 
-/// The delivery status of every input line.
 #[derive(Debug)]
 pub(super) struct Progress {
     /// The number of lines read.
@@ -67,7 +66,6 @@ impl Progress {
         self.open.remove(&batch.lines.first());
     }
 
-    /// Counts a batch as a duplicate.
     pub(super) fn recognise(&mut self, batch: &ClosedBatch) {
         self.recognised += batch.lines.count();
     }
@@ -93,12 +91,10 @@ impl Progress {
         runs.try_for_each(|(first, last)| self.write(first, last))
     }
 
-    /// Returns the length of the acknowledged prefix, in lines.
     pub(super) const fn complete(&self) -> u64 {
         self.complete
     }
 
-    /// Returns the number of acknowledged lines.
     pub(super) const fn lines(&self) -> u64 {
         self.complete + self.ahead.count()
     }

@@ -39,7 +39,6 @@ const COUNTING_PAUSE: Duration = Duration::from_millis(100);
 /// The grace period for in-flight batches after a failure.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The result that `hark pub` prints.
 #[derive(Debug, Serialize)]
 struct Summary {
     topic: String,

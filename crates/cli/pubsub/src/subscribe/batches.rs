@@ -72,11 +72,7 @@ async fn print(
     reader: &mut TopicReader,
     fetched: &mut FetchedBatches,
 ) -> Outcome<Result<(), CallError>> {
-    fetched
-        .head
-        .gaps
-        .iter()
-        .for_each(|gap| reader.printer.gap(gap));
+    reader.printer.gaps(&fetched.head.gaps);
     for record in fetched {
         if reader.context.out.kept().len() >= CHUNK_BYTES {
             reader.queue_output().await?;

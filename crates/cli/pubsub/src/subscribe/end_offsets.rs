@@ -8,7 +8,6 @@ use model::{PartitionIndex, TopicId, TopicName};
 use terminal::exit::{Exit, Failure, Outcome};
 use wire::cursor::Cursor;
 
-/// The end offsets of the partitions to read.
 #[derive(Debug)]
 pub struct Ends {
     /// The offset after the last message of each non-empty partition.

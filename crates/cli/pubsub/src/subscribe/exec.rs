@@ -13,9 +13,9 @@ mod slots;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::CallError;
 use hark_client::consumer::{Membership, Revocations};
-use hark_client::{CallError, Request};
-use http_api::{GroupAnswer, PollAnswer};
+use http_api::PollAnswer;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -32,7 +32,6 @@ use self::queue::{Job, JobEnd, Queue};
 pub(super) use self::slots::JobSlots;
 use super::idle::Idle;
 use super::{DRAIN_TIMEOUT, StopEvents, StopReason, SubscribeArgs, TopicReader};
-use crate::group_request;
 use crate::sealing::OpenResult;
 
 const RETRIES_DEFAULT: u32 = 3;
@@ -67,7 +66,6 @@ struct Runner {
     denied: Option<Failure>,
 }
 
-/// The result of a task.
 #[derive(Debug)]
 enum Event {
     Polled(Box<Result<PollAnswer<'static>, CallError>>),
@@ -174,7 +172,6 @@ impl Runner {
         *self.phase.borrow() != Phase::Running
     }
 
-    /// Starts jobs up to the `--jobs` limit.
     fn start_jobs(&mut self) -> Outcome {
         while self.running < self.jobs
             && !self.reader.printer.is_done()
@@ -259,13 +256,7 @@ impl Runner {
         {
             return Ok(false);
         }
-        if member.never_commits {
-            return Ok(true);
-        }
-        let request = group_request(&member.group, Request::get, &[])?;
-        let group: GroupAnswer = self.reader.context.client.call(&request).await?;
-        let ends = self.reader.until.as_ref();
-        Ok(ends.is_some_and(|ends| ends.is_finished(&self.reader.topic, &group)))
+        self.reader.is_group_finished(member).await
     }
 
     /// Waits for the running commands, commits, and leaves the group. An orderly shutdown also runs the messages that

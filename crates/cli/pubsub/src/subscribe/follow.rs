@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hark_client::consumer::Position;
 use hark_client::sse::{Event, Parser};
 use hark_client::{CallError, ErrorCode, Request};
-use http_api::{GapAnswer, RecordAnswer, SocketFrame};
+use http_api::{RecordAnswer, SocketFrame};
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
 use tokio::time::Instant;
@@ -157,7 +157,7 @@ fn show(reader: &mut TopicReader, event: &Event) -> Outcome {
             reader.printer.record(&mut reader.context.out, &record)
         }
         "gap" => {
-            reader.printer.gap(&decode::<GapAnswer>(&event.data)?);
+            reader.printer.gaps(&[decode(&event.data)?]);
             Ok(())
         }
         "unavailable" => {

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep_until};
 
 type Answer = Result<PollAnswer<'static>, CallError>;
 
-/// The heartbeat timer, and the heartbeat in flight.
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     interval: Duration,
@@ -38,7 +37,6 @@ impl Heartbeat {
         self.due = Instant::now() + self.interval;
     }
 
-    /// Sends a heartbeat in a background task.
     pub(super) fn send(&mut self, client: &Client, request: Request) {
         let client = client.clone();
         self.in_flight = Some(tokio::spawn(async move { client.ask(&request).await }));

@@ -16,7 +16,6 @@ use crate::group_request;
 /// The time without partitions before the warning. It covers an ordinary rebalance.
 const WARNING_DELAY: Duration = Duration::from_secs(3);
 
-/// The state of the warning about an idle member.
 #[derive(Debug, Default)]
 pub(super) struct Idle {
     since: Option<Instant>,

@@ -126,7 +126,6 @@ impl Member {
         }
     }
 
-    /// Commits the finished messages.
     pub(super) async fn commit(&mut self) -> Result<(), CallError> {
         let Some(uncommitted) = self.group.progress.uncommitted().cloned() else {
             return Ok(());

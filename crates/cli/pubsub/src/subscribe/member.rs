@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hark_client::consumer::{GroupMember, POLL_WAIT, PollCursors};
+use hark_client::consumer::{GroupMember, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors};
 use hark_client::{CallError, Request};
-use http_api::{GroupAnswer, PollAnswer};
+use http_api::PollAnswer;
 use model::limits::{POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
 use terminal::exit::Outcome;
 use terminal::stop::HURRY;
@@ -18,14 +18,10 @@ use super::idle::Idle;
 use super::leave::WORKER_GRACE_PERIOD;
 use super::reader_probe::ReaderActivity;
 use super::{StopEvents, StopReason, SubscribeArgs, TopicReader};
-use crate::group_request;
 
-/// The duration of the first poll. It is short because its response enables unlimited retries.
-const POLL_WAIT_FIRST: Duration = Duration::from_millis(300);
 /// The poll duration with `--until end`, and while a revoked partition is still held.
 const POLL_WAIT_AT_END: Duration = Duration::from_millis(200);
 
-/// A group member that writes to standard output.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) reader: TopicReader,
@@ -120,14 +116,13 @@ impl Member {
 
     fn poll(&self) -> (Request, PollCursors) {
         let wait = match self.reader.retry.is_connected() {
-            false => POLL_WAIT_FIRST,
+            false => POLL_WAIT_BRIEF,
             true if self.reader.until.is_some() || self.group.progress.has_revoked() => {
                 POLL_WAIT_AT_END
             }
             true => self.idle.due_in().unwrap_or(POLL_WAIT),
         };
-        // Fetches as many records as a fast worker reads at once, so that it does not wait for a commit after every
-        // few.
+        // Fetches a whole burst, so that a fast worker does not wait for a commit after every few records.
         let pace = match self.reader.stdout.is_pipe() {
             true => self.group.progress.burst(),
             false => POLL_RECORDS_MAX,
@@ -146,16 +141,13 @@ impl Member {
         if answer.generation == Some(0) {
             return Ok(());
         }
-        answer
-            .gaps
-            .iter()
-            .for_each(|gap| self.reader.printer.gap(gap));
+        self.reader.printer.gaps(&answer.gaps);
         self.reader.check_topic_exists(&answer.cursor);
         self.idle
             .update(&answer, self.reader.missing_topic.is_missing());
         self.reader.unavailable.update(answer.unavailable);
         if has_only_duplicates {
-            sleep(POLL_WAIT_FIRST).await;
+            sleep(POLL_WAIT_BRIEF).await;
         }
         while !self.group.buffered().is_empty() && !self.reader.printer.is_done() {
             self.show_burst().await?;
@@ -264,12 +256,6 @@ impl Member {
             }
             return Ok(false);
         }
-        if self.group.membership.never_commits {
-            return Ok(true);
-        }
-        let request = group_request(&self.group.membership.group, Request::get, &[])?;
-        let group: GroupAnswer = self.reader.context.client.call(&request).await?;
-        let ends = self.reader.until.as_ref();
-        Ok(ends.is_some_and(|ends| ends.is_finished(&self.reader.topic, &group)))
+        self.reader.is_group_finished(&self.group.membership).await
     }
 }

@@ -33,10 +33,8 @@ const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const LIST_INTERVAL_FACTOR: u32 = 20;
 /// The age at which every running member is assumed to have discovered a topic.
 const YOUNG_MILLIS: i64 = 30_000;
-/// The maximum number of concurrent topic descriptions.
 const CONCURRENT_DESCRIBES: usize = 16;
 
-/// The readers of all topics.
 struct MultiTopicReader<'a> {
     subscription: &'a Subscription,
     member: Option<&'a Membership>,

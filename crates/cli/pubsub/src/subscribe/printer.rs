@@ -16,7 +16,6 @@ use terminal::output::{Out, note};
 use super::quota::Quota;
 use crate::sealing::{OpenResult, OpeningKeys};
 
-/// The output format.
 #[derive(Debug, Default)]
 pub(crate) struct Style {
     pub json: bool,
@@ -122,17 +121,18 @@ impl Printer {
     }
 
     /// Warns about offsets that cannot be read.
-    pub(super) fn gap(&self, gap: &GapAnswer) {
-        note(&format!(
-            "hark: {}: offsets {} to {} cannot be read: {}",
-            self.partition(gap.partition),
-            gap.from,
-            gap.to.saturating_sub(1),
-            gap.reason
-        ));
+    pub(super) fn gaps(&self, gaps: &[GapAnswer]) {
+        for gap in gaps {
+            note(&format!(
+                "hark: {}: offsets {} to {} cannot be read: {}",
+                self.partition(gap.partition),
+                gap.from,
+                gap.to.saturating_sub(1),
+                gap.reason
+            ));
+        }
     }
 
-    /// Describes a partition for a warning.
     pub(super) fn partition(&self, index: u32) -> String {
         match self.output.style.names_topic {
             true => format!("partition {index} of '{}'", self.topic),
@@ -198,7 +198,6 @@ impl Printer {
     }
 }
 
-/// An optional key or payload.
 type Content<'a> = Option<Cow<'a, [u8]>>;
 
 /// Decodes a record's key and payload.

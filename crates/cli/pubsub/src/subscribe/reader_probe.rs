@@ -9,7 +9,6 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _}
 use std::os::unix::process::parent_id;
 use std::path::Path;
 
-/// The activity of a pipe's readers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReaderActivity {
     /// A reader is blocked on the pipe.
@@ -85,7 +84,6 @@ fn open_pipes(process: &Path, pipe: (u64, u64)) -> io::Result<OpenPipes> {
     Ok(open_pipes)
 }
 
-/// Returns the activity of a reader's threads.
 fn threads(process: &Path, pipe: (u64, u64)) -> io::Result<ReaderActivity> {
     let mut activity = ReaderActivity::Busy;
     for thread in fs::read_dir(process.join("task"))?.flatten() {

@@ -170,7 +170,6 @@ impl StdoutWriter {
         unread.and_then(Result::ok).unwrap_or(0)
     }
 
-    /// Returns the write error, if there was one.
     pub(super) fn failure(&self) -> Outcome {
         match &self.written.borrow().failed {
             Some(failure) => Err(failure.clone()),
@@ -198,7 +197,6 @@ impl CloseWatcher {
         Ok(Self(gone))
     }
 
-    /// Waits until the output is closed.
     pub(super) async fn gone(&self) {
         if self.0.clone().wait_for(|gone| *gone).await.is_err() {
             // The watcher thread has failed, so a closed output cannot be detected.

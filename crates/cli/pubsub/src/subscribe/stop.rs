@@ -9,22 +9,17 @@ use tokio::time::{Instant, sleep_until};
 
 use super::stdout::{CloseWatcher, is_reader_gone};
 
-/// The reason why a topic reader stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StopReason {
     /// `--count` or `--until` was reached.
     Complete,
     /// Standard output was closed.
     ReaderGone,
-    /// SIGINT.
     Interrupt,
-    /// SIGTERM.
     Terminate,
-    /// `--timeout` has expired.
     Timeout,
 }
 
-/// The external events that stop a topic reader.
 #[derive(Debug)]
 pub(super) struct StopEvents {
     pub(super) stop: StopSignal,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::Request;
 use hark_client::consumer::Membership;
 use http_api::NodeRef;
 use model::TopicName;
@@ -21,6 +22,7 @@ use super::printer::Printer;
 use super::retry::Retry;
 use super::stdout::{StdoutWriter, is_reader_gone};
 use super::stop::{StopEvents, StopReason};
+use crate::group_request;
 use crate::unavailable::UnavailablePartitions;
 
 /// The timeout for flushing the output at shutdown.
@@ -98,7 +100,6 @@ impl TopicReader {
         (!numbers.is_empty()).then(|| numbers.join(","))
     }
 
-    /// Returns whether reading should stop.
     pub(super) fn is_done(&self) -> bool {
         self.is_at_end || self.printer.is_done() || self.is_gone()
     }
@@ -131,13 +132,23 @@ impl TopicReader {
         }
     }
 
+    /// Returns whether all members have committed up to `--until end`. A member that never commits does not wait for that.
+    pub(super) async fn is_group_finished(&self, member: &Membership) -> Outcome<bool> {
+        if member.never_commits {
+            return Ok(true);
+        }
+        let request = group_request(&member.group, Request::get, &[])?;
+        let group = self.context.client.call(&request).await?;
+        let ends = self.until.as_ref();
+        Ok(ends.is_some_and(|ends| ends.is_finished(&self.topic, &group)))
+    }
+
     /// Returns whether a message lies beyond `--until end`.
     pub(super) fn is_beyond_end(&self, partition: u32, offset: u64) -> bool {
         let ends = self.until.as_ref();
         ends.is_some_and(|ends| ends.is_beyond(partition, offset))
     }
 
-    /// Queues the printed output for writing.
     pub(super) async fn queue_output(&mut self) -> Outcome {
         self.stdout.queue_output(&mut self.context.out).await
     }

@@ -10,14 +10,15 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::{ConsumerBuilder, GroupMember, Membership, POLL_WAIT, PollCursors, Start, record_gaps};
+use super::{
+    ConsumerBuilder, GroupMember, Membership, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors, Start,
+    record_gaps,
+};
 use crate::error::topic_name;
 use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage};
 
 /// The maximum number of records in a poll response.
 const RECORDS_MAX: u64 = 500;
-/// The long poll duration while the member joins or has something to commit.
-const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
 /// The longest retry period of a commit, which covers the failover of the coordinator.
 const COMMIT_RETRY_MAX: Duration = Duration::from_secs(30);
 

@@ -5,7 +5,6 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use parking_lot::Mutex;
@@ -204,16 +203,11 @@ impl BatchSender {
     }
 
     fn request(&self, batch: &ClosedBatch) -> Request {
-        let body: Bytes = batch.bytes.clone();
-        let request = Request::post(&["topics", &self.topic.name, "batches"]);
-        let request = match &self.acks {
-            Some(Acks(acks)) => request.query("acks", acks),
-            None => request,
-        };
-        request
+        Request::post(&["topics", &self.topic.name, "batches"])
+            .query_opt("acks", self.acks.as_ref().map(|Acks(acks)| acks))
             .query("partition", batch.partition)
             .query("topic_id", &self.topic.id)
-            .body("application/octet-stream", body)
+            .body("application/octet-stream", batch.bytes.clone())
             .with_timeout(RESPONSE_TIMEOUT)
     }
 

@@ -22,13 +22,11 @@ use super::queue::JobEnd;
 use crate::sealing::OpenResult;
 use crate::subscribe::printer::contents;
 
-/// The first and the longest retry delay.
 const PAUSE_FIRST: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Linux limits an environment variable to 128 KiB.
 const VARIABLE_BYTES_MAX: usize = 100 * 1024;
 
-/// The `--exec` command and its retry policy.
 #[derive(Debug)]
 pub(super) struct CommandHandler {
     pub(super) command: String,

@@ -25,7 +25,6 @@ use super::command::{Phase, place};
 use super::queue::JobEnd;
 use crate::subscribe::printer::contents;
 
-/// The prefix of the headers that describe a failure.
 const HEADER_PREFIX: &str = "hark-failed-";
 /// The longest message that a topic with the smallest `max_message_bytes` accepts, with a margin.
 const REFERENCE_BYTES_MAX: usize = 56;
@@ -43,7 +42,6 @@ pub(super) struct FailedTopic {
     pub(super) phase: watch::Receiver<Phase>,
 }
 
-/// The reason why a message goes to the failed topic.
 #[derive(Debug)]
 pub(super) enum Cause {
     Command { code: i32, runs: u32 },
@@ -218,7 +216,6 @@ impl FailedTopic {
 }
 
 impl Cause {
-    /// Describes the failure of the message at `place`.
     pub(super) fn describe(&self, place: &str) -> String {
         match self {
             Self::Command { code, runs } => {

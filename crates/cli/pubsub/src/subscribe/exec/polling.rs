@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::consumer::{POLL_WAIT, keep_alive};
+use hark_client::consumer::{POLL_WAIT, POLL_WAIT_BRIEF, keep_alive};
 use hark_client::{CallError, ErrorCode, Request};
 use http_api::{PollAnswer, RecordAnswer};
 use terminal::exit::Outcome;
@@ -12,10 +12,6 @@ use wire::cursor::Cursor;
 
 use super::{Event, Runner};
 
-/// The duration of the first poll, whose response resolves "latest". Also used with `--until` and while a partition is
-/// revoked.
-const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
-/// The maximum number of messages in a poll response.
 const RECORDS_MAX: usize = 100;
 
 /// The commit in flight. There is at most one, because `POST /commit` can move a group back.
@@ -68,6 +64,7 @@ impl Runner {
             return;
         }
         let commit = self.commit_for_poll();
+        // The first response resolves "latest" and enables unlimited retries, so it must come soon.
         let is_brief = !self.reader.retry.is_connected()
             || self.reader.until.is_some()
             || self.queue.is_handing_over();
@@ -165,10 +162,7 @@ impl Runner {
         self.idle
             .update(&answer, self.reader.missing_topic.is_missing());
         self.reader.unavailable.update(answer.unavailable);
-        answer
-            .gaps
-            .iter()
-            .for_each(|gap| self.reader.printer.gap(gap));
+        self.reader.printer.gaps(&answer.gaps);
         if self.member.is_some() {
             let came = answer.records.len();
             // A server of an earlier release redelivers uncommitted messages at once, so the next poll must wait.

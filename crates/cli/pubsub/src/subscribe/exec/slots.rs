@@ -13,7 +13,6 @@ pub(in crate::subscribe) struct JobSlots {
     has_count: bool,
 }
 
-/// The permission to run the command for one message.
 pub(super) struct JobSlot<'a> {
     _job: SemaphorePermit<'a>,
     wanted: Option<SemaphorePermit<'a>>,
