@@ -19,7 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const TOKEN_FILE_BYTES_MAX: usize = 4096;
 
 impl AccessPlan {
-    /// Spawns the tasks that reload certificates and add the first user, where configured.
     pub(crate) fn spawn_tasks(
         &mut self,
         tasks: &mut JoinSet<()>,

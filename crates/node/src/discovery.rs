@@ -31,7 +31,6 @@ impl Resolve for NodeResolver {
     }
 }
 
-/// The URL of a discovery service, and an HTTP client for it.
 #[derive(Clone)]
 pub struct Service {
     http: reqwest::Client,
@@ -54,7 +53,6 @@ impl fmt::Debug for Service {
     }
 }
 
-/// Registers this node with a discovery service.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     service: Service,
@@ -139,7 +137,7 @@ async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {
     Ok(body)
 }
 
-/// Returns the root cause. The outer errors only repeat the URL.
+/// The outer errors only repeat the URL.
 fn root_cause(error: &reqwest::Error) -> String {
     let mut reason: &dyn std::error::Error = error;
     while let Some(source) = reason.source() {

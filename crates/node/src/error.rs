@@ -72,7 +72,6 @@ pub enum StartError {
     /// Registration failed for a reason other than a refusal by the catalog.
     #[error(transparent)]
     Registration(ControlError),
-    /// The catalog does not admit this node.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The handshake with a member showed that this process cannot take part in the cluster.

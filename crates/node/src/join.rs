@@ -46,7 +46,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for asking a peer for its claim (its id, boot and incarnation).
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The way in which a node entered its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JoinOutcome {
@@ -62,7 +61,7 @@ pub(crate) struct Join {
     pub control: Control,
     pub links: Links,
     /// `None` if the node was already a member when it started.
-    pub seeker: Option<Arc<SharedFormation>>,
+    pub formation: Option<Arc<SharedFormation>>,
     pub progress: JoinProgress,
     pub sources: PeerSources,
     introduction: Introduction,
@@ -94,7 +93,7 @@ impl Join {
         let mut join = Self {
             control: control.clone(),
             links: links.clone(),
-            seeker: None,
+            formation: None,
             progress: JoinProgress::default(),
             sources,
             introduction: Introduction {
@@ -108,8 +107,8 @@ impl Join {
             on_wait,
         };
         if control.identity().member.is_none() {
-            let seeker = SharedFormation::new(join.request(), rules, Arc::new(clock));
-            join.seeker = Some(Arc::new(seeker));
+            let formation = SharedFormation::new(join.request(), rules, Arc::new(clock));
+            join.formation = Some(Arc::new(formation));
         }
         join
     }
@@ -117,8 +116,8 @@ impl Join {
     /// Waits, without a timeout, until this boot is registered and appears in the local catalog. Fails if the cluster
     /// rejects the node.
     pub(crate) async fn run(&self) -> Result<JoinOutcome> {
-        let entry = match &self.seeker {
-            Some(seeker) => self.search(Arc::clone(seeker)).await?,
+        let entry = match &self.formation {
+            Some(formation) => self.search(Arc::clone(formation)).await?,
             None => self.resume().await?,
         };
         self.wait_for_catalog().await?;
@@ -129,9 +128,9 @@ impl Join {
     /// Returns a function that describes what the node is waiting for, for clients that connect before it has a
     /// cluster.
     pub(crate) fn waits_for(&self) -> impl Fn() -> String + Clone + use<> {
-        let seeker = self.seeker.clone();
-        move || match &seeker {
-            Some(seeker) => seeker.waits_for(),
+        let formation = self.formation.clone();
+        move || match &formation {
+            Some(formation) => formation.waits_for(),
             None => "its cluster".to_owned(),
         }
     }
@@ -179,13 +178,13 @@ impl Join {
         Ok(())
     }
 
-    async fn search(&self, seeker: Arc<SharedFormation>) -> Result<JoinOutcome> {
+    async fn search(&self, formation: Arc<SharedFormation>) -> Result<JoinOutcome> {
         let registration = self.control.registration(&self.introduction).await;
         let client = JoinClient {
             peers: self.links.peers().clone(),
             registration: registration?,
         };
-        let search = Search::new(seeker, Arc::new(client), self.sources.clone());
+        let search = Search::new(formation, Arc::new(client), self.sources.clone());
         match search.run(self.on_wait).await? {
             SearchOutcome::Founder => self.found().await,
             SearchOutcome::Joined(outcome) => {
@@ -265,7 +264,7 @@ impl Join {
         }
     }
 
-    /// Probes all known addresses and those in `learned` once. Returns the addresses that the members report.
+    /// Probes all known addresses and those in `reported` once. Returns the addresses that the members report.
     async fn probe_round(&self, reported: BTreeSet<PeerAddress>) -> Result<BTreeSet<PeerAddress>> {
         let configured_peers = self.configured_peers().await;
         let responses = self
@@ -430,7 +429,6 @@ impl Join {
     }
 }
 
-/// Returns the response if it came from a member of cluster `mine`.
 fn member_of(
     mine: ClusterId,
     response: &Result<ProbeResponse, ProbeError>,

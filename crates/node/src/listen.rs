@@ -24,7 +24,6 @@ pub enum ListenAddress {
     Name(String, u16),
 }
 
-/// The reason why a node cannot listen on an address.
 #[derive(Debug)]
 pub enum ListenError {
     Resolve(io::Error),
@@ -47,7 +46,6 @@ pub struct BoundPort {
 }
 
 impl ListenAddress {
-    /// Returns the host name, or `None` for an IP address.
     pub fn name(&self) -> Option<&str> {
         match self {
             Self::Ip(_) => None,
@@ -64,7 +62,6 @@ impl ListenAddress {
         }
     }
 
-    /// Returns the same host with another port.
     pub fn with_port(&self, port: u16) -> Self {
         let mut changed = self.clone();
         match &mut changed {
@@ -104,7 +101,6 @@ impl ListenAddress {
         Ok(found)
     }
 
-    /// Classifies the failure to bind a socket to this address.
     pub fn bind_error(&self, option: &'static str, error: io::Error) -> StartError {
         let cause = match error.kind() {
             ErrorKind::AddrInUse => ListenError::InUse,

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use control::Status;
 use model::NodeId;
 
-/// The reachability of the voters, as this node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Majority {
     pub silent: Vec<NodeId>,

@@ -85,7 +85,6 @@ impl control::Liveness for Links {
     }
 }
 
-/// Updates gossip's member list whenever the catalog changes.
 pub(crate) async fn follow_member_list(control: Control, links: Links) {
     let mut catalogs = control.watch();
     catalogs.mark_changed();
@@ -129,7 +128,6 @@ fn choose(found: &[SocketAddr], peer_bind: SocketAddr, seen: Option<IpAddr>) -> 
     })
 }
 
-/// Resolves the name, treating a timeout as a failure.
 async fn resolve_with_timeout(name: &str) -> Result<(), String> {
     match timeout(LOOKUP_INTERVAL, names::look_up(name)).await {
         Ok(Ok(_)) => Ok(()),

@@ -31,14 +31,12 @@ use crate::ports::{NodeAddresses, Ports};
 use crate::storage;
 use crate::transport::{Links, services};
 
-/// Time allowed for transferring Raft leadership at shutdown.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a pending registration is reported as [`Event::Waiting`].
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// Polling interval for fatal failures that send no notification.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Progress that a running node reports to its owner.
 #[derive(Debug)]
 pub enum Event {
     /// The node serves readers, but its registration still waits for the condition described.
@@ -50,7 +48,6 @@ pub enum Event {
         nodes: usize,
         /// `off`, `optional` or `required`.
         login: String,
-        /// Configuration problems that the operator should see.
         warnings: Vec<String>,
     },
 }
@@ -229,13 +226,13 @@ async fn serve_clients(
 }
 
 async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Result<Control> {
-    let seams = ControlDeps {
+    let deps = ControlDeps {
         network: Arc::new(links.clone()),
         liveness: Arc::new(links.clone()),
         clock: Arc::new(clock),
         entropy: Arc::new(OsEntropy),
     };
-    let control = loaded.start(seams).await;
+    let control = loaded.start(deps).await;
     control.map_err(StartError::control)
 }
 

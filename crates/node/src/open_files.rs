@@ -20,7 +20,6 @@ pub(crate) struct FileBudget {
 }
 
 impl FileBudget {
-    /// Divides the limit that is currently in effect.
     pub(crate) fn now() -> Self {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         Self::of(usize::try_from(limit).unwrap_or(usize::MAX))

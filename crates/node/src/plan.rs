@@ -16,10 +16,8 @@ use crate::error::{Result, StartError};
 use crate::storage::Engine;
 use crate::{ListenAddress, PeerAddress, discovery};
 
-/// The complete configuration of a node.
 #[derive(Debug)]
 pub struct NodePlan {
-    /// The data directory.
     pub data: PathBuf,
     /// The listen address for clients.
     pub http: ListenAddress,
@@ -29,12 +27,10 @@ pub struct NodePlan {
     pub hosts: Vec<HostName>,
     /// The web origins that may make cross-origin requests.
     pub origins: Vec<Origin>,
-    /// The proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<TrustedProxy>,
     pub access: AccessPlan,
     pub engine: Engine,
     pub name: String,
-    /// The keys for encryption at rest, if it is enabled.
     pub sealer: Option<Arc<Sealer>>,
     pub cluster: ClusterPlan,
     pub broker: BrokerOptions,
@@ -61,7 +57,6 @@ pub struct ClusterPlan {
     /// The configured peers, not yet resolved.
     pub peers: Vec<PeerAddress>,
     pub discovery: Option<discovery::Service>,
-    /// Found a cluster without waiting for silent peers.
     pub bootstrap: bool,
     /// The listen address for peers.
     pub bind: ListenAddress,
@@ -69,7 +64,6 @@ pub struct ClusterPlan {
     pub may_change_port: bool,
     /// The host to advertise. By default it is the host in `bind`.
     pub advertise: Option<String>,
-    /// The node's failure domain.
     pub rack: Option<String>,
     /// The directory with the node's certificate and the cluster key.
     pub directory: Option<PathBuf>,

@@ -25,7 +25,6 @@ pub(crate) struct Ports {
     pub own: NodeAddresses,
 }
 
-/// The client port.
 #[derive(Debug)]
 pub(crate) enum HttpPort {
     /// Not listening yet. The kernel refuses connections, so clients try another node instead of waiting.
@@ -33,7 +32,6 @@ pub(crate) enum HttpPort {
     Listening(Vec<TcpListener>),
 }
 
-/// The bound and advertised addresses of this node.
 #[derive(Debug, Clone)]
 pub struct NodeAddresses {
     /// The bound address of the client port.

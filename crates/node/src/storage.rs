@@ -22,9 +22,7 @@ use crate::plan::NodePlan;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
-    /// A shared journal and segment files (fast).
     Log,
-    /// One SQLite file (easy to copy).
     Sqlite,
 }
 

@@ -25,7 +25,6 @@ use tokio::time::Instant;
 
 use self::address_book::AddressBook;
 
-/// Timeout for a full exchange of gossip state with one peer.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum reconnect delay. It is short because Raft may need a returning node for its majority.
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
@@ -45,13 +44,11 @@ struct Inner {
     routes: Routes,
     /// Set once a member has permanently rejected this process.
     final_rejection: OnceLock<Rejection>,
-    /// Ensures that a recovery without this node is logged only once.
     missed_recovery: Once,
     /// The last connection error for each node. A call during the reconnect backoff would otherwise see only a timeout.
     last_errors: Mutex<BTreeMap<NodeId, CallError>>,
 }
 
-/// Accepts connections from the nodes that the catalog admits.
 #[derive(Debug)]
 struct CatalogAdmission(Observer);
 

@@ -15,13 +15,11 @@ use terminal::text::{ID_DIGITS_MIN, quoted};
 
 use crate::plan::NODE_NAME_DEFAULT;
 
-/// Number of leading digits of the cluster id to show.
 const CLUSTER_DIGITS: usize = 8;
 
 /// The node's addresses and state. The field names are the keys of the JSON output.
 #[derive(Debug, Serialize)]
 pub(crate) struct Banner {
-    /// The node's name.
     node: String,
     version: String,
     /// The bound address of the client port.

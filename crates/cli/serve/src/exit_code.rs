@@ -57,7 +57,7 @@ const fn store_exit(error: &StoreError) -> Exit {
     }
 }
 
-/// Like [`failure`], but first suggests `hark export` if the operator may react by emptying a directory that holds records.
+/// Like [`failure`], but first suggests `hark export` if the operator might empty a directory that holds records.
 pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
     let mut failure = failure(error);
@@ -91,7 +91,6 @@ fn invites_wipe(error: &StartError) -> bool {
     }
 }
 
-/// Returns the absolute path, quoted for a shell.
 fn shell_path(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     quoted(&path.to_string_lossy())

@@ -27,7 +27,6 @@ use crate::exit_code::failure;
 use crate::plan::{KEY_VARIABLE, read_keys};
 use crate::{ServeOptions, lock_directory};
 
-/// The number of records per chunk sent to the publisher.
 const CHUNK_RECORDS: usize = 1000;
 /// The number of chunks to read ahead of the publisher.
 const CHUNKS_WAITING_MAX: usize = 8;
@@ -169,7 +168,6 @@ fn read(
     Ok(())
 }
 
-/// Sends the records to the publisher in chunks.
 fn send_chunks(
     store: &dyn Store,
     topics: &[StoredTopic],

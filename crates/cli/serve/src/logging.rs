@@ -18,9 +18,7 @@ use tracing_subscriber::{Layer, fmt};
 
 use self::fields::EscapedFields;
 
-/// The size at which the log file is rotated.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// The number of rotated files to keep.
 const FILES_KEPT: u32 = 4;
 /// Capacity of the queue to the log file. Further lines are dropped, so that logging never blocks on the disk.
 const QUEUED_LINES_MAX: usize = 4096;
@@ -45,12 +43,10 @@ pub(crate) fn start(data: &Path, node: &str, level: &str) -> Outcome<WorkerGuard
     Ok(guard)
 }
 
-/// Parses the value of `--log-level`.
 pub(crate) fn parse_level(level: &str) -> Outcome<Targets> {
     filter(level).map_err(|error| Failure::config(format!("log-level '{level}': {error}")))
 }
 
-/// Writes each event as one line.
 fn layer<S, W>(to: W, in_colour: bool) -> impl Layer<S>
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
@@ -84,6 +80,10 @@ fn filter(text: &str) -> Result<Targets, String> {
             Some("hark") => targets
                 .with_target("node", level)
                 .with_target("terminal", level),
+            // The HTTP modules of `listener` are in their own crate.
+            Some("listener") => targets
+                .with_target(module, level)
+                .with_target(module.replacen("listener", "listener_http", 1), level),
             _ => targets.with_target(module, level),
         };
     }
@@ -161,6 +161,8 @@ mod tests {
             ("debug", "openraft::core", Level::WARN, false),
             ("openraft=debug", "openraft::core", Level::DEBUG, true),
             ("warn,hark=debug", "node::serve", Level::DEBUG, true),
+            ("listener=", "listener_http::body", Level::DEBUG, true),
+            ("listener::body=", "listener_http::body", Level::DEBUG, true),
         ];
         for (text, module, level, expected) in cases {
             let is_shown = filter(text).unwrap().would_enable(module, &level);

@@ -14,7 +14,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which a lost or regained majority must persist before it is logged. This hides ordinary elections.
 const DEBOUNCE: Duration = Duration::from_secs(2);
 
-/// The cluster's health as this node sees it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ClusterHealth {
     pub nodes: BTreeSet<NodeId>,
@@ -40,7 +39,6 @@ struct HealthLog {
     differs_since: Option<Instant>,
 }
 
-/// Polls the cluster's health and logs changes. Never returns.
 pub(crate) async fn run(cluster: Arc<NodeCluster>) {
     let mut notices = HealthLog::default();
     let begun = tokio::time::Instant::now();

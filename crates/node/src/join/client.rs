@@ -17,14 +17,12 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Long enough for the cluster to elect a controller.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The [`JoinTransport`] that uses real peer connections.
 #[derive(Debug)]
 pub(crate) struct JoinClient {
     pub peers: Peers,
     pub registration: Registration,
 }
 
-/// A probe that got no response.
 #[derive(Debug)]
 pub(crate) struct ProbeError {
     /// The cause, without the peer's address: callers print that in front.

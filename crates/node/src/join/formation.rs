@@ -62,7 +62,6 @@ pub(crate) enum Input {
     Silent(PeerAddress, String),
     /// The handshake was rejected, for example because the cluster keys differ.
     Refused(PeerAddress, String),
-    /// Another node has probed this node.
     Probed(ProbeRequest),
 }
 
@@ -77,7 +76,6 @@ pub(crate) enum Output {
     SeveralClusters(PeerAddress, PeerAddress),
 }
 
-/// Settings that decide when a node may found a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FormationRules {
     /// Found a cluster once every peer has been probed, even if some are silent. A rejection still blocks founding.
@@ -183,7 +181,6 @@ impl Formation {
         Some(decision)
     }
 
-    /// Returns the time at which the next probe is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.peers
             .values()
@@ -406,7 +403,6 @@ impl Formation {
     }
 }
 
-/// Displays the peers that block a decision.
 #[derive(Debug)]
 pub(crate) struct WaitReasons<'a>(&'a Formation);
 

@@ -21,14 +21,12 @@ const VERSION: u8 = 1;
 pub(crate) struct Candidate {
     /// The configured node id.
     pub wanted: Option<NodeId>,
-    /// The id of the node's data directory.
     pub storage: StorageId,
 }
 
 /// Asks a peer for its identity and stage. Layout: `version u8, storage [16], wanted id, address text`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProbeRequest {
-    /// The sender.
     pub who: Candidate,
     /// The sender's advertised peer address.
     pub address: PeerAddress,
@@ -45,7 +43,6 @@ pub(crate) struct ProbeResponse {
     pub known: Vec<PeerAddress>,
 }
 
-/// A node's progress towards cluster membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     Unjoined,

@@ -41,7 +41,6 @@ enum Stage {
     Joining,
     /// The node was a member when it last stopped, and no responding peer disputes that. Readers may be served.
     Member,
-    /// The cluster has registered this boot.
     Registered,
 }
 
@@ -77,12 +76,10 @@ impl JoinProgress {
         self.reach(Stage::Registered);
     }
 
-    /// Returns true if readers may be served.
     pub(crate) fn is_readable(&self) -> bool {
         *self.0.stage.borrow() >= Stage::Member
     }
 
-    /// Waits until readers may be served from local data.
     pub(crate) async fn wait_until_readable(&self) {
         let mut stages = self.0.stage.subscribe();
         // Cannot fail: `self` owns the sender.

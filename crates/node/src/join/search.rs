@@ -19,7 +19,6 @@ use super::sources::PeerSources;
 use super::{PeerAddress, ProbeRequest, ProbeResponse};
 use crate::error::{Result, StartError};
 
-/// Interval between lookups of the configured peers.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between reports of what the node is waiting for, and the delay before the first report.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);
@@ -32,7 +31,6 @@ pub(crate) trait JoinTransport: Send + Sync + 'static {
         request: ProbeRequest,
     ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>>;
 
-    /// Asks a member to register this node in its cluster.
     fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Joined>;
 }
 
@@ -46,7 +44,6 @@ pub(crate) enum ProbeFailure {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SearchOutcome {
-    /// This node must found the cluster.
     Founder,
     /// This node has joined a cluster, with this result of its registration.
     Joined(RegistrationOutcome),
@@ -62,7 +59,6 @@ pub(crate) struct SharedFormation {
 }
 
 impl SharedFormation {
-    /// Creates the state machine for the node that `request` identifies.
     pub(crate) fn new(request: ProbeRequest, rules: FormationRules, clock: Arc<dyn Clock>) -> Self {
         let formation = Formation::new(request.who, request.address.clone(), rules, clock.now());
         Self {
@@ -73,7 +69,6 @@ impl SharedFormation {
         }
     }
 
-    /// Handles a probe from another node.
     pub(crate) fn respond(&self, request: &ProbeRequest) -> Option<ProbeResponse> {
         let response = {
             let mut formation = self.formation.lock();
@@ -84,7 +79,6 @@ impl SharedFormation {
         response
     }
 
-    /// Describes what the node is waiting for.
     pub(crate) fn waits_for(&self) -> String {
         self.formation.lock().waiting().to_string()
     }
@@ -97,7 +91,6 @@ impl SharedFormation {
         self.formation.lock().poll()
     }
 
-    /// Sleeps until the state machine's next deadline.
     async fn due(&self) {
         let deadline = self.formation.lock().deadline();
         match deadline {
@@ -107,7 +100,6 @@ impl SharedFormation {
     }
 }
 
-/// The search for a cluster to join or found.
 pub(crate) struct Search {
     seeker: Arc<SharedFormation>,
     transport: Arc<dyn JoinTransport>,
@@ -244,7 +236,6 @@ mod tests {
     use super::super::{Candidate, Stage};
     use super::*;
 
-    /// An in-memory network of peers.
     #[derive(Default)]
     struct Network {
         seekers: Mutex<BTreeMap<String, Arc<SharedFormation>>>,

@@ -13,7 +13,6 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerSources {
-    /// The configured addresses and host names.
     pub list: Vec<PeerAddress>,
     pub discovery: Option<discovery::Client>,
 }
@@ -26,7 +25,6 @@ impl PeerSources {
         self.list.iter().all(|address| address.literal().is_some())
     }
 
-    /// Queries every source once.
     pub(crate) async fn lookup(&self) -> Vec<SourceEntry> {
         let mut entries = futures_util::future::join_all(self.list.iter().map(resolved)).await;
         if let Some(discovery) = &self.discovery {

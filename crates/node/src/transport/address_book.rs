@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 
 use crate::PeerAddress;
 
-/// Address hints that supplement the catalog.
 #[derive(Debug, Default)]
 pub(crate) struct AddressBook(Mutex<BTreeMap<NodeId, Hint>>);
 

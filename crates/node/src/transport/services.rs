@@ -30,7 +30,7 @@ struct Router {
     control: Control,
     links: Links,
     /// Responds to probes until this node is a member.
-    seeker: Option<Arc<SharedFormation>>,
+    formation: Option<Arc<SharedFormation>>,
     broker: Shared<oneshot::Receiver<Rpc>>,
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sende
     let router = Router {
         control: join.control.clone(),
         links: join.links.clone(),
-        seeker: join.seeker.clone(),
+        formation: join.formation.clone(),
         broker: broker.shared(),
     };
     join.links.peers().serve(listener, Arc::new(router))?;
@@ -112,7 +112,7 @@ impl Router {
         let identity = self.control.identity();
         let response = match identity.member {
             Some(member) => Some(self.of_member(member.cluster)),
-            None => self.seeker.as_ref().and_then(|it| it.respond(&request)),
+            None => self.formation.as_ref().and_then(|it| it.respond(&request)),
         };
         let Some(mut response) = response else {
             return Bytes::new();

@@ -12,7 +12,6 @@ const TEXT_BYTES_MAX: usize = 300;
 pub(super) struct NodeMap(BrokerMap);
 
 impl NodeMap {
-    /// Validates and restores a stored map.
     pub(super) fn restore(map: BrokerMap) -> Result<Self, String> {
         let version = map.version;
         let mut nodes = Self::default();

@@ -14,7 +14,6 @@ use pubsub::subscribe::Ends;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use wire::cursor::Cursor;
 
-/// The number of records per poll.
 const RECORDS: usize = 5000;
 
 /// The number of occurrences of each message in the cluster, keyed by a 128-bit hash.

@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// A deterministic simulation, driven by a seed.
 struct World {
     nodes: Vec<Member>,
     /// Messages in flight, by arrival time and sequence number.
