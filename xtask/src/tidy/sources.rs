@@ -80,7 +80,12 @@ fn forgotten(root: &Path, path: &Path) -> Result<Option<String>> {
         .and_then(|name| name.to_str())
         .unwrap_or_default();
     let is_root = matches!(stem, "main" | "lib" | "build" | "mod");
-    if is_root || matches!(dir_name, "examples" | "benches" | "fuzz_targets" | "bin") {
+    if is_root
+        || matches!(
+            dir_name,
+            "doc" | "examples" | "benches" | "fuzz_targets" | "bin"
+        )
+    {
         return Ok(None);
     }
     let mut parents = vec![dir.join("lib.rs"), dir.join("main.rs"), dir.join("mod.rs")];

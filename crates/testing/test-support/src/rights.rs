@@ -13,7 +13,7 @@ pub struct RequiredRights {
 /// # Panics
 /// If the table is missing.
 pub fn required_rights() -> Vec<RequiredRights> {
-    let manual = std::fs::read_to_string("../../../docs/security.md").unwrap_or_default();
+    let manual = include_str!("../../../../docs/security.md");
     let table = manual.lines().skip_while(|line| *line != "| to | needs |");
     let rows = table.skip(2).map_while(|line| {
         let (action, needs) = line
