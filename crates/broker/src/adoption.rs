@@ -103,7 +103,7 @@ impl Adoption {
             agreed.map_err(|_| late())??;
         }
         let agreed = self.node.cluster.catalog();
-        // At this revision the reconciler has closed a discarded topic, and all its accepted batches are on disk.
+        // Wait for the reconciler to close the topic if it was discarded, so that all its batches are on disk.
         self.topics.applied.reached(agreed.revision()).await;
         if self.node.is_closed() || !agreed.is_id_used(topic.id) {
             return Ok(false);

@@ -23,9 +23,9 @@ pub(crate) struct Ages {
     pub(crate) lifetime: Mutex<Lifetime>,
     /// True if no lifetime was saved: the node is new, or an older release that tracked no ages ran here.
     is_first: bool,
-    /// The saved marks of logs that are not open yet.
+    /// The saved age marks of logs that are not open yet.
     saved: Mutex<BTreeMap<PartitionId, Vec<u8>>>,
-    /// Logs inherited from an older release without marks, with their end offsets at startup.
+    /// Logs written by an older release that kept no age marks, with their end offsets at startup.
     pub(crate) unknown: Mutex<Vec<(PartitionId, Offset)>>,
     pub(crate) last_saved: Mutex<Option<Moment>>,
 }

@@ -58,7 +58,6 @@ pub struct EffectiveSettings {
     /// The size limit of each partition; `None` means unlimited.
     pub retention_bytes: Option<u64>,
     pub segment_bytes: u64,
-    /// The maximum size of a batch.
     pub max_message_bytes: usize,
 }
 
@@ -138,7 +137,6 @@ pub struct TopicDescription {
     pub is_signed: bool,
     /// The number of assigned replicas of a gossip topic: nodes that store it even without a subscription.
     pub homes: usize,
-    /// Sorted by index.
     pub partitions: Vec<PartitionDescription>,
     /// The topic's predecessors, oldest first. Filled in only if the other nodes were queried.
     pub predecessors: Vec<Predecessor>,
@@ -192,7 +190,6 @@ impl PartitionDescription {
     }
 }
 
-/// The bounds and size of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
     /// The first retained offset.
@@ -289,7 +286,6 @@ pub struct Published {
 pub struct ProducerGrant {
     /// Unique in the cluster, and never reused.
     pub id: ProducerId,
-    /// Starts at 0.
     pub epoch: ProducerEpoch,
 }
 
@@ -303,10 +299,8 @@ pub struct NodeStatus {
     pub uptime: Duration,
     pub topics: usize,
     pub partitions: PartitionCounts,
-    /// The number of groups that this node coordinates.
     pub groups: usize,
-    /// The step that this boot's registration still waits for, phrased to follow "waiting for …". Until that is `None`,
-    /// the node is read-only.
+    /// The step that this boot's registration waits for, phrased to follow "waiting for …". `None` once registered.
     pub waits_for: Option<String>,
     /// The topics that the node subscribes to, sorted by name.
     pub subscriptions: Vec<TopicName>,
@@ -382,7 +376,6 @@ pub struct Counters {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
     pub records: u64,
-    /// The size of the batches that contain the records.
     pub bytes: u64,
 }
 

@@ -62,7 +62,6 @@ impl ChangeLog {
     }
 }
 
-/// Describes the differences between two catalogs for the log of node `me`.
 fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
     let touched: BTreeSet<TopicId> = match after.touched_since(before.revision()) {
         Some(touched) => touched.collect(),

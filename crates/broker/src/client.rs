@@ -35,7 +35,7 @@ pub struct Caller {
     pub agent: Option<Arc<str>>,
     /// The time at which reads stop waiting and return the records found so far.
     pub deadline: Option<Instant>,
-    /// [`ReadMode::Passive`] makes all reads of this request passive.
+    /// With [`ReadMode::Passive`], no read of this request subscribes the node to a gossip topic.
     pub read_mode: ReadMode,
 }
 

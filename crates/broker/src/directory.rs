@@ -29,7 +29,6 @@ pub(crate) struct Directory {
     /// Held from reading a profile until its replacement is stored.
     write_lock: tokio::sync::Mutex<()>,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
-    /// Notified when there may be profiles to send.
     changed: Notify,
 }
 
@@ -111,7 +110,6 @@ impl Directory {
         self.save(vec![after]).await
     }
 
-    /// Stores the received profiles that are newer than the local copies.
     pub(crate) async fn receive(&self, received: Vec<Profile>) -> Result<(), TopicError> {
         let _lock = self.write_lock.lock().await;
         let me = self.node.id();

@@ -45,10 +45,9 @@ use crate::topic::GossipTopic;
 use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
-/// Interval between checks for changes in the set of live nodes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A broken connection reveals a failed node at once. These timeouts cover hung nodes and slow disks.
+/// These timeouts matter only for hung nodes and slow disks: a crash breaks the connection at once.
 const TIMINGS: Timings = Timings {
     ack_timeout: Duration::from_secs(2),
     suspicion: Duration::from_secs(1),
@@ -75,7 +74,7 @@ pub(crate) struct Gossip {
     pub(crate) progress_changed: Arc<Notify>,
 }
 
-/// The inputs that determine the members of all gossip topics.
+/// The inputs that determine which live nodes store each gossip topic.
 #[derive(Debug, PartialEq, Eq)]
 struct MembershipInputs {
     revision: u64,
@@ -107,7 +106,6 @@ impl Gossip {
         })
     }
 
-    /// Drives the state machine until shutdown.
     pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut tasks = JoinSet::new();
         loop {
@@ -204,7 +202,6 @@ impl Gossip {
         up.map(|node| node.id).collect()
     }
 
-    /// Returns the live nodes that store a topic.
     pub(super) fn members(&self, topic: &GossipTopic) -> Members {
         let nodes = self.storing_nodes(topic).into_iter();
         let up = nodes.filter(|id| self.node.is_up(*id));

@@ -47,7 +47,6 @@ pub(crate) struct TopicRow {
     pub(crate) partitions: u32,
     pub(crate) created: Timestamp,
     pub(crate) settings: TopicSettings,
-    /// True once the settings have been applied to the store.
     pub(crate) applied: bool,
     /// The partitions that were created in the store.
     pub(crate) held: BTreeSet<PartitionIndex>,
@@ -70,7 +69,6 @@ pub(crate) struct DatabaseOwner {
     /// The last boot that used the database; `None` if no boot has been recorded.
     pub(crate) boot: Option<BootId>,
     pub(crate) cluster: Option<ClusterId>,
-    /// True once a broker has opened the database.
     pub(crate) is_opened: bool,
 }
 
@@ -83,7 +81,6 @@ pub(crate) struct SavedProducers {
     pub(crate) table: Vec<u8>,
 }
 
-/// The open database. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Metadata {
     database: Arc<Mutex<StateDb>>,
@@ -230,7 +227,6 @@ impl Metadata {
         })
     }
 
-    /// Removes a topic with its partitions, producer snapshots and age marks.
     pub(crate) fn delete_topic(&self, id: TopicId) -> rusqlite::Result<()> {
         self.change(|change| {
             change.execute("DELETE FROM topics WHERE id = ?1", [id.as_bytes()])?;

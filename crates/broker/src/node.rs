@@ -104,7 +104,6 @@ impl Node {
         all.filter(|id| *id != self.id()).collect()
     }
 
-    /// Marks the broker as closed, so that requests no longer wait.
     pub(crate) fn begin_close(&self) {
         self.state.closed.store(true, Ordering::SeqCst);
     }
@@ -133,7 +132,6 @@ impl Node {
         self.state.leaving.load(Ordering::SeqCst)
     }
 
-    /// Marks the node as leaving, which stops it from fetching as a follower.
     pub(crate) fn begin_leave(&self) {
         self.state.leaving.store(true, Ordering::SeqCst);
     }
@@ -169,7 +167,6 @@ impl Node {
         done.await.map_err(|_| stopping())
     }
 
-    /// Runs fallible work like [`Self::on_disk`], and converts either error to text.
     pub(crate) async fn try_on_disk<T: Send + 'static, E: ToString + Send + 'static>(
         &self,
         work: impl FnOnce(&dyn Store) -> Result<T, E> + Send + 'static,

@@ -99,7 +99,7 @@ impl Restorer {
     /// id. While registration is pending, only the storage id is compared, and [`Registration`] checks the boot id
     /// before any write. Also rejects a newly created `hark.db` beside a store with records.
     fn check_owner(&self, owner: &DatabaseOwner) -> Result<BootId, OpenError> {
-        // Read before the catalog: once nothing is pending, the catalog contains the registration.
+        // Check this before reading the catalog, so that "not waiting" implies that the catalog has this boot.
         let is_waiting = self.cluster.waits_for().is_some();
         let catalog = self.cluster.catalog();
         let is_mine = |boot| {

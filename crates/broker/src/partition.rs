@@ -67,12 +67,10 @@ impl Partition {
         })
     }
 
-    /// Returns the local replica, in sync or not.
     pub(crate) fn replica(&self) -> Option<Arc<Replica>> {
         self.replica.read().clone()
     }
 
-    /// Records that another node has this origin log up to `end`.
     pub(crate) fn observe_end(&self, end: Offset) {
         self.end_elsewhere.fetch_max(end.get(), Ordering::SeqCst);
     }
@@ -121,7 +119,6 @@ impl Partition {
         *self.replica.write() = None;
     }
 
-    /// Describes the partition from local knowledge only.
     pub(crate) fn describe(&self) -> PartitionDescription {
         let (agreed, led) = (self.agreed(), self.led());
         let skipped = |it: &Arc<Replica>| it.origin.skipped.within(&(it.start()..it.end()));

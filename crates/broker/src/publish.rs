@@ -40,7 +40,6 @@ use crate::replica::{AppendOutcome, Replica, is_deposed};
 use crate::topic::Topic;
 use crate::topics::Topics;
 
-/// The polling interval while a new leader gets ready to serve.
 const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
@@ -162,7 +161,7 @@ impl PublishService {
             Some(id) => self.topic_with_id(name, id).await?,
             None => self.topics.topic_to_publish(name, permit).await?,
         };
-        // Clone only if a retry is possible: an unshared batch gets its offset in place.
+        // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
         let is_held = topic.is_superseded() || topic.has_copies();
         let again = is_held.then(|| batch.clone());
         match (self.append_in(&topic, index, batch, acks).await, again) {
@@ -199,7 +198,6 @@ impl PublishService {
         }
     }
 
-    /// Appends a batch after the earlier batches of its producer.
     async fn append_one(
         &self,
         checked: &CheckedPublish<'_>,
@@ -276,7 +274,7 @@ impl PublishService {
             let Some(replica) = partition.led() else {
                 continue;
             };
-            // Clone only if a retry is possible: an unshared batch gets its offset in place.
+            // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
             let again = replica.is_replicated().then(|| batch.clone());
             match (self.append_local(&replica, batch, acks).await, again) {
                 // Leadership is moving, so retry with the next leader.
@@ -305,13 +303,13 @@ impl PublishService {
             true => self.node.registration.check_not_replaced()?,
             false => self.check_replicas(replica, acks)?,
         }
-        // Before reserving memory, so that a slow `hark.db` delays only this partition.
+        // This may write to `hark.db`. Do it before reserving memory that other partitions need too.
         if batch.header().producer.is_some() {
             self.topics.note_producer(replica, &batch).await?;
         }
         let memory = self.node.budget.reserve_local(batch.bytes().len()).await?;
         if self.node.is_closed() {
-            // The followers may disconnect before they have replicated the batch.
+            // Reject the batch during shutdown: the followers may disconnect before they replicate it.
             return Err(PublishError::stopping());
         }
         // Checked under the append lock, so a drain that takes the lock next sees every accepted batch.

@@ -106,7 +106,7 @@ impl ReadService {
 
     pub(crate) async fn poll(&self, mut request: ReadRequest) -> Result<Polled, FetchError> {
         let until = deadline(request.wait);
-        // A passive read stays on this node, because the other one would subscribe to the topic.
+        // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
         if let Some(node) = request
             .copy
             .filter(|node| *node != self.node.id() && request.mode == ReadMode::Subscribing)

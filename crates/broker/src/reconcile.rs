@@ -37,7 +37,6 @@ use crate::topics::replicas::{Failure, Prefill};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The service that applies the catalog to this node, and notifies gossip and groups of the changes.
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     pub(crate) node: Arc<Node>,
@@ -56,7 +55,7 @@ impl Reconciler {
             let catalog = Arc::clone(&changes.borrow_and_update());
             self.access.on_catalog_change(&catalog);
             let is_reconciled = self.reconcile(catalog).await;
-            // Once this boot is registered, the local catalog includes all changes from before a crash.
+            // Wait for registration: before it, a stale catalog could make existing topics look unknown.
             if !has_logged_unknown && self.node.registration.check().is_ok() {
                 has_logged_unknown = true;
                 self.log_unknown_topics(&self.node.catalog()).await;
@@ -218,7 +217,7 @@ impl Reconciler {
         deleted.retain(|id| {
             let row = inventory.rows.get(&id.topic);
             let is_held = row.is_some_and(|row| row.held.contains(&id.index));
-            // In a topic that still exists, such a partition comes from an interrupted creation or move.
+            // A partition that `hark.db` does not list is left over from an interrupted creation, move or deletion.
             !is_held && *id != legacy_log() && catalog.is_id_used(id.topic)
         });
         if deleted.is_empty() {
@@ -379,7 +378,6 @@ async fn drain(topic: &Topic) {
     }
 }
 
-/// Returns the partitions that are assigned to this node but have no local replica yet.
 fn missing_replicas(topic: &Topic, me: NodeId) -> Vec<PartitionIndex> {
     let partitions = topic.partitions.iter();
     let missing = partitions.filter(|partition| {

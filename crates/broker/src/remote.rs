@@ -65,7 +65,6 @@ pub fn reread(bytes: &Bytes) -> [Option<Bytes>; 2] {
     [request, response.ok().map(|response| response.encode())]
 }
 
-/// A client for the brokers of the other nodes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Remote {
     pub(crate) cluster: Arc<dyn Cluster>,
@@ -122,7 +121,6 @@ impl Remote {
         }
     }
 
-    /// Groups partitions by their leader in the newest local catalog.
     fn leaders(&self, topic: TopicId, partitions: &[PartitionIndex]) -> Leaders {
         let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
         let mut leaders = Leaders {
@@ -146,7 +144,6 @@ impl Remote {
         leaders
     }
 
-    /// Returns a partition's remote leader, its epoch and the catalog revision.
     fn leader(
         &self,
         topic: TopicId,
@@ -246,7 +243,6 @@ impl Remote {
 
     /// Brings the local catalog up to date, on a best-effort basis.
     pub(crate) async fn refresh(&self) {
-        // The next attempt reports what is still wrong.
         let _ = timeout(REFRESH_TIMEOUT, self.cluster.fresh()).await;
     }
 }
@@ -259,7 +255,6 @@ pub(crate) const fn unexpected_response(to: NodeId) -> RpcError {
     RpcError::Unknown(Outage::UnexpectedResponse(to))
 }
 
-/// Returns the cause of a call that did not yield the expected response.
 fn unexpected(from: NodeId, answer: Result<Response, RpcError>) -> Outage {
     answer
         .err()

@@ -86,7 +86,6 @@ struct Watermarks {
 #[derive(Debug, Default)]
 struct Role {
     leader_epoch: AtomicU32,
-    /// True if this node is the leader and is ready to serve.
     serves: AtomicBool,
     /// True during a leadership transfer, which rejects appends.
     resigns: AtomicBool,
@@ -126,7 +125,6 @@ pub(crate) struct Context {
 struct Log {
     /// A follower accepts only batches replicated from the leader.
     leads: bool,
-    /// The cached leader epoch of the last record.
     last_epoch: Option<LeaderEpoch>,
     next: Offset,
     /// The first offset of the latest origin epoch begun here, and the log's end before it.
@@ -185,7 +183,6 @@ impl Replica {
         }
     }
 
-    /// Returns the first retained offset, as last reported by the store.
     pub(crate) fn start(&self) -> Offset {
         Offset::new(self.extent.start.load(Ordering::SeqCst)).unwrap_or_default()
     }
@@ -195,7 +192,6 @@ impl Replica {
         Offset::new(self.extent.end.load(Ordering::SeqCst)).unwrap_or_default()
     }
 
-    /// Returns the offset after the last record that is durable on this node.
     pub(crate) fn synced_end(&self) -> Offset {
         Offset::new(self.extent.synced_end.load(Ordering::SeqCst)).unwrap_or_default()
     }
@@ -282,7 +278,6 @@ impl Replica {
         self.role.serves.store(false, Ordering::Release);
     }
 
-    /// Accepts appends again after a failed leadership transfer.
     pub(crate) fn resume(&self) {
         self.role.resigns.store(false, Ordering::Release);
         let due = self.commit(&mut self.outcomes.lock());
@@ -296,7 +291,6 @@ impl Replica {
         log.next == self.end()
     }
 
-    /// Advances the start offset. Returns true if it changed.
     pub(crate) fn moved_start(&self, start: Offset) -> bool {
         self.extent.start.fetch_max(start.get(), Ordering::SeqCst) < start.get()
     }
@@ -341,7 +335,7 @@ impl Replica {
             if let Some(original) = judged? {
                 match self.follow(&log, original) {
                     Some(reply) => return Ok(reply),
-                    // The original was just lost, so roll back and check again.
+                    // The write of the original batch just failed, so roll back and check the retry again.
                     None => continue,
                 }
             }
@@ -433,7 +427,7 @@ fn check_producer(
         Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
             Ok(None)
         }
-        // The batch was sent to a node that failed around a change of mode, and later batches overtook it.
+        // Accept a batch that was delayed across a mode change: it predates its producer's first batch here.
         Verdict::OutOfOrder { .. }
             if log
                 .first_sequences

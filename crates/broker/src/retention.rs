@@ -45,7 +45,7 @@ struct AgeScan {
 
 struct AgeLimits {
     spacing: Spacing,
-    /// Records stored by the first moment have expired; records stored by the second cause their segment to roll.
+    /// Two cutoffs: records stored before the first have expired; those before the second roll their segment.
     oldest: Option<(Moment, Moment)>,
 }
 
@@ -127,7 +127,7 @@ impl Retention {
                 if let Some((oldest, ending)) = limits.oldest {
                     let too_old = match is_leader {
                         true => marks.before(oldest).min(log.end()),
-                        // A follower expires only records that the leader has deleted, which may remain in a segment.
+                        // A follower does not expire by age; it only frees the records that its leader has deleted.
                         false => log.start(),
                     };
                     let ending = marks.before(ending);

@@ -43,7 +43,6 @@ impl Revision {
         self.0.changed.notify_waiters();
     }
 
-    /// Waits until the revision is at least `revision`.
     pub(crate) async fn reached(&self, revision: u64) {
         self.wait_for(|newest| newest >= revision).await;
     }
@@ -73,7 +72,6 @@ impl RevisionWatcher {
         self.seen = self.revision.get();
     }
 
-    /// Waits for an unseen revision, and marks it as seen.
     pub(crate) async fn changed(&mut self) {
         let seen = self.seen;
         self.revision.wait_for(|newest| newest > seen).await;

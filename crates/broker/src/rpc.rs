@@ -33,7 +33,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A response. `Err` holds an early rejection, so that handlers can use `?`.
 type HandlerResult = Result<ReservedResponse, Response>;
 
-/// The handler for requests from other nodes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Rpc(pub(crate) Arc<Services>);
 
@@ -87,8 +86,7 @@ impl Services {
             return Ok(());
         }
         let reached = timeout(CATCH_UP_TIMEOUT, self.topics.applied.reached(revision)).await;
-        // Other requests proceed anyway. A group's coordinator, for example, follows from the catalog even before that
-        // is fully applied.
+        // Only requests for partitions fail here. The rest can be served before the revision is fully applied.
         if reached.is_err() && partitions.is_some() {
             return Err(self.behind());
         }
@@ -371,7 +369,7 @@ impl Services {
             .read_for_peer(led_topic()?, positions, size, wait, &mut memory);
         let response = Response::Fetched(parts.await.map_err(Response::FetchFailed)?);
         if self.node.is_closed() {
-            // An empty response would make the other node fetch again immediately.
+            // Fail during shutdown: after an empty response, the caller would fetch again in a tight loop.
             return Err(stopping());
         }
         // Leadership may have moved during the wait.

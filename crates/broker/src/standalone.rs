@@ -145,7 +145,6 @@ impl Cluster for StandaloneCluster {
     }
 }
 
-/// Creates a catalog that contains only this node.
 fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, OpenError> {
     let mut catalog = Catalog::default();
     let (mut storage, mut boot) = ([0; 16], [0; 16]);

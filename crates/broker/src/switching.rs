@@ -21,7 +21,6 @@ use crate::revision::RevisionWatcher;
 use crate::topic::{GossipTopic, Topic};
 use crate::topics::Topics;
 
-/// Interval between attempts to close a local partition.
 const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks while only other nodes have partitions to close.
 const REMOTE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -160,7 +159,6 @@ impl Switching {
         Ok((epoch, log.map_or(Offset::ZERO, |log| log.extent.end)))
     }
 
-    /// Republishes the records that a log accepted after the change to the successor topic.
     async fn move_late_messages(
         &self,
         topic: &GossipTopic,

@@ -26,7 +26,6 @@ impl Tasks {
         self.running.lock().push(tokio::spawn(task));
     }
 
-    /// Signals shutdown, and waits for all tasks to finish.
     pub(crate) async fn stop(&self) {
         self.stop.advance();
         let running = std::mem::take(&mut *self.running.lock());

@@ -60,7 +60,6 @@ struct Config {
 }
 
 impl Topic {
-    /// Creates a topic without any local replicas.
     pub(crate) fn new(
         agreed: Arc<catalog::Topic>,
         name: TopicName,
@@ -128,7 +127,6 @@ impl Topic {
     }
 
     pub(crate) fn partition_count(&self) -> u32 {
-        // At most PARTITIONS_PER_TOPIC_MAX.
         self.partitions.len() as u32
     }
 
@@ -187,12 +185,10 @@ impl Topic {
         !self.name.is_internal() && !self.is_superseded()
     }
 
-    /// Returns true if a successor has taken over the topic's name.
     pub(crate) fn is_superseded(&self) -> bool {
         self.state.superseded.load(Ordering::SeqCst)
     }
 
-    /// Returns true if the topic accepts records without waiting for its predecessor to close.
     pub(crate) fn is_open(&self) -> bool {
         self.state.is_open.load(Ordering::Relaxed)
     }
@@ -201,7 +197,6 @@ impl Topic {
         self.state.is_open.store(true, Ordering::Relaxed);
     }
 
-    /// Marks the topic as deleted, and wakes its readers.
     pub(crate) fn delete(&self) {
         self.state.deleted.store(true, Ordering::SeqCst);
         self.waiters.notify_all();
@@ -222,7 +217,6 @@ impl Topic {
         usize::try_from(spread).unwrap_or(0) % of.max(1)
     }
 
-    /// Describes the topic from local knowledge only.
     pub(crate) fn describe(&self) -> TopicDescription {
         let agreed = self.agreed();
         TopicDescription {

@@ -104,12 +104,10 @@ impl Topics {
         topics
     }
 
-    /// Returns a topic by id, including internal topics.
     pub(crate) fn any_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
         self.maps.read().by_id.get(&id).cloned()
     }
 
-    /// Returns a gossip topic by id, including internal topics.
     pub(crate) fn gossip_by_id(&self, id: TopicId) -> Option<GossipTopic> {
         self.any_by_id(id)?.as_gossip()
     }
@@ -128,7 +126,6 @@ impl Topics {
         self.any_by_id(id.topic)?.replica(id.index)
     }
 
-    /// Returns all topics, including internal and superseded ones.
     pub(crate) fn with_internal(&self) -> Vec<Arc<Topic>> {
         self.maps.read().by_id.values().cloned().collect()
     }
@@ -143,7 +140,6 @@ impl Topics {
         self.maps.read().led.values().cloned().collect()
     }
 
-    /// Updates the replication indexes after a topic's assignment has changed.
     pub(crate) fn index_replicas(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
         let Maps {
@@ -169,7 +165,6 @@ impl Topics {
         }
     }
 
-    /// Releases the name of a superseded topic.
     pub(crate) fn retire(&self, topic: &Topic) {
         self.maps.write().forget_name(topic);
     }
@@ -226,7 +221,6 @@ impl Topics {
         Ok(())
     }
 
-    /// Describes a topic without querying other nodes.
     pub(crate) fn described(&self, topic: &Topic) -> TopicDescription {
         let mut described = topic.describe();
         let created = self.predecessors_of(topic).into_iter().map(|it| it.created);
@@ -243,7 +237,6 @@ impl Topics {
     pub(crate) fn partitions_of(&self, topic: &catalog::Topic) -> u32 {
         match topic.mode {
             Mode::Gossip => self.node.catalog().slots(),
-            // At most PARTITIONS_PER_TOPIC_MAX.
             Mode::Leader => topic.partitions.len() as u32,
         }
     }

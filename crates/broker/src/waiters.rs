@@ -42,7 +42,7 @@ pub(crate) struct Waiter {
 struct State {
     next_id: u64,
     signals: BTreeMap<(Event, u64), Arc<Notify>>,
-    /// Events that the task has yet to deliver, each to the waiters below an id. `None` while no task runs.
+    /// Undelivered events, each for the waiters with an id below its value. `None` while no wake-up task runs.
     due: Option<BTreeMap<Event, u64>>,
 }
 
@@ -78,7 +78,6 @@ impl Waiters {
         self.register(events.chain([Event::Topic]).collect())
     }
 
-    /// Registers a reader of all partitions with a single entry.
     pub(crate) fn wait_for_any(self: &Arc<Self>) -> Waiter {
         self.register(vec![Event::AnyPartition, Event::Topic])
     }

@@ -25,7 +25,6 @@ use crate::remote::Remote;
 use crate::revision::{RevisionWatcher, every};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Base interval between health reports while nothing changes.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
 const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
@@ -48,7 +47,6 @@ pub(crate) struct DiskStates {
     others: Mutex<BTreeMap<NodeId, HealthExchange>>,
 }
 
-/// The last exchange of health reports with another node.
 #[derive(Debug, Clone, Copy)]
 struct HealthExchange {
     incarnation: Incarnation,
@@ -125,7 +123,6 @@ impl Watchdog {
             .filter(|_| is_new && !self.node.cluster.is_down(node))
     }
 
-    /// Records another node's health report, and returns this node's health.
     pub(crate) fn on_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
         let mine = self.own_health();
         self.note_health(from, Some(health), mine);

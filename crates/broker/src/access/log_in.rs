@@ -69,7 +69,6 @@ impl Access {
         is_anonymous.then(Principal::default)
     }
 
-    /// Authenticates a client. After failed logins from the same address, the attempt is throttled.
     pub(crate) async fn log_in(
         self: &Arc<Self>,
         options: &LoginOptions,

@@ -40,7 +40,6 @@ pub(crate) struct Claim<'a> {
 }
 
 impl Permit<'_> {
-    /// Checks the right against this node's catalog.
     pub(crate) fn check(self) -> Result<(), Denied> {
         match self {
             Self::Node => Ok(()),

@@ -50,8 +50,8 @@ impl Principal {
         matches!(self.0, Identity::Owner)
     }
 
-    /// Checks that this login may set its own user's password. A password never expires, and an administrator may have
-    /// left it out on purpose, so only a password can replace one.
+    /// Allows users to set their own password only if they logged in with a password. Otherwise a token or certificate
+    /// could be turned into a permanent credential.
     pub(crate) fn check_own_password(&self) -> Result<(), Denied> {
         match self.session().map(|session| session.method) {
             Some(LoginMethod::Token(_)) => Err(PermissionError::PasswordByToken.into()),
@@ -115,7 +115,6 @@ impl Session {
     }
 }
 
-/// Prints only the user name, never the credential.
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Session").field(&self.user.name).finish()

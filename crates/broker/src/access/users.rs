@@ -95,7 +95,6 @@ impl Access {
         Ok(self.propose(command, permit).await??)
     }
 
-    /// Creates a token. Returns its description and its secret, which is never stored.
     pub(crate) async fn add_token(
         &self,
         user: &str,
@@ -146,7 +145,6 @@ impl Access {
         revoked.await.map(drop)
     }
 
-    /// Adds a rule. Idempotent.
     pub(crate) async fn add_rule(
         &self,
         rule: AclEntry,

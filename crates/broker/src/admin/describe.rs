@@ -116,7 +116,6 @@ impl Admin {
         described.collect()
     }
 
-    /// Adds follower lags and a note on replication problems to each partition.
     async fn add_replica_status(&self, topic: &Topic, described: &mut TopicDescription) {
         let replicated = described.partitions.iter().filter(|p| p.replicas.len() > 1);
         let replicated = replicated.map(|partition| partition.index);
@@ -156,7 +155,6 @@ impl Admin {
         lags.collect()
     }
 
-    /// Counts the partitions of user topics that have no live leader.
     pub(crate) fn unavailable_partitions(&self) -> usize {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);

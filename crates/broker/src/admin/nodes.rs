@@ -22,7 +22,6 @@ pub enum NodeChange {
 }
 
 impl Admin {
-    /// Returns the lowest node id that was never used, according to the local catalog.
     pub(crate) fn free_id(&self) -> Option<NodeId> {
         let catalog = self.node.catalog();
         let is_free = |id: &NodeId| catalog.node(*id).is_none() && !catalog.is_removed(*id);

@@ -23,7 +23,6 @@ pub(crate) struct Moment(pub(crate) i64);
 /// A node's total run time, and the pauses between its runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lifetime {
-    /// The start of the current run.
     begun: Moment,
     /// The clocks as last saved by the previous run.
     last_reading: ClockReading,

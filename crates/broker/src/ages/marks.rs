@@ -131,12 +131,10 @@ impl AgeMarks {
         })
     }
 
-    /// Returns the encoded marks if they have changed, regardless of the last save.
     pub(crate) fn take_unsaved(&mut self) -> Option<Vec<u8>> {
         std::mem::take(&mut self.is_changed).then(|| self.encode())
     }
 
-    /// Makes the marks due for saving again after a failed save.
     pub(crate) const fn mark_unsaved(&mut self) {
         (self.is_changed, self.saved) = (true, None);
     }

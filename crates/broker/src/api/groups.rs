@@ -10,7 +10,6 @@ use super::{Polled, Start};
 /// A request to join a group. Membership is static: a consumer that rejoins under the same name replaces its old self.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupSubscribe {
-    /// The group is created on first use.
     pub group: String,
     /// The consumer's name, unique in the group.
     pub consumer: String,
@@ -89,7 +88,6 @@ pub struct Commit {
 /// The groups of all coordinators that responded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupList {
-    /// Sorted by name.
     pub groups: Vec<GroupDescription>,
     /// The coordinators whose groups are missing from the list.
     pub silent: Vec<SilentCoordinator>,
@@ -107,7 +105,6 @@ pub struct GroupDescription {
     pub name: String,
     /// `empty`, `preparing_rebalance`, `completing_rebalance` or `stable`.
     pub state: &'static str,
-    /// The generation of the last completed rebalance.
     pub generation: u32,
     pub members: Vec<GroupMember>,
     pub commits: Vec<GroupCommit>,

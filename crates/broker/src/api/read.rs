@@ -39,7 +39,7 @@ pub enum ReadMode {
     /// The node subscribes to the topic, and fetches the records that it lacks.
     #[default]
     Subscribing,
-    /// The read returns only the records that the node has. For requests that any web page can trigger with a link.
+    /// The read returns only local records and never subscribes. For requests that any web page can trigger.
     Passive,
 }
 
@@ -72,7 +72,6 @@ pub enum Order {
 pub enum Start {
     /// The first retained record.
     Earliest,
-    /// The next record published.
     Latest,
     Offset(Offset),
     /// The first record at or after this time.
@@ -123,7 +122,6 @@ pub enum GapReason {
     Damaged,
 }
 
-/// One partition of a fetch response to another node.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct FetchedPartition {
     pub(crate) index: PartitionIndex,

@@ -82,7 +82,6 @@ pub fn check_settings(settings: &TopicSettings) -> Result<(), TopicError> {
     Ok(())
 }
 
-/// Merges a topic's own settings with the node's defaults and the built-in defaults.
 pub(crate) fn effective(own: &TopicSettings, defaults: &TopicSettings) -> EffectiveSettings {
     let segment_bytes = own.segment_bytes.or(defaults.segment_bytes);
     let max_message_bytes = own.max_message_bytes.or(defaults.max_message_bytes);

@@ -40,7 +40,6 @@ impl Share {
         }))
     }
 
-    /// Creates a limit that is a fair share of the pool.
     pub fn of(answers: Pool) -> Self {
         Self(Arc::new(Sizes {
             bytes: FETCH_BYTES_MAX,

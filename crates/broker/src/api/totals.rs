@@ -13,7 +13,6 @@ pub struct Predecessor {
     pub mode: Mode,
     /// The time of the change.
     pub until: Timestamp,
-    /// Sorted by index.
     pub partitions: Vec<PartitionDescription>,
 }
 
@@ -32,7 +31,6 @@ impl Predecessor {
 }
 
 impl TopicDescription {
-    /// Returns the sum over the topic's partitions and those of its predecessors.
     pub fn totals(&self) -> Totals {
         sum(self.all_partitions())
     }

@@ -71,7 +71,6 @@ impl Monitor {
         self.0.watchdog.clocks.ahead(self.0.node.id())
     }
 
-    /// Describes the groups that this node coordinates.
     pub fn local_groups(&self) -> BoxFuture<'_, Vec<GroupDescription>> {
         Box::pin(self.0.groups.groups_of_this_node())
     }

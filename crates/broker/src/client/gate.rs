@@ -197,7 +197,6 @@ impl Client {
     }
 }
 
-/// Authentication.
 impl Client {
     /// Returns the principal if [`log_in`](Self::log_in) would accept the client without waiting.
     pub fn recognise(&self, proof: &Proof, client: Option<IpAddr>) -> Option<Principal> {
@@ -266,7 +265,6 @@ impl Client {
             .collect()
     }
 
-    /// Returns the names of the user topics in the local catalog, sorted.
     pub fn topic_names(&self) -> Vec<model::TopicName> {
         let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
         topics.iter().map(|it| it.name.clone()).collect()
@@ -301,7 +299,6 @@ impl Client {
 
 /// Queries that need no right.
 impl Client {
-    /// Returns the timestamp that a record published now would get.
     pub fn now(&self) -> Timestamp {
         self.services.node.time()
     }
@@ -318,7 +315,6 @@ impl Client {
         self.services.node.options.default_mode
     }
 
-    /// Returns the client addresses of the nodes that advertise one.
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
         let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));

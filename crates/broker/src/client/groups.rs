@@ -15,7 +15,6 @@ use crate::remote::GroupRequest;
 type GroupCall<'a, T> = Call<'a, T, GroupError>;
 
 impl Client {
-    /// Joins a group, or changes a member's subscribed topics.
     pub fn group_subscribe(&self, subscribe: GroupSubscribe) -> GroupCall<'_, Assignment> {
         let mut topics = subscribe.topics.iter();
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
@@ -100,7 +99,6 @@ impl Client {
         })
     }
 
-    /// Deletes an empty group.
     pub fn delete_group(&self, name: &str) -> GroupCall<'_, ()> {
         let group = name.to_owned();
         Box::pin(async move {

@@ -69,7 +69,7 @@ impl<'a> Client {
         })
     }
 
-    /// Returns true if a [passive](crate::ReadMode::Passive) read finds the topic's records on this node.
+    /// Returns true if this node can serve the topic's records without first subscribing to it.
     pub fn can_read_passively(&self, topic: &TopicName) -> Result<bool, FetchError> {
         Ok(self
             .authorize(Read, Topic(topic))?

@@ -70,7 +70,6 @@ impl<'a> Client {
         })
     }
 
-    /// Changes a topic's retention and size limits.
     pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| {
@@ -157,7 +156,6 @@ impl<'a> Client {
         })
     }
 
-    /// Deletes a topic and its records permanently.
     pub fn delete_topic(&'a self, name: &'a TopicName) -> Call<'a, (), TopicError> {
         let granted = self.authorize_change(Right::To(Delete, Topic(name)));
         call(granted, |(services, permit)| {

@@ -44,7 +44,6 @@ struct Delivery {
 }
 
 impl Directory {
-    /// Keeps the other nodes up to date until shutdown.
     pub(crate) async fn share_profiles(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut calls = JoinSet::new();
         loop {
@@ -63,7 +62,6 @@ impl Directory {
         calls.shutdown().await;
     }
 
-    /// Records that a node has sent profiles, which proves that it is up and supports them.
     pub(crate) fn note_sender(&self, node: NodeId) {
         if let Some(peer) = self.peers.lock().get_mut(&node) {
             peer.has_profiles = Some(true);

@@ -14,7 +14,6 @@ use tokio::sync::watch;
 /// The replicated catalog, membership and calls to other nodes. A standalone node is a cluster of one.
 pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn me(&self) -> NodeId;
-    /// Returns the newest catalog that this node has applied.
     fn catalog(&self) -> Arc<Catalog>;
     fn changes(&self) -> watch::Receiver<Arc<Catalog>>;
     /// Performs a linearizable read: returns a catalog with every change acknowledged before this call.
@@ -112,7 +111,6 @@ pub struct ClusterOverview {
     pub has_majority: bool,
     /// Unresponsive voters, sorted by id.
     pub silent_voters: Vec<NodeId>,
-    /// The registered nodes, sorted by id.
     pub nodes: Vec<NodeOverview>,
 }
 

@@ -146,7 +146,6 @@ pub enum Corruption {
     Unreadable(String),
 }
 
-/// Joins the first few items, and counts the rest.
 fn list(mut items: impl Iterator<Item = String>) -> String {
     const LISTED_MAX: usize = 12;
     let shown: Vec<String> = items.by_ref().take(LISTED_MAX).collect();

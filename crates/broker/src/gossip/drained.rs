@@ -55,7 +55,6 @@ impl Gossip {
         nodes
     }
 
-    /// Returns whether every gossip log on this node is fully stored on an active node.
     pub(crate) async fn is_fully_replicated(&self) -> bool {
         let mut topics = self.topics.gossip_topics();
         // A removed node's subscriptions need not survive it.

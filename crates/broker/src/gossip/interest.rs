@@ -37,10 +37,8 @@ use crate::topics::internal::SUBSCRIPTIONS_ID;
 const HANDOFF_MARKER_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This node's view of all nodes' subscriptions.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
-    /// True once this node has read its own subscriptions back after startup.
     is_restored: AtomicBool,
     /// The latest announcement of each node, by origin log.
     announced: Mutex<BTreeMap<PartitionIndex, Announcement>>,
@@ -81,7 +79,6 @@ impl Interests {
 }
 
 impl Gossip {
-    /// Announces this node's subscriptions and reads those of other nodes, until shutdown.
     pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             Box::pin(self.track_topics()).await;
@@ -123,7 +120,7 @@ impl Gossip {
 
     /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.
     fn is_subscribed(&self, topic: &GossipTopic) -> bool {
-        // Keep the existing replicas until the subscriptions are restored.
+        // Just after a restart the subscriptions are unknown, so a topic with local replicas counts as subscribed.
         let is_restored = self.interests.is_restored.load(Ordering::SeqCst);
         self.has_subscription(&topic.name)
             || !is_restored && self.has_logs_of_others(topic)
@@ -167,7 +164,7 @@ impl Gossip {
         for (id, why) in before.unwrap_or_default().subscriptions {
             match (why, self.topics.gossip_by_id(id)) {
                 (Reason::Explicit, Some(topic)) => explicit.push((topic.name.clone(), Some(id))),
-                // Its consumers may be about to reconnect.
+                // Clients read this topic here before the restart and may reconnect, so stay subscribed.
                 (Reason::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
                 (_, None) => {}
             }
@@ -215,7 +212,6 @@ impl Gossip {
         }
     }
 
-    /// Appends this node's subscriptions to its origin log, if they have changed.
     async fn announce_subscriptions(
         &self,
         log: &GossipTopic,

@@ -16,7 +16,6 @@ use crate::topic::GossipTopic;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Gossip {
-    /// Appends a record to this node's log of an internal topic, and returns the offset after it.
     pub(crate) async fn append_internal(
         &self,
         topic: &GossipTopic,

@@ -15,7 +15,6 @@ use crate::remote::Pushed;
 use crate::replica::{Replica, bytes_of};
 use crate::topic::GossipTopic;
 
-/// Size limit of the batches in one push or pull.
 const MESSAGE_BYTES: usize = 4 << 20;
 /// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
 const UNCERTAIN_END_BYTES: usize = 64 << 10;
@@ -102,7 +101,6 @@ impl Gossip {
             .unwrap_or(0)
     }
 
-    /// Reads the batches to push from each log, up to the size limit.
     async fn read_parts(&self, parts: Vec<Part>) -> Vec<PushPart> {
         let logs = parts.into_iter().map(|part| {
             let log = self.topics.replica(part.log);

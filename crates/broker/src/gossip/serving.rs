@@ -16,7 +16,6 @@ use crate::replica::Replica;
 use crate::topic::lookup::read_failed;
 
 impl Gossip {
-    /// Stores pushed batches, and reports them to the state machine for forwarding.
     pub(crate) async fn handle_push(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
         let mut ends = Vec::with_capacity(parts.len());
         for part in parts {

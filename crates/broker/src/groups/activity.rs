@@ -55,7 +55,6 @@ impl ConsumerActivity {
         consumers.map(|(_, known)| known.visit.clone()).collect()
     }
 
-    /// Drops consumers that have been idle for longer than the maximum session timeout.
     pub(crate) fn forget_silent(&self, now: Timestamp) {
         let session = i64::try_from(SESSION_TIMEOUT_MAX.as_millis()).unwrap_or(i64::MAX);
         let oldest = now.as_millis().saturating_sub(session);

@@ -22,7 +22,7 @@ use crate::topic::Topic;
 pub(super) type Positions = Vec<(PartitionId, Offset)>;
 
 impl Coordinator {
-    /// Commits offsets, fenced by a member's generation. Without a fence, the group must be empty.
+    /// Commits offsets if `fence` names a member of the current generation. Without a fence, the group must be empty.
     pub(super) async fn commit(
         &self,
         group: &GroupName,
@@ -45,7 +45,7 @@ impl Coordinator {
         Self::outcome_for(slot, membership, begun.await)
     }
 
-    /// Commits without a fence, while the group may have members.
+    /// Commits for a consumer that no longer owns the partitions, without checking its generation.
     pub(super) async fn commit_late(
         &self,
         group: &GroupName,
@@ -174,7 +174,6 @@ impl Coordinator {
         Some(Arc::new(Membership {
             member: member.member,
             generation,
-            // The caller needs only the member's identity, so its timeout does not matter.
             session_timeout: std::time::Duration::ZERO,
             topics: member.topics,
             partitions: member.assignment.partitions().cloned().unwrap_or_default(),

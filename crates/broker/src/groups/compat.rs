@@ -70,7 +70,6 @@ fn fill(
             id,
             batch,
             Box::new(move |result| {
-                // The receiver is dropped after the first failure.
                 let _ = done.send(result);
             }),
         );

@@ -24,7 +24,6 @@ use crate::topic::Topic;
 /// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
-    /// The leader epoch in which this coordinator started.
     epoch: LeaderEpoch,
     pub(super) machine: Mutex<Machine>,
     pub(super) slots: ConsumerSlots,
@@ -59,7 +58,6 @@ pub(super) struct Machine {
     /// Writes that are held back during a log rewrite; `None` at other times.
     pub(super) held: Option<VecDeque<(Ticket, Vec<StateRecord>)>>,
     writes: mpsc::UnboundedSender<SubmittedWrite>,
-    /// True once the driver task is stopping. New requests then fail.
     is_stopped: bool,
 }
 
@@ -136,7 +134,6 @@ impl Coordinator {
         }
     }
 
-    /// Fails all pending and future requests.
     pub(crate) fn stop(&self) {
         let mut machine = self.machine.lock();
         machine.is_stopped = true;
@@ -213,7 +210,6 @@ impl Coordinator {
             match output {
                 Output::Reply { token, result } => {
                     if let Some(pending) = machine.answers.remove(&token) {
-                        // The caller may have been cancelled.
                         let _ = pending.answer.send(result);
                     }
                 }
@@ -241,7 +237,6 @@ impl Coordinator {
             records.into_iter(),
         );
         machine.in_flight += 1;
-        // The receiver is gone once the coordinator has stopped.
         let _ = machine.writes.send(SubmittedWrite { ticket, batches });
     }
 }

@@ -23,7 +23,6 @@ use crate::topic::Topic;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::GROUPS_ID;
 
-/// Interval between checks for a newly led partition to become ready.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +36,7 @@ pub(crate) struct Coordinators {
 
 enum StartOutcome {
     All,
-    /// Some partitions are not fully committed yet.
+    /// This node leads a partition whose inherited log is not fully committed yet.
     Soon,
     /// Some logs could not be read.
     Later,
@@ -81,7 +80,6 @@ impl Coordinators {
         groups.filter(|groups| groups.is_current()).cloned()
     }
 
-    /// Stops the coordinators whose leader epoch has ended.
     fn stop_deposed(&self) {
         let mut running = self.running.write();
         running.retain(|_, groups| {
@@ -95,7 +93,6 @@ impl Coordinators {
 }
 
 impl Groups {
-    /// Starts and stops coordinators as the leadership of their partitions moves, until shutdown.
     pub(crate) async fn run_coordinators(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut watcher = self.topics.applied.watcher();
         let mut drivers = JoinSet::new();
@@ -217,7 +214,6 @@ impl Groups {
         outcome
     }
 
-    /// Restores the groups of a partition whose leader this node has become.
     async fn start_coordinator(&self, replica: Arc<Replica>) -> Result<Arc<Coordinator>, String> {
         let (id, epoch) = (replica.id, replica.leader_epoch());
         let (records, bytes) = self.replay_groups(id).await?;

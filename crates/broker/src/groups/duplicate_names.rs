@@ -42,7 +42,6 @@ struct PollStats {
 }
 
 impl PollStats {
-    /// Records a detection. Returns true if the name was not flagged already.
     fn flag(&mut self, now: Instant) -> bool {
         let before = self.flagged_at.replace(now);
         before.is_none_or(|before| now.duration_since(before) >= FLAG_DURATION)
@@ -61,7 +60,6 @@ fn is_recent(flagged_at: Option<Instant>, now: Instant) -> bool {
     flagged_at.is_some_and(|flagged_at| now.duration_since(flagged_at) < FLAG_DURATION)
 }
 
-/// A guard that counts one poll as open until it is dropped.
 #[derive(Debug)]
 pub(super) struct PollGuard<'a> {
     duplicate_names: &'a DuplicateNames,
@@ -107,7 +105,6 @@ impl DuplicateNames {
         self.0.lock().retain(|_, polls| !polls.is_expired(now));
     }
 
-    /// Returns the group's consumer names that are flagged as duplicates.
     pub(super) fn of(&self, group: &GroupName) -> Vec<InstanceId> {
         let (now, polls) = (Instant::now(), self.0.lock());
         let shared = polls.iter().filter(|(_, polls)| polls.is_shared(now));

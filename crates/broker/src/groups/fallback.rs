@@ -25,7 +25,6 @@ use crate::topics::internal::GROUPS_ID;
 
 /// The pseudo partition of `__groups` that addresses the fallback coordinator.
 pub(crate) const FALLBACK_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
-/// Interval at which a pending request checks whether it must switch to the fallback coordinator.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 

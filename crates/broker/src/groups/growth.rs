@@ -40,13 +40,11 @@ impl LogGrowth {
         state.bytes > enough && now >= state.not_before
     }
 
-    /// Starts counting appended bytes towards the new part of the log.
     pub(super) fn begin_rewrite(&self) {
         let mut state = self.0.lock();
         state.old_bytes += std::mem::take(&mut state.bytes);
     }
 
-    /// Records that the old part was deleted, so that only live records remain.
     pub(super) fn end_rewrite(&self) {
         let mut state = self.0.lock();
         state.live_bytes = state.bytes;

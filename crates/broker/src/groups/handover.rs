@@ -28,7 +28,7 @@ pub(super) struct Ledger {
     pub(super) commits: RwLock<()>,
 }
 
-/// The coordinator's view of one group, for the duration of a claim.
+/// The coordinator's view of one group while a poll claims its partitions.
 struct View<'a> {
     coordinator: &'a Coordinator,
     group: &'a GroupName,

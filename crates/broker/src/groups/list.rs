@@ -12,7 +12,6 @@ use crate::remote::{Remote, no_leader, unexpected_response};
 use crate::topics::internal::GROUPS_ID;
 
 impl Groups {
-    /// Returns the groups of all responding nodes, sorted by name.
     pub(crate) async fn all_groups(&self) -> GroupList {
         let (elsewhere, mut silent) = self.remote.groups_elsewhere().await;
         let (mine, _) = self.local_groups(None, usize::MAX).await;

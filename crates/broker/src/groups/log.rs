@@ -120,7 +120,6 @@ impl Log {
         self.replica.as_ref().map(|replica| replica.id)
     }
 
-    /// Returns whether this node leads the partition in this epoch and is ready to serve it.
     pub(super) fn is_led_in(&self, epoch: LeaderEpoch) -> bool {
         let replica = self.replica.as_ref();
         replica.is_none_or(|it| it.serves() && it.leader_epoch() == epoch)
@@ -138,7 +137,6 @@ impl Log {
         }
     }
 
-    /// Appends records, in as many batches as they need.
     pub(crate) fn append(
         &self,
         store: &dyn Store,

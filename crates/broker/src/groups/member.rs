@@ -33,7 +33,6 @@ impl Coordinator {
         Ok(self.slots.known(&group, &consumer, self.node.now()))
     }
 
-    /// Validates the names, and returns the slot of a joining consumer, creating it if necessary.
     pub(super) fn slot(
         &self,
         group: &str,

@@ -92,7 +92,7 @@ impl Groups {
                     // The request counts as a heartbeat even if nothing is left to commit.
                     let (group, fence) = (slot.group.clone(), slot.fence(&current));
                     coordinator.call_now(Request::Heartbeat { group, fence });
-                    // Another member may have read further in between.
+                    // Retry without rewinding: another member may have committed further during the rebalance.
                     commit(&current, false).await
                 }
                 None => Err(GroupError::Rebalanced),

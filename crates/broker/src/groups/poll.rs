@@ -36,7 +36,6 @@ const PREDECESSOR_WAIT_MAX: Duration = Duration::from_millis(500);
 const RECORD_OVERHEAD_BYTES: usize = 64;
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 
-/// One attempt to serve a poll under a fixed assignment.
 struct PollAttempt<'a> {
     coordinator: &'a Coordinator,
     slot: &'a ConsumerSlot,
@@ -204,7 +203,7 @@ impl Groups {
         Ok(None)
     }
 
-    /// Reads the granted partitions. Returns `None` if the assignment or the grant changed during the read.
+    /// Reads the partitions that the member may read now. Returns `None` if those or its assignment changed meanwhile.
     async fn read_as_member(
         &self,
         attempt: &PollAttempt<'_>,
@@ -218,7 +217,7 @@ impl Groups {
             grant,
             ..
         } = attempt;
-        // Fetch the offsets after the claim, so that they include the previous owner's last commit.
+        // Fetch the commits after claiming the partitions, so that they include the previous owner's last one.
         let positions = Box::pin(self.member_positions(attempt)).await?;
         let (positions, paused) = match grant.max_records {
             0 => (Vec::new(), positions),

@@ -50,7 +50,6 @@ struct GroupOffset {
 
 type GroupOffsets = BTreeMap<PartitionId, GroupOffset>;
 
-/// This node's view of all groups' offsets in gossip topics.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     groups: Mutex<BTreeMap<GroupName, GroupOffsets>>,
@@ -99,7 +98,6 @@ impl Progress {
         }
     }
 
-    /// Advances the group's offsets. Never moves one back.
     pub(super) fn advance(&self, group: &GroupName, positions: &Positions) {
         self.change(group, positions, |progress, offset| GroupOffset {
             offset: progress.offset.max(Some(offset)),
@@ -180,7 +178,6 @@ impl Progress {
 }
 
 impl Groups {
-    /// Writes local progress to `__progress` and reads that of other nodes, until shutdown.
     pub(crate) async fn exchange_progress(self: Arc<Self>, mut stopped: RevisionWatcher) {
         loop {
             self.track_down_nodes();
@@ -223,13 +220,11 @@ impl Groups {
                 Ok(Err(error)) => {
                     tracing::warn!(%index, %error, "could not read the gossiped offsets of groups; retrying");
                 }
-                // The node is stopping.
                 Err(_) => return,
             }
         }
     }
 
-    /// Writes local changes to `__progress`. Failed writes are retried later.
     pub(super) async fn publish_progress(&self) {
         let groups = std::mem::take(&mut *self.progress.unwritten.lock());
         // A single node need not share its progress.

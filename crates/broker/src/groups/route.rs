@@ -28,7 +28,6 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a request is retried after its coordinator fails.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay between retries, unless the catalog changes sooner.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +48,7 @@ impl Groups {
         mut request: GroupRequest,
     ) -> Result<GroupResponse, GroupError> {
         self.check_not_blocked(&request)?;
-        // Set at the first failure, which may come late in a long poll.
+        // The deadline for retries counts from the first failure, which may come late in a long poll.
         let mut retry_until = None;
         loop {
             let started = Instant::now();
@@ -242,7 +241,6 @@ impl Groups {
         let places = (GROUPS_PARTITIONS, places);
         let created = cluster.propose(creation(GROUPS_ID, new, places, now, sole_leader));
         match created.await {
-            // Another request created the topic concurrently.
             Err(ProposeError::Refused(Refusal::TopicExists(_))) => {
                 if sole_leader.is_some() {
                     tracing::error!(
@@ -310,7 +308,6 @@ impl Groups {
 }
 
 impl Remote {
-    /// Locates a group's coordinator. Returns `None` if `__groups` does not exist.
     fn coordinator(&self, group: &str) -> Option<Result<Location, RpcError>> {
         let catalog = self.cluster.catalog();
         let topic = catalog.topic_by_id(GROUPS_ID)?;

@@ -26,7 +26,6 @@ struct GroupSlots {
     consumers: BTreeMap<InstanceId, Arc<ConsumerSlot>>,
 }
 
-/// The notifier and the lock that all slots of a group share.
 type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
 
 impl GroupSlots {
@@ -89,7 +88,6 @@ impl ConsumerSlots {
         }
     }
 
-    /// Returns the slot of a joining consumer, creating it if necessary.
     pub(super) fn slot(
         &self,
         group: &GroupName,
@@ -179,7 +177,6 @@ impl ConsumerSlot {
         self.state.lock().subscribed_early.insert(topic.clone());
     }
 
-    /// Returns whether the consumer subscribed before the topic existed, and so reads it from the first record.
     pub(super) fn subscribed_early(&self, topic: &TopicName) -> bool {
         self.state.lock().subscribed_early.contains(topic)
     }

@@ -119,7 +119,6 @@ impl Coordinator {
     }
 }
 
-/// Waits for all batches, and returns the first error.
 async fn committed(batches: Vec<PendingBatch>) -> Result<(), String> {
     let mut result = Ok(());
     for batch in batches {

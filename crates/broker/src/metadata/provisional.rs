@@ -25,7 +25,6 @@ pub(crate) struct Entry {
 pub(crate) enum Stage {
     /// The node's own messages are not yet in any topic of the catalog.
     Open,
-    /// The topic was added to the catalog.
     Adopted,
     /// The node has republished its own messages to the topic that took the name.
     Merged,

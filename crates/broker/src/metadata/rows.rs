@@ -13,7 +13,6 @@ use crate::api::TopicSettings;
 pub(super) const SELECT_TOPICS: &str = "SELECT id, name, partitions, created_ms, applied, \
      retention_ms, retention_bytes, segment_bytes, max_message_bytes FROM topics ORDER BY name";
 
-/// The contents of the tables `lifetime` and `ages`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct SavedAges {
     /// An encoded [`Lifetime`](crate::ages::Lifetime); `None` on a new node or after an older release.

@@ -7,7 +7,6 @@ use statedb::StateDb;
 
 use crate::error::{Corruption, ForeignData, OpenError};
 
-/// The schema version, stored in `PRAGMA user_version`.
 const VERSION: i64 = 4;
 
 const TABLES: &str = "
@@ -131,7 +130,6 @@ fn add_ages(database: &mut StateDb) -> rusqlite::Result<()> {
     Ok(())
 }
 
-/// Returns the error for a missing database on a node that has run before.
 const fn missing() -> OpenError {
     OpenError::Foreign(ForeignData::Missing)
 }

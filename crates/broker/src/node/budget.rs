@@ -20,7 +20,6 @@ pub(crate) struct Budget {
     local_bytes: usize,
     remote: PeerBudget,
     answers: PeerBudget,
-    /// One permit per concurrent blocking read.
     pub(super) disk_reads: Arc<Semaphore>,
 }
 
@@ -29,7 +28,6 @@ pub(crate) struct Budget {
 struct PeerBudget {
     all: Arc<Semaphore>,
     all_bytes: usize,
-    /// Created on a peer's first reservation.
     by_node: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     node_bytes: usize,
 }
@@ -156,7 +154,6 @@ impl ResponseMemory {
         }
     }
 
-    /// Releases the reservation, because there is nothing to send yet.
     pub(crate) fn release(&mut self) {
         self.taken = None;
     }

@@ -21,7 +21,6 @@ impl Count {
     }
 }
 
-/// See [`Counters`] for what each counts.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) published: TrafficCount,

@@ -114,7 +114,7 @@ impl Entry {
     fn apply_to(&self, view: &mut Catalog) {
         match self.stage {
             Stage::Open | Stage::Adopted => view.anticipate(&self.topic),
-            // After a crash the catalog may lag, and the topic must not accept messages again.
+            // Hide the merged topic even if a crash left the local catalog without its discard.
             Stage::Merged => view.anticipate_discard(self.topic.id),
         }
     }

@@ -17,7 +17,7 @@ pub(crate) struct Registration {
     cluster: Arc<dyn Cluster>,
     /// The identity of this boot, as recorded in `hark.db`.
     pub(crate) start: (StorageId, BootId),
-    /// Never reset: the process exits if another process replaces it.
+    /// Stays true once set: if another process registers as this node, this one exits.
     is_registered: AtomicBool,
 }
 

@@ -47,7 +47,6 @@ impl Sequencer {
         let next = producer.base_sequence.wrapping_add(header.record_count);
         let mut known = self.next.lock();
         match known.get(&producer.id) {
-            // A retry.
             Some((epoch, at)) if *epoch == producer.epoch && !next.is_after(*at) => return,
             None if known.len() >= PUBLISHERS_MAX => drop(known.pop_first()),
             _ => {}

@@ -15,7 +15,6 @@ use crate::topic::Topic;
 
 pub(super) struct ForwardedBatch<'a> {
     outcome: oneshot::Receiver<AppendOutcome>,
-    /// The batch as the client sent it.
     original: Box<Batch>,
     /// The batch as forwarded, possibly with one of this node's producer ids.
     batch: Batch,
@@ -78,7 +77,7 @@ impl PublishService {
         };
         let is_idempotent = as_sent.header().producer.is_some();
         match error {
-            // An earlier batch under the same forwarding id was lost, so this one was rejected and can be resent.
+            // An earlier batch with this node's producer id was lost. This one was not written, so resend it.
             PublishError::OutOfOrder { .. } if has_forwarding_id => {
                 let accepted = self.accept(topic, partition, batch, options).await?;
                 accepted.outcome().await
@@ -89,7 +88,7 @@ impl PublishService {
             PublishError::OutcomeUnknown(_) if is_idempotent && self.is_next(topic, partition) => {
                 match self.take_over(topic, partition, as_sent, options).await {
                     Ok(receipt) => Ok(Receipt {
-                        // The retry was this node's, not the publisher's.
+                        // If this node added the producer id, the publisher sent the batch only once.
                         duplicate: receipt.duplicate && !has_forwarding_id,
                         ..receipt
                     }),
@@ -112,7 +111,7 @@ impl PublishService {
         batch: Batch,
         options: AppendOptions,
     ) -> AppendOutcome {
-        // This node may not have applied the leader change yet.
+        // The catalog already names this node as leader, but the local replica may not have taken that role yet.
         let revision = self.node.catalog().revision();
         let _ = timeout_at(options.until, self.topics.applied.reached(revision)).await;
         let accepted = self.accept(topic, partition, batch, options).await?;
@@ -176,7 +175,7 @@ impl ForwardedBatch<'_> {
         let outcome = self.outcome.await;
         let mut receipt = outcome.unwrap_or_else(|_| Err(PublishError::stopping()))?;
         if let Some(sent) = self.sent {
-            // Any retry was this node's, not the publisher's.
+            // This node added the producer id, so a duplicate stems from its own retry, not the publisher's.
             receipt.duplicate = false;
             sent.placed();
         }

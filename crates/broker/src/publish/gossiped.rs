@@ -116,7 +116,7 @@ impl PublishService {
         if let Some(known) = topic.replicas().find_map(|log| log.receipt_of(&batch)) {
             return Ok(known);
         }
-        // Only an acknowledgement proves that another node has the batch.
+        // Upgrade `Acks::None`: without a response, this node cannot know that the other node took the batch.
         let acks = match acks {
             Acks::None => Acks::Usual,
             acks => acks,

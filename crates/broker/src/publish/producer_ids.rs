@@ -70,7 +70,6 @@ impl ProducerIds {
         blocks.iter().map(|block| block.end - block.start).sum()
     }
 
-    /// Reserves a block if fewer than `least` ids are left.
     async fn fill_up_to(&self, least: u64) -> Result<(), PublishError> {
         let _refill_lock = self.refill_lock.lock().await;
         if self.left() < least {

@@ -72,7 +72,6 @@ impl PublishService {
     }
 }
 
-/// Collects records into numbered batches for the partitions of the target.
 struct Batcher {
     /// This node's origin log, if the target is a gossip topic.
     own: Option<PartitionIndex>,
@@ -94,7 +93,6 @@ impl Batcher {
         let index = match (self.own, &record.key) {
             (Some(own), _) => own,
             (None, Some(key)) => wire::partition_for_key(key, count),
-            // The remainder is below `count`, so it fits in a u32.
             (None, None) => PartitionIndex((offset.get() % u64::from(count)) as u32),
         };
         let (id, new) = (self.id, || BatchBuilder::new(Timestamp::default()));

@@ -142,7 +142,6 @@ impl PublishService {
     }
 }
 
-/// Combines the entries of the same client, and sorts the most recent publisher first.
 fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
     let mut by_client = BTreeMap::<_, Publisher>::new();
     for publisher in publishers {

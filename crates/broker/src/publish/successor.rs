@@ -111,7 +111,6 @@ impl PublishService {
         let Some(partition) = topic.partition(index) else {
             return Err(PublishError::stopping());
         };
-        // An origin log has no followers to wait for.
         let options = AppendOptions::new(Acks::All);
         let appended = match self.accept(topic, partition, batch.clone(), options).await {
             Ok(accepted) => self
@@ -121,7 +120,7 @@ impl PublishService {
             Err(error) => Err(error),
         };
         match (appended, topic.as_gossip()) {
-            // This batch and later ones were appended before a crash.
+            // An attempt before a crash already appended this batch and later ones.
             (Err(PublishError::OutOfOrder { .. }), _) => Ok(()),
             (Err(error), Some(topic)) if is_drained(&error) => {
                 let taken = self.append_elsewhere(&topic, batch, Acks::Usual);
@@ -154,6 +153,5 @@ fn index_in(next: &Topic, keyed: Option<PartitionIndex>, batch: &Batch) -> Parti
     let producer = batch.header().producer.map_or(0, |producer| producer.id.0);
     let number = keyed.map_or(producer, |index| index.0.into());
     let count = u64::from(next.partition_count().max(1));
-    // The remainder is below `count`, so it fits in a u32.
     PartitionIndex((number % count) as u32)
 }

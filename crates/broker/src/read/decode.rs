@@ -178,7 +178,6 @@ impl Decoder {
         }
     }
 
-    /// Returns the number of records and their bytes.
     pub(crate) const fn size(&self) -> (usize, usize) {
         (self.found.records.len(), self.found.bytes)
     }
@@ -269,7 +268,6 @@ impl Decoder {
     }
 }
 
-/// Returns a deep copy, which does not pin the batch's buffer.
 fn detached(record: &Record) -> Record {
     let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let header = |header: &Header| Header {

@@ -80,7 +80,7 @@ impl ReadService {
             if newest.is_some() {
                 return Ok(newest);
             }
-            // A client may have used its own partitioner.
+            // Search the other partitions too: the publisher may have placed the key with its own partitioner.
             partitions.retain(|index| *index != keyed);
         }
         let searches = partitions.into_iter();
@@ -113,7 +113,6 @@ impl ReadService {
         }
     }
 
-    /// Runs one round of the search in a partition that this node leads.
     pub(crate) async fn seek_local(
         &self,
         topic: &Arc<Topic>,

@@ -44,7 +44,6 @@ pub(crate) trait Output: Sized + Send + 'static {
     fn complete(_scan: &mut Scan<Self>, _now: &dyn Fn() -> Timestamp) {}
 
     fn fetch_size(&self, max_bytes: usize) -> FetchSize;
-    /// Returns the time until the next held-back record is due.
     fn held(&self) -> Option<Duration> {
         None
     }
@@ -55,7 +54,7 @@ pub(crate) trait Output: Sized + Send + 'static {
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'a> {
     TailCache,
-    /// Carries the version of the partial batch cache from before the read.
+    /// The local store, with the version that the cache of partly read batches had before the read.
     Store(&'a Replica, u64),
     Leader,
 }

@@ -39,7 +39,7 @@ impl ReadService {
             let bounds = topic.led(*index).map(|it| (it.start(), it.end()));
             let (start, end) = bounds.unwrap_or_default();
             if *next < start {
-                // The other node must learn at once that records were deleted.
+                // The requested offset was deleted. Respond at once, so that the caller can report the gap.
                 wait = Duration::ZERO;
             }
             *next = resolved(*next, start, end).max(start);

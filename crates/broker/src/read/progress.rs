@@ -29,7 +29,6 @@ pub(crate) struct Read<O> {
     pub(super) deadline: Instant,
     /// True if another node has read the records and counted them as delivered.
     pub(crate) is_forwarded: bool,
-    /// Set while other nodes lead some of the partitions.
     pub(super) fetches: Option<Box<Fetches>>,
     /// Set once a scan has found too little.
     pub(super) waiter: Option<Waiter>,

@@ -48,7 +48,7 @@ impl ReadService {
             scan.reads_followers = true;
             return Ok(false);
         }
-        // A forwarded poll has no group, so it could pick the other one of two duplicate batches.
+        // A forwarded poll has no group, so of a batch stored in two origin logs it may deliver the wrong copy.
         let has_duplicates = scan.topic.duplicates().is_some_and(|it| it.has_pairs());
         if has_duplicates || scan.positions.is_empty() {
             return Ok(false);
@@ -60,7 +60,7 @@ impl ReadService {
             max_records: scan.output.max_records,
             wait: read.deadline.saturating_duration_since(Instant::now()),
         };
-        // The node may have moved on to a successor, which the group must not enter yet.
+        // Ignore a response from the topic's successor: the group must finish this topic first.
         let polled = self.remote.poll(node, poll).await.transpose()?;
         let Some(polled) = polled.filter(|polled| polled.cursor.topic() == scan.topic.id) else {
             return Ok(false);

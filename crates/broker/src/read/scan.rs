@@ -145,7 +145,7 @@ impl<O: Output> Scan<O> {
             .filter(|(_, at)| is_unresolved(*at))
         {
             if let Some(part) = self.fetched.get(index) {
-                // The leader waited at its end, so its first batch starts at the requested position.
+                // For "latest", `part.end` already includes the batches that arrived during the long poll.
                 let first = part.batches.iter().flatten().next();
                 let end = first.map_or(part.end, |batch| batch.header().base_offset);
                 *next = resolved(*next, part.start, end);
@@ -213,7 +213,7 @@ impl<O: Output> Scan<O> {
         )
     }
 
-    /// Returns the slots and positions that have new records, in serving order.
+    /// Returns the positions that have new records, with their indexes, in serving order.
     fn ready(&self) -> Vec<(usize, (PartitionIndex, Offset))> {
         let slots = self.positions.iter().copied().enumerate();
         let mut ready: Vec<_> = slots.filter(|(_, at)| self.has_updates_at(*at)).collect();
@@ -302,7 +302,6 @@ impl Span<'_> {
         self.next = self.next.max(last.saturating_add(1));
     }
 
-    /// Advances to `to` over missing records.
     pub(super) const fn gap(&mut self, to: Offset, reason: GapReason) -> Gap {
         let (partition, from) = (self.partition, std::mem::replace(&mut self.next, to));
         Gap {

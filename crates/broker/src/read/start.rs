@@ -22,7 +22,6 @@ use crate::topic::{Topic, led_locally, partition_in};
 type Position = Result<Offset, FetchError>;
 
 impl ReadService {
-    /// Resolves the positions of a request, and its topic unless `topic` is given.
     pub(super) async fn open_read<O: Output>(
         &self,
         request: &ReadRequest,
@@ -268,7 +267,6 @@ impl ReadService {
         Ok(found)
     }
 
-    /// Resolves a start position in partitions that this node leads.
     pub(crate) async fn local_positions(
         &self,
         topic: &Arc<Topic>,

@@ -21,7 +21,7 @@ use crate::topic::Topic;
 
 #[derive(Debug, Default)]
 pub(super) struct BatchCollector {
-    /// The start offset and the batches of each slot.
+    /// The start offset and the batches of each slot (an index into the scan's positions).
     runs: BTreeMap<usize, (Offset, Vec<Batch>)>,
     errors: BTreeMap<usize, FetchError>,
     gaps: Vec<Gap>,
@@ -45,7 +45,6 @@ impl BatchCollector {
         }
     }
 
-    /// Returns the number of records and their bytes.
     pub(super) fn size(&self) -> (usize, usize) {
         let headers = self
             .runs
@@ -108,7 +107,7 @@ impl Output for BatchCollector {
             run.push(batch.clone());
             span.pass(header.last_offset);
         }
-        // Reading the small remainder would fetch a batch only to drop it, and would break sequential disk access.
+        // End this partition's part once half the byte limit is used: a further read would likely be discarded.
         let has_more = span.next < end && !matches!(source, Source::Leader);
         if has_more && read >= left / 2 && self.runs.contains_key(&span.slot) {
             self.closed.insert(span.slot);

@@ -69,7 +69,6 @@ impl ReservedResponse {
     }
 }
 
-/// An encoded response that holds its reservation until the last reference is dropped.
 struct ReservedBytes {
     bytes: Bytes,
     _permit: PeerPermit,

@@ -51,7 +51,6 @@ pub(super) struct AppendQueues(Mutex<BTreeMap<PartitionId, VecDeque<QueuedBatch>
 #[derive(Debug, Default)]
 struct AppendCall {
     queued: Vec<QueuedBatch>,
-    /// The acknowledgement level, which is the same for all batches of a call.
     acks: Acks,
     /// The earliest deadline of the batches.
     until: Option<Instant>,
@@ -120,7 +119,6 @@ impl Remote {
 
     fn complete(&self, queued: QueuedBatch, outcome: AppendOutcome) {
         self.count(&outcome);
-        // The caller may have gone away.
         let _ = queued.answer.send(outcome);
     }
 
@@ -334,7 +332,6 @@ impl Remote {
                 let state = catalog.partition(id);
                 state.is_none_or(|state| state.leader_epoch != led.epoch)
             };
-            // Cannot fail: the cluster outlives this call.
             let _ = changes.wait_for(is_it).await;
             sleep(grace + round_trip(&*self.cluster, leader)).await;
         };
@@ -346,7 +343,6 @@ impl Remote {
     }
 
     async fn refresh_until(&self, until: Instant) {
-        // The next attempt reports any remaining problem.
         let _ = timeout_at(until, self.refresh()).await;
     }
 }

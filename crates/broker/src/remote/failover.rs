@@ -70,7 +70,7 @@ impl Remote {
         let round_trip = round_trip(&*self.cluster, to);
         let Some((topic, partitions)) = self.leaderships(request) else {
             let ping = PING_TIMEOUT + round_trip * ROUND_TRIPS;
-            // Most calls to a live suspect end in this time, and need no ping.
+            // Wait before pinging: if the suspected node is alive, the call usually completes first.
             sleep(CHECK_INTERVAL).await;
             let is_silent = !self.cluster.answers(to, ping).await && self.suspects.contains(to);
             return is_silent.then_some(RpcError::Unknown(Outage::Down(to)));
@@ -92,7 +92,7 @@ impl Remote {
         let RequestKind::Group { coordinator, .. } = request else {
             return request.partitions();
         };
-        // A fallback coordinator leads no partition.
+        // Return `None` for a fallback coordinator, whose pseudo partition is not in `__groups`.
         let catalog = self.cluster.catalog();
         let partition = catalog
             .topic_by_id(self.groups_topic)?

@@ -14,7 +14,6 @@ use crate::api::{Delivered, Extent, Lag, Poll, Polled, Start};
 use crate::error::FetchError;
 use crate::topic::lookup::SearchResult;
 
-/// The shorter timeout for calls that only describe partitions.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Positions = Vec<(PartitionIndex, Result<Offset, FetchError>)>;
@@ -82,7 +81,6 @@ impl Remote {
         }
     }
 
-    /// Returns the follower lags of the partitions whose leaders respond.
     pub(crate) async fn lags(
         &self,
         topic: TopicId,
@@ -98,7 +96,6 @@ impl Remote {
         lags.flatten().collect()
     }
 
-    /// Returns the newest record of each leader of the partitions.
     pub(crate) async fn last(
         &self,
         topic: TopicId,

@@ -47,7 +47,6 @@ use crate::api::{
 use crate::error::{FetchError, GroupError, Limit, PublishError};
 use crate::metadata::provisional::Stage;
 
-/// The first byte of every message.
 const VERSION: u8 = 1;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -263,7 +262,6 @@ pub(crate) enum Response {
     },
     /// One part for each replica of the session that has an update.
     ReplicaUpdate(Vec<ReplicaUpdate>),
-    /// Success, without a result.
     Noted,
     Polled(Polled),
     Lags(Vec<(PartitionIndex, Vec<Lag>)>),
@@ -401,7 +399,6 @@ impl Response {
     }
 }
 
-/// Returns the encoded size of a batch, including its length prefix.
 fn sized(batch: &Batch) -> usize {
     batch.bytes().len() + 4
 }

@@ -20,7 +20,6 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Remote {
-    /// Pushes batches, and returns each log's durable end offset on the receiver.
     pub(crate) async fn push(
         &self,
         to: NodeId,

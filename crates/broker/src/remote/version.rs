@@ -33,7 +33,6 @@ pub(super) const VERSION_OF_AGES: u8 = 8;
 
 pub(super) const VERSION_OF_PUBLISHERS: u8 = 8;
 
-/// A session that no leader knows.
 const NO_SESSION: Session = Session {
     lane: Lane::Live,
     number: 0,

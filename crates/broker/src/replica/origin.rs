@@ -25,7 +25,6 @@ pub(crate) struct Origin {
     pub(crate) signer: OnceLock<Arc<Signer>>,
 }
 
-/// This node's own origin logs that have new batches to gossip.
 #[derive(Debug, Default)]
 pub(crate) struct GrownLogs {
     pub(crate) logs: Mutex<BTreeSet<PartitionId>>,
@@ -58,7 +57,7 @@ impl Replica {
         self.origin.skipped.note(&batch);
         let stored = self.store(&mut log, store, (batch, Acks::Leader), ());
         stored.map_err(|error| {
-            // Otherwise the next attempt would announce a `previous_end` that the log never reached.
+            // Undo the jump to the new epoch, or the next marker would name an end that the log never reached.
             log.next = previous_end;
             PublishError::from_append(error, self.id)
         })

@@ -65,7 +65,6 @@ impl Due {
                 })
             };
             if let Some(reply) = waiting.reply {
-                // The publisher may have disconnected, which does not affect the batch.
                 let _ = reply.send(receipt(false));
             }
             for retry in waiting.retries {
@@ -127,7 +126,6 @@ impl Replica {
         };
         let reply = match acks {
             Acks::None | Acks::Leader => {
-                // The publisher may have gone away.
                 let _ = reply.send(Ok(receipt));
                 None
             }
@@ -217,7 +215,6 @@ impl Replica {
         Due(waiting.map(|waiting| (waiting, unknown())).collect())
     }
 
-    /// Records that a follower has `start..end` on its disk.
     pub(crate) fn follower_synced(&self, node: NodeId, start: Offset, end: Offset, now: Instant) {
         self.update(|machine| {
             machine.follower_synced(node, end, now);
@@ -251,7 +248,7 @@ impl Replica {
         outcomes.take_retries(attempt, base)
     }
 
-    /// Attaches a retry to the outcome of its original batch. Returns `None` if the original was just lost.
+    /// Attaches a retry to the outcome of its original batch. Returns `None` if the original's write just failed.
     pub(super) fn follow(
         &self,
         log: &Log,
@@ -269,7 +266,6 @@ impl Replica {
                 copies: u16::try_from(copies).unwrap_or(u16::MAX),
                 ..self.receipt(base, original.timestamp)
             };
-            // Cannot fail: the receiver is still in scope.
             let _ = reply.send(Ok(receipt));
         } else if let Some(waiting) = waiting.find(|it| it.receipt.offset == base) {
             waiting.retries.push(reply);

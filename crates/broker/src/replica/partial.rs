@@ -22,7 +22,6 @@ pub(crate) struct PartialBatchCache {
     version: AtomicU64,
 }
 
-/// The node-wide cache, with least-recently-used eviction.
 #[derive(Debug, Default)]
 pub(crate) struct NodeBatchCache {
     rests: BTreeMap<(PartitionId, Offset), CacheEntry>,
@@ -35,7 +34,6 @@ pub(crate) struct NodeBatchCache {
 /// A batch's records from the start of the last read, so that a repeated read also hits the cache.
 #[derive(Debug, Clone)]
 pub(crate) struct PartialBatch {
-    /// Starts at `from`.
     pub(crate) records: Records,
     pub(crate) from: Offset,
     pub(crate) base: Offset,
@@ -49,7 +47,6 @@ pub(crate) struct CacheEntry {
     pub(crate) batch: PartialBatch,
     /// The partition's cache version when the batch was read.
     pub(crate) version: u64,
-    /// The offset at which the last read ended.
     until: Offset,
     age: u64,
 }

@@ -25,7 +25,6 @@ use wire::batch::Producer;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
     producers: BTreeMap<ProducerId, Entry>,
-    /// The producers by last use, least recent first.
     silent: BTreeMap<u64, ProducerId>,
     /// A logical clock, incremented for every recorded batch.
     turn: u64,
@@ -34,10 +33,10 @@ pub(crate) struct ProducerTable {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Coverage {
-    /// The whole local log.
+    /// The table covers the whole local log.
     #[default]
     Log,
-    /// Everything before this offset, from the leader's table. The local log may not have these batches yet.
+    /// The table came from the leader and covers all batches before this offset, even those not yet replicated.
     FromLeader(Offset),
     /// Incomplete, because batches were deleted before they were recorded.
     Lacking,

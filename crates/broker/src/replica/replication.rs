@@ -220,7 +220,6 @@ impl Replica {
         }
     }
 
-    /// Returns the producer table for a follower, encoded by [`ProducerTable::encode`], and the offset that it covers.
     pub(crate) fn producers_for_follower(&self) -> (Vec<u8>, Offset) {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
@@ -281,7 +280,6 @@ impl Replica {
         self.update(replica::Replica::isr_request_unanswered);
     }
 
-    /// Returns the in-sync followers that have not fetched for `since`.
     pub(crate) fn silent_followers(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         if self.is_replicated() {
             self.outcomes.lock().replica.silent(now, since)

@@ -42,7 +42,6 @@ impl Signer {
         Ok(Self { pair, public })
     }
 
-    /// Signs a batch whose offsets are assigned.
     pub(crate) fn sign(&self, log: PartitionId, batch: Batch) -> Batch {
         batch.signed_by(|covered| {
             let signature = self.pair.sign(digest(log, covered).as_ref());

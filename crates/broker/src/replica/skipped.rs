@@ -31,7 +31,7 @@ impl SkippedOffsets {
     /// Records the range of an appended batch, if it is an epoch marker.
     pub(super) fn note(&self, batch: &Batch) {
         let mut ranges = self.0.lock();
-        // A batch is appended again after a failed write.
+        // The same marker is appended again if its first write failed.
         let range = range_of(batch).filter(|range| !ranges.contains(range));
         ranges.extend(range);
     }
@@ -49,7 +49,6 @@ impl SkippedOffsets {
             .collect()
     }
 
-    /// Returns the number of skipped offsets within `offsets`.
     pub(crate) fn within(&self, offsets: &Range<Offset>) -> u64 {
         let ranges = self.0.lock();
         let shared = ranges.iter().map(|range| {

@@ -55,7 +55,6 @@ impl DecodedBatch {
         Ok(records)
     }
 
-    /// Returns true if the records are available without waiting for memory.
     pub(crate) fn is_ready(&self) -> bool {
         if self.records.get().is_some() || self.batch.header().compression == Compression::None {
             return true;
@@ -150,7 +149,6 @@ impl TailCache {
         }
     }
 
-    /// Adds the batch that was just appended to the log.
     pub(crate) fn push(&self, batch: Batch) {
         let size = batch.bytes().len();
         let mut run = self.run.lock();

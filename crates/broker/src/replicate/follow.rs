@@ -71,7 +71,7 @@ impl ListingPacer {
     fn next(&self) -> Instant {
         let replicas = u32::try_from(self.replicas).unwrap_or(u32::MAX);
         match LIST_INTERVAL_PER_REPLICA.saturating_mul(replicas) {
-            // Shorter than the timer's resolution.
+            // Skip a pause that is shorter than the timer's resolution.
             short if short < LIST_INTERVAL_MIN => self.listed,
             pause => self.listed + pause,
         }
@@ -102,7 +102,6 @@ fn are_same(some: &[FollowerReplica], others: &[FollowerReplica]) -> bool {
 }
 
 impl Replication {
-    /// Runs one fetch task per leader and lane until shutdown.
     pub(crate) async fn follow_leaders(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut news = self.topics.applied.replica_watcher();
         let mut tasks: BTreeMap<(NodeId, Lane), JoinHandle<()>> = BTreeMap::new();
@@ -120,13 +119,12 @@ impl Replication {
                 biased;
                 () = stopped.changed() => break,
                 () = async { news.changed().await; until(pace.next()).await } => {}
-                // A task may have exited without a later notification.
+                // Poll too, to restart a fetch task that exited after the last catalog change.
                 () = sleep(Duration::from_secs(1)) => {}
             }
         }
         for task in tasks.into_values() {
             task.abort();
-            // The task was just aborted.
             let _ = task.await;
         }
     }
@@ -210,7 +208,6 @@ impl Replication {
         topics.iter().flat_map(|topic| topic.partitions.iter())
     }
 
-    /// Runs fetch sessions until one fails, and returns the reason.
     async fn fetch_until_failure(
         &self,
         leader: NodeId,

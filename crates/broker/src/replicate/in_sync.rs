@@ -28,7 +28,6 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Default)]
 struct PendingActions {
-    /// Followers whose fetch is overdue.
     silent: BTreeSet<NodeId>,
     in_sync: Vec<(Arc<Replica>, PartitionChange)>,
     leaving: Vec<(Arc<Replica>, PartitionChange)>,
@@ -85,7 +84,7 @@ impl Replication {
                 .partition(replica.id)
                 .is_none_or(|it| it.epoch != agreed.epoch)
             {
-                // The catalog would skip a change that is based on this state.
+                // Wait until replica and catalog have the same epoch: the catalog skips changes based on another.
                 continue;
             }
             if let Some(isr) = replica.next_isr(now, is_fenced) {
@@ -112,7 +111,7 @@ impl Replication {
                 if outcome.is_err() {
                     replica.isr_request_unanswered();
                 } else if epoch == Some(change.expected_epoch) {
-                    // The catalog skips a change that adds a node which was fenced meanwhile.
+                    // The epoch is unchanged, so the catalog skipped the change, e.g. for adding a fenced node.
                     replica.isr_request_rejected();
                 }
             }

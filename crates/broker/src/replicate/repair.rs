@@ -26,7 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const REPAIR_BYTES: usize = 4 << 20;
 
 impl Replication {
-    /// Starts a repair in the background, unless one is already running.
     pub(crate) fn repair_soon(self: &Arc<Self>, id: PartitionId, at: Offset) {
         if self.repairs.try_lock().is_ok() {
             let replication = Arc::clone(self);

@@ -70,7 +70,7 @@ impl Followers {
 #[derive(Debug)]
 struct SessionReplicas {
     all: Vec<SessionReplica>,
-    /// The last time that all replicas were acknowledged.
+    /// The last time that a fetch counted as a heartbeat for all replicas, including the unchanged ones.
     refreshed: Option<Instant>,
     /// Rotates the serving order, so that no replica is always last.
     turn: usize,
@@ -245,7 +245,6 @@ impl Drop for DisconnectGuard<'_> {
 }
 
 impl SessionReplicas {
-    /// Records the follower's durable offsets.
     fn acknowledge(&mut self, node: NodeId, moved: &[ChangedReplica], now: Instant) {
         self.turn = self.turn.wrapping_add(1);
         self.all
@@ -350,7 +349,6 @@ impl SessionReplica {
         (kept.first()?.header().base_offset == end).then_some(kept)
     }
 
-    /// Returns the arguments for reading this replica's update from the store.
     fn reading(&self, place: usize) -> Option<(usize, Arc<Replica>, FollowerLog, bool)> {
         let replica = Arc::clone(self.replica.as_ref()?);
         Some((place, replica, self.asked.extent, self.fits))
@@ -412,7 +410,7 @@ fn read(
     }
     let mut next = None;
     if replica.synced_end() > extent.end && bytes_max > 0 {
-        // The follower may need a batch whose first records are already deleted.
+        // The follower's end may precede the log start, if that lies inside a partly deleted batch.
         let from = extent.end.max(replica.start());
         next = Some(NextStep::Batches(store.read(replica.id, from, bytes_max)?));
     }

@@ -185,7 +185,6 @@ impl Retention {
         .await
     }
 
-    /// Runs `work` on the surviving batches of `offsets`, on a blocking thread.
     async fn surviving<T: Send + 'static>(
         &self,
         pass: &CompactionPass,
@@ -239,7 +238,6 @@ struct CompactionPass {
 #[derive(Debug)]
 struct MergeRun {
     offsets: Range<Offset>,
-    /// The size of the surviving records.
     bytes: u64,
     parts: usize,
     is_changed: bool,

@@ -20,7 +20,6 @@ use crate::topic::GossipTopic;
 pub(super) struct LateBoundary {
     /// The end offset of the log before the change.
     pub(super) end: Offset,
-    /// The offset of the first late message.
     first: Offset,
 }
 

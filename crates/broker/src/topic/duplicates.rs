@@ -103,7 +103,6 @@ impl Duplicates {
         self.has_pairs.load(Ordering::Acquire)
     }
 
-    /// Returns true if the batch at `spot` is also in another log.
     pub(crate) fn has_duplicate(&self, spot: Spot) -> bool {
         self.has_pairs() && self.known.lock().pairs.contains_key(&spot)
     }

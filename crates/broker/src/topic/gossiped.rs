@@ -17,7 +17,6 @@ use crate::replica::Replica;
 /// The time that a node stays subscribed to a topic after its last local read.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The maximum tolerated clock skew between nodes.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(1);
 
 /// A topic that is statically known to be in gossip mode. Created by [`Topic::as_gossip`].
@@ -103,7 +102,6 @@ impl GossipTopic {
         Self { topic, gossip }
     }
 
-    /// Ensures that the topic has partitions for the origin logs of `count` nodes.
     pub(crate) fn grow(&self, count: u32) {
         let state = Arc::new(PartitionState {
             replicas: vec![self.me],
@@ -121,7 +119,6 @@ impl GossipTopic {
         self.partitions.grow(count, &make);
     }
 
-    /// Returns this node's origin log, once its first epoch has started.
     pub(crate) fn own_log(&self) -> Option<Arc<Replica>> {
         self.replica(self.gossip.own()?)
     }

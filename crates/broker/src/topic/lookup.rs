@@ -29,7 +29,6 @@ pub(crate) struct SearchResult {
     pub(crate) before: Option<Offset>,
 }
 
-/// Returns the last record of a partition, or `None` if it is empty.
 pub(crate) fn last_of(
     store: &dyn Store,
     topic: &Topic,

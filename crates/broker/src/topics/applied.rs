@@ -123,7 +123,6 @@ impl AppliedCatalog {
         failures.get(&topic).cloned().map(TopicError::from)
     }
 
-    /// Releases all current and future waiters.
     pub(crate) fn stop(&self) {
         self.done.raise(NEVER_AGAIN);
     }

@@ -23,7 +23,6 @@ use crate::topic::Topic;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Topics {
-    /// Returns a topic to publish to, creating it if auto-creation is enabled.
     pub(crate) async fn topic_to_publish(
         &self,
         name: &TopicName,
@@ -32,7 +31,6 @@ impl Topics {
         Ok(self.topic_found_or_created(name, permit).await?.0)
     }
 
-    /// Returns a topic to publish to, and whether this call created it.
     pub(crate) async fn topic_found_or_created(
         &self,
         name: &TopicName,

@@ -76,7 +76,6 @@ impl Topics {
         cursor.awaits_topic() || is_gone(cursor.topic())
     }
 
-    /// Waits until this node has a topic of this name, or is closed.
     pub(crate) async fn until_created(&self, name: &TopicName) {
         let expecting = self.expected.expect(name, || self.shared.waiters());
         while self.by_name(name).is_none() && !self.node.is_closed() {

@@ -43,7 +43,6 @@ impl Topics {
             created: self.node.time(),
         });
         match made.await {
-            // Another node may have just created the topic.
             Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
             Err(ProposeError::Unavailable(_)) => Err(TopicError::Unavailable(Outage::NoMajority)),
             Err(error) => Err(TopicError::Unavailable(error.into())),

@@ -159,7 +159,6 @@ impl Topics {
     }
 }
 
-/// Returns the number of nodes that can accept new replicas.
 fn available_nodes(catalog: &Catalog) -> usize {
     let nodes = catalog.nodes();
     nodes

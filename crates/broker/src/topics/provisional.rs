@@ -40,7 +40,6 @@ impl Topics {
             && !self.node.catalog().is_deleted(id)
     }
 
-    /// Returns the topic of this name, and whether this call created it.
     pub(crate) async fn find_or_create_gossip(
         &self,
         name: &TopicName,

@@ -54,7 +54,6 @@ pub(crate) enum Failure {
     Unreadable(String),
 }
 
-/// The blocking work that opens one topic's replicas.
 struct OpenPlan {
     /// The topic's new row, which lists all its local replicas.
     row: TopicRow,
@@ -101,7 +100,6 @@ impl Topics {
         Ok(())
     }
 
-    /// Plans the work for a topic. Returns `None` if there is nothing to do.
     fn work(
         &self,
         topic: &Topic,
@@ -164,8 +162,7 @@ impl Topics {
         (topic.needs_leaders() && has_others()).then_some(first)
     }
 
-    /// Returns true if this node leads a new local replica in a later epoch, which means that the earlier leaders'
-    /// records are lost.
+    /// Returns true if this node is to lead a newly created, empty replica of a partition that had earlier leaders.
     fn leads_after_loss(&self, topic: &Topic, index: PartitionIndex) -> bool {
         let Some(agreed) = topic.partition(index).map(|partition| partition.agreed()) else {
             return false;

@@ -36,7 +36,6 @@ impl Topics {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                // The replay limit was reached.
                 () = self.snapshots.save_now.notified() => {}
                 () = sleep(SAVE_INTERVAL) => {}
             }

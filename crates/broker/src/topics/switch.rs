@@ -71,7 +71,7 @@ impl Topics {
         };
         self.agree(name, command, permit).await?;
         let next = self.topic(name)?;
-        // Once the successor is open, all nodes publish to it.
+        // Respond only once the predecessor is closed (or the wait times out), so that publishes go to the successor.
         self.until_open(&next).await;
         Ok(self.described(&next))
     }
@@ -94,7 +94,6 @@ impl Topics {
         let before = catalog.before(topic).into_iter().rev();
         let mut led = before.filter_map(|id| catalog.topic_by_id(id).cloned());
         let led = led.find(|topic| topic.mode == Mode::Leader);
-        // At most PARTITIONS_PER_TOPIC_MAX.
         led.map_or(self.node.options.default_partitions, |it| {
             it.partitions.len() as u32
         })
@@ -156,7 +155,6 @@ impl Topics {
     /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself.
     pub(crate) fn predecessor_at(&self, topic: &Topic, start: &Start) -> Option<Arc<Topic>> {
         let catalog = self.node.catalog();
-        // Most clusters have no successions.
         catalog.successions().next()?;
         let mut before = catalog.before(topic.id).into_iter();
         let id = match start {

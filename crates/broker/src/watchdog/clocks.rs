@@ -67,7 +67,6 @@ impl Clocks {
         }
     }
 
-    /// Returns how many milliseconds this node's clock is ahead of the other nodes' clocks.
     pub(crate) fn ahead(&self, me: NodeId) -> i64 {
         let ahead = self.known.lock().votes.ahead(me);
         ahead.get(&me).copied().unwrap_or_default()
@@ -162,7 +161,6 @@ impl Watchdog {
         true
     }
 
-    /// Logs once when this node's clock becomes wrong, and once when it is right again.
     fn log_skew(&self) {
         let off = self.clocks.off(self.node.id());
         let ahead = off.get(&self.node.id()).copied().unwrap_or_default();

@@ -22,7 +22,6 @@ use crate::cluster::{ClusterNode, Hub};
 use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
 use crate::reconcile::new_topic;
 
-/// A timeout longer than any operation in these tests, including a call to a dead node.
 const LONG: Duration = Duration::from_secs(20);
 
 /// Creates a topic in which every node leads a partition, and waits until all nodes know it.

@@ -10,7 +10,6 @@ use crate::fetch::by_time;
 use crate::gossip::{cluster_with, send};
 use crate::node::{poll, record, texts, topic};
 
-/// Reads `count` records from the beginning, two per poll.
 async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<String> {
     let (mut read, mut start) = (Vec::new(), Start::Earliest);
     while read.len() < count {

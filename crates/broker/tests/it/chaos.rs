@@ -17,7 +17,6 @@ const PARTITIONS: u32 = 2;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Publishes a record to this partition, without a producer id.
     Plain(u32),
     /// Appends an idempotent producer's next batch, or retries its last one.
     Idempotent {

@@ -47,7 +47,6 @@ async fn published(broker: &Broker, name: &str, retention: Duration) -> TopicNam
     created.name
 }
 
-/// Returns the number of records in the partition that node 1 leads.
 fn count(broker: &Broker, name: &TopicName) -> Option<u64> {
     let topic = broker.topic(name).ok()?;
     let led = topic.partitions.iter();

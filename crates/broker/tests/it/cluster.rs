@@ -28,7 +28,6 @@ const SMALL_BYTES: usize = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct Hub {
     state: Mutex<State>,
-    /// Notified when queued responses are released.
     gone: Notify,
     clocks: Mutex<BTreeMap<NodeId, Duration>>,
 }
@@ -96,7 +95,6 @@ impl ClusterNode {
 }
 
 impl Hub {
-    /// Creates a cluster without nodes, whose id derives from `name`.
     pub(crate) fn new(name: u8) -> Arc<Self> {
         let mut catalog = Catalog::default();
         let cluster = ClusterId::from_bytes([name; 16]);
@@ -126,7 +124,6 @@ impl Hub {
         })
     }
 
-    /// Starts a cluster of this many nodes, numbered from 0.
     pub(crate) async fn of(nodes: u16) -> (Arc<Self>, Vec<ClusterNode>) {
         let hub = Self::new(1);
         (0..nodes).for_each(|id| hub.register(NodeId(id)));
@@ -202,7 +199,6 @@ impl Hub {
         })
     }
 
-    /// Binds `hark.db` to the node, and opens a broker on any store.
     pub(crate) async fn open(
         self: &Arc<Self>,
         id: NodeId,
@@ -286,7 +282,6 @@ impl Hub {
         self.state.lock().mute.insert(id);
     }
 
-    /// Stops or resumes pushing catalog updates to a node.
     pub(crate) fn set_stale(&self, id: NodeId, is_late: bool) {
         let mut state = self.state.lock();
         if is_late {
@@ -344,7 +339,6 @@ impl Hub {
         self.state.lock().congested.insert(id);
     }
 
-    /// Releases the queued responses, and returns their total size.
     pub(crate) fn release_queued(&self) -> usize {
         let gone = std::mem::take(&mut self.state.lock().queued);
         let bytes = gone.iter().map(Bytes::len).sum();
@@ -377,7 +371,6 @@ impl Hub {
         self.state.lock().calls
     }
 
-    /// Fences or unfences a node's current incarnation, as the controller would.
     pub(crate) fn fence(&self, id: NodeId, fenced: bool) {
         let incarnation = self.catalog().node(id).unwrap().incarnation;
         let fence = Command::Fence {

@@ -55,7 +55,6 @@ fn numbered(topic: &TopicName, numbers: impl Iterator<Item = u32>) -> Publish {
     Publish::new(topic, records.collect())
 }
 
-/// Publishes numbered records in batches of seven.
 async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
     let all: Vec<u32> = numbers.collect();
     for numbers in all.chunks(7) {
@@ -111,7 +110,6 @@ fn check(all: &[Delivered], count: u32) {
         newest.iter().all(|number| number + KEYS >= count),
         "{newest:?}"
     );
-    // Compaction never changes an offset.
     for record in all {
         assert_eq!(record.offset.get(), u64::from(number_of(record)));
     }

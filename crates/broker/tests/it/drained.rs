@@ -20,7 +20,6 @@ const REMOVE: NodeChange = NodeChange::Remove {
     lose_partitions: false,
 };
 
-/// The API through which the client publishes.
 #[derive(Debug, Clone, Copy)]
 enum Client {
     /// Records, as over HTTP.
@@ -56,7 +55,6 @@ async fn publish(
     }
 }
 
-/// Publishes through a node before, while and after it is drained and removed.
 async fn check(client: Client) {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let grant = nodes[0].broker.new_producer().await.unwrap();

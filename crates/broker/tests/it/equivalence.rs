@@ -71,7 +71,6 @@ enum StartAt {
     Latest,
     Offset(u64),
     Time(u64),
-    /// The cursor that the last poll returned.
     Cursor,
 }
 

@@ -233,7 +233,6 @@ async fn damage_is_an_error_of_its_partition() {
     assert_eq!(bases(&rows[1]), [0]);
 }
 
-/// Returns each part's partition, start offset, and batch base offsets.
 fn shown(polled: &Batches) -> Vec<(u32, u64, Vec<u64>)> {
     let bases = |part: &Part| {
         let bases = part

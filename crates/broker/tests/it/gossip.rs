@@ -17,12 +17,10 @@ use crate::node::{AppendAcked, options, poll, record, texts, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts a cluster with a gossip topic that every node stores.
 async fn cluster(nodes: u16) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
     cluster_with(nodes, nodes).await
 }
 
-/// Starts a cluster with a gossip topic that has this many assigned replicas.
 pub(crate) async fn cluster_with(
     nodes: u16,
     replicas: u16,
@@ -47,7 +45,6 @@ pub(crate) async fn send(broker: &Broker, topic: &TopicName, texts: &[String]) -
 #[derive(Default)]
 pub(crate) struct Reader {
     cursor: Option<Cursor>,
-    /// The texts received from each origin log, in order.
     read: BTreeMap<PartitionIndex, Vec<String>>,
     count: usize,
     max_records: Option<usize>,
@@ -175,7 +172,6 @@ async fn both_sides_of_a_partition_accept_records_and_converge() {
         }
     }
     for (id, reader) in readers.iter_mut().enumerate() {
-        // A cursor is valid on any node.
         let other = &nodes[(id + 1) % nodes.len()];
         reader.read_all(&other.broker, &name, 75).await;
         reader.check(&expected);
@@ -202,7 +198,6 @@ async fn acks_choose_the_number_of_disks() {
             "{receipts:?}"
         );
     }
-    // After `Acks::All`, every node has the records.
     for node in &nodes {
         let mut reader = Reader::default();
         reader.read_from(&node.broker, &name).await;

@@ -73,7 +73,6 @@ pub(crate) async fn commit(
     node.broker.commit(commit).await
 }
 
-/// Polls until the member is assigned this many partitions.
 pub(crate) async fn poll_until(
     broker: &Broker,
     polling: GroupPoll,
@@ -91,7 +90,6 @@ pub(crate) async fn poll_until(
     }
 }
 
-/// Joins two consumers to the group, each assigned one of two partitions.
 async fn share(node: &Node, name: &TopicName) {
     tokio::join!(
         poll_until(&node.broker, group_poll(name, "one"), 1),

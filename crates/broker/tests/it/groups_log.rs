@@ -16,7 +16,6 @@ use crate::node::{Engine, Node, eventually, offset, topic};
 
 /// Enough partitions for one commit to take almost a megabyte.
 const PARTITIONS: u32 = 10_000;
-/// Enough commits to exceed the log's size limit.
 const ROUNDS: usize = 40;
 
 /// Commits all partitions repeatedly for a group without members, which needs no published records.

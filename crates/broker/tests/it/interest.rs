@@ -29,7 +29,6 @@ fn of(broker: &Broker, name: &TopicName) -> TopicSubscribers {
     all.remove(0)
 }
 
-/// Returns the number of the topic's origin logs that a node stores.
 fn logs(broker: &Broker, name: &TopicName) -> usize {
     broker.topic(name).unwrap().partitions.len()
 }

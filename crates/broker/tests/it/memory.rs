@@ -33,16 +33,13 @@ struct State {
     passes: usize,
     /// The error with which queued and new appends fail.
     failure: Option<AppendError>,
-    /// Reads block while this is set.
     reads_held: bool,
     reads_waiting: usize,
     reads: usize,
     /// True while queued appends are being failed. New appends are rejected during that time.
     refusing: bool,
     closed: bool,
-    /// Creating partitions fails while this is set.
     is_full: bool,
-    /// Creating partitions blocks while this is set.
     creation_held: bool,
     retained: usize,
     space: Option<DiskSpace>,
@@ -57,7 +54,6 @@ impl std::fmt::Debug for State {
 #[derive(Debug, Default)]
 struct Partition {
     start: u64,
-    /// The offset after the last queued record.
     queued_end: u64,
     batches: Vec<Batch>,
     damaged: BTreeSet<u64>,
@@ -93,7 +89,6 @@ impl MemoryStore {
         self.shared.state.lock().retained
     }
 
-    /// Makes the store report a full disk and reject new partitions, or undoes that.
     pub(crate) fn fill(&self, is_full: bool) {
         self.shared.state.lock().is_full = is_full;
     }
@@ -107,7 +102,6 @@ impl MemoryStore {
         self.shared.changed.notify_all();
     }
 
-    /// Keeps appends in the queue until [`MemoryStore::release`].
     pub(crate) fn hold(&self) {
         self.shared.state.lock().held = true;
     }
@@ -154,7 +148,6 @@ impl MemoryStore {
         self.shared.state.lock().queue.len()
     }
 
-    /// Makes the batch that begins at `base` unreadable.
     pub(crate) fn damage(&self, partition: PartitionId, base: u64) {
         let mut state = self.shared.state.lock();
         state

@@ -67,12 +67,10 @@ pub(crate) fn options() -> BrokerOptions {
     }
 }
 
-/// A clock that the test can set and advance.
 #[derive(Debug)]
 pub(crate) struct TestClock {
     real: SystemClock,
     wall: AtomicU64,
-    /// The total time that the test has advanced the clock, in milliseconds.
     passed: AtomicU64,
 }
 
@@ -90,7 +88,6 @@ impl TestClock {
         self.wall.store(millis, Ordering::SeqCst);
     }
 
-    /// Advances both clocks.
     pub(crate) fn pass(&self, time: Duration) {
         let millis = time.as_millis() as u64;
         self.passed.fetch_add(millis, Ordering::SeqCst);
@@ -146,7 +143,6 @@ impl Node {
         Self::start(self.dir, store, options).await
     }
 
-    /// Restarts the node with its wall clock at `wall` milliseconds.
     pub(crate) async fn reopen_at(self, engine: Engine, options: BrokerOptions, wall: u64) -> Self {
         let dir = self.close().await;
         let (store, clock) = (open_store(engine, &dir), TestClock::new());
@@ -203,7 +199,6 @@ impl Node {
         name
     }
 
-    /// Publishes texts without a key to partition 0.
     pub(crate) async fn send(&self, topic: &TopicName, texts: &[&str]) -> Vec<Receipt> {
         self.send_to(topic, 0, texts).await.unwrap()
     }
@@ -219,7 +214,6 @@ impl Node {
         self.broker.publish(publish, Acks::Usual).await
     }
 
-    /// Polls all partitions, waiting up to two seconds.
     pub(crate) async fn poll(&self, topic: &TopicName, start: Start) -> Result<Polled, FetchError> {
         self.broker.poll(poll(topic, start)).await
     }

@@ -104,7 +104,6 @@ async fn a_large_publish_is_split_into_batches(engine: Engine) {
     assert!(batches.len() > 10);
     assert!(batches.iter().all(|batch| batch.bytes().len() <= 1_000));
 
-    // The last record is too large, so none is written.
     let large = "x".repeat(2_000);
     let refused = node
         .send_to(&name, 0, &[&text, &text, &large])

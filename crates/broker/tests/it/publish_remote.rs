@@ -45,7 +45,6 @@ impl Pair {
         &self.nodes[0].broker
     }
 
-    /// Returns the partition's leader.
     fn there(&self) -> &ClusterNode {
         &self.nodes[1]
     }
@@ -152,7 +151,7 @@ async fn publishes_to_a_hung_leader_time_out() {
     let large = "x".repeat(900_000);
     let result = tokio::join!(
         send(0, "first"),
-        // This one's ten seconds are almost over when the first call times out, so it is never sent.
+        // This publish has almost reached its deadline when the first call times out, so it is never sent.
         send(500, "second"),
         send(6_000, "third"),
         // Together these exceed the memory budget.

@@ -22,7 +22,6 @@ pub(crate) fn first_led_by(topic: &broker::TopicDescription, node: NodeId) -> Pa
     led.unwrap().index
 }
 
-/// Returns the partitions of a topic that are in a node's store.
 pub(crate) fn held(node: &ClusterNode, id: TopicId) -> Vec<u32> {
     let held = node.store.partitions().into_iter();
     let held = held.filter(|partition| partition.topic == id);
@@ -324,7 +323,6 @@ async fn nodes_converge_after_concurrent_changes() {
     }
 }
 
-/// Returns false for the legacy groups log.
 fn held_by_topics(id: PartitionId) -> bool {
     id.topic != TopicId::from_bytes(*b"hark-__groups-v1")
 }

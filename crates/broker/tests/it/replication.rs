@@ -30,7 +30,6 @@ use crate::node::{eventually, options, poll, record, texts, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A cluster with one topic of one partition.
 struct Replicas {
     hub: Arc<Hub>,
     nodes: Vec<ClusterNode>,
@@ -69,7 +68,6 @@ impl Replicas {
         &self.nodes[usize::from(id.0)]
     }
 
-    /// Returns the partition of `__groups` that stores the group "g".
     fn group_partition(&self) -> PartitionId {
         PartitionId {
             topic: self.hub.catalog().topic(&topic("__groups")).unwrap().id,
@@ -100,7 +98,6 @@ impl Replicas {
         Ok(node.broker.publish(publish, Acks::Usual).await?[0])
     }
 
-    /// Publishes, retrying while the leader is unavailable.
     async fn send_retrying(&self, through: NodeId, text: &str) -> Receipt {
         let taken = timeout(TIMEOUT, async {
             loop {
@@ -183,7 +180,6 @@ impl Replicas {
         deleted.await.unwrap();
     }
 
-    /// Isolates and fences a node, or reconnects and unfences it.
     fn set_down(&self, id: NodeId, is_lost: bool) {
         self.hub.cut(id, is_lost);
         self.hub.fence(id, is_lost);

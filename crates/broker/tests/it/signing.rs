@@ -47,7 +47,6 @@ async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
         assert!(batches.len() >= 2 && batches.iter().all(|it| it.header().is_signed));
     }
 
-    // A restarted node signs with the same key.
     let (dir, store) = nodes.remove(2).crash();
     hub.forget(NodeId(2));
     let again = hub.start_on(NodeId(2), dir, store, options()).await;

@@ -11,7 +11,6 @@ use crate::idempotence::batch;
 use crate::memory::MemoryStore;
 use crate::node::{AppendAcked, Node, eventually, poll, texts};
 
-/// More readers than the limit on concurrent disk reads.
 const READERS: usize = 3 * DISK_READS_MAX;
 
 /// Returns a runtime with only a few more blocking threads than disk reads may use.

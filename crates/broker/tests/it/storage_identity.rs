@@ -61,7 +61,6 @@ fn put(from: &Path, to: &Path) {
     std::fs::copy(from, to).unwrap();
 }
 
-/// Boots the node once, creates a topic and publishes to it.
 async fn run(hub: &std::sync::Arc<Hub>, dir: &TempDir, claim: &Claim, topic: &str) {
     bind(dir.path(), claim).unwrap();
     hub.agree(&registration(claim)).unwrap();

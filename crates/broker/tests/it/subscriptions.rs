@@ -10,7 +10,6 @@ use crate::cluster::{ClusterNode, Hub};
 use crate::gossip::{cluster_with, numbered_texts, send};
 use crate::node::{eventually, options, topic};
 
-/// Returns the subscribed nodes of a topic, or `None` if the topic is not listed.
 fn listed(broker: &Broker, name: &TopicName) -> Option<Vec<u16>> {
     let entry = broker
         .subscribers()

@@ -48,7 +48,6 @@ async fn publish(broker: Broker, name: TopicName, key: usize, is_over: Arc<Atomi
     count
 }
 
-/// The record numbers that a consumer has read for each key, and their total count.
 #[derive(Default)]
 struct Read(BTreeMap<usize, Vec<usize>>, usize);
 
@@ -62,7 +61,6 @@ impl Read {
         }
     }
 
-    /// Asserts that each key's records were read exactly once and in order.
     fn check(&self, counts: &[usize]) {
         for (key, count) in counts.iter().enumerate() {
             let read = self.0.get(&key).cloned().unwrap_or_default();
@@ -129,7 +127,6 @@ async fn changed_under_load(first: Mode, changes: &[(Mode, Option<u32>)]) {
     for reader in readers {
         reader.await.unwrap().check(&counts);
     }
-    // A new reader finds the same records on each node.
     for node in &nodes {
         let read = follow(node.broker.clone(), name.clone(), Arc::clone(&count)).await;
         read.check(&counts);
@@ -264,7 +261,6 @@ async fn start_positions_span_a_mode_change() {
     let broker = &nodes[0].broker;
     send(broker, &name, &["0:0"]).await;
     broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
-    // The newest record is still in the predecessor.
     let last = broker.last(&name).await.unwrap().unwrap();
     assert_eq!(texts(&[last]), ["0:0"]);
     let latest = broker.resolve(&name, &Start::Latest).await.unwrap();
@@ -286,7 +282,6 @@ async fn start_positions_span_a_mode_change() {
     // The topic is already in gossip mode, and the invalid partition count is not ignored.
     let refused = broker.switch_mode(&name, Mode::Gossip, Some(4)).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
-    // Deleting the topic also deletes its predecessors.
     broker.delete_topic(&name).await.unwrap();
     assert_eq!(broker.topics().len(), 0);
     let gone = broker.resolve(&name, &Start::Earliest).await.unwrap();
@@ -397,7 +392,7 @@ async fn a_successor_accepts_overtaken_batches() {
         .switch_mode(&name, Mode::Leader, Some(1))
         .await
         .unwrap();
-    // The skipped sequence numbers were in flight to a node that died.
+    // Skip some sequence numbers, as if their batches had been in flight to a node that died.
     append(5).await.unwrap();
     for number in [2, 3, 6, 4, 7] {
         let receipt = append(number).await.unwrap();

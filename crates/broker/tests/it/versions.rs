@@ -33,7 +33,6 @@ const FEATURES: [Feature; 8] = [
     Feature::Users,
 ];
 
-/// Uses the feature on the topic `old`, or on a new topic.
 async fn try_feature(broker: &Broker, feature: Feature) -> Result<(), String> {
     let (old, mut new) = (topic("old"), NewTopic::named(topic("new")));
     let outcome = match feature {

@@ -24,7 +24,6 @@ impl Gossip {
         topics.into_iter().collect()
     }
 
-    /// Returns all topics with their subscribed nodes, including topics that have subscribers but do not exist yet.
     pub(crate) fn subscribers(&self) -> Vec<TopicSubscribers> {
         let topics = self.topics.all().into_iter();
         let mut all: BTreeMap<TopicName, BTreeSet<NodeId>> = topics

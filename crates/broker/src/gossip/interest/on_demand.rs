@@ -56,7 +56,7 @@ impl Gossip {
         self.register_topic(topic);
         let others = self.others_nearest_first(topic);
         if others.is_empty() {
-            // Nodes that are down announce their records when they return.
+            // No other live node stores the topic, so there is nothing to pull.
             topic.gossip.demand.is_whole.store(true, Ordering::Release);
             return;
         }

@@ -43,7 +43,6 @@ impl Gossip {
         }
     }
 
-    /// Changes this node's profile: its own subscriptions, or those that it holds for another `node`.
     pub(crate) async fn change_subscriptions(
         &self,
         node: NodeId,
@@ -115,7 +114,7 @@ impl Gossip {
 
     async fn change_own(&self, topics: &[TopicName], is_on: bool) -> Result<(), TopicError> {
         if is_on && self.node.cluster.has_majority() {
-            // Otherwise the subscription could attach to a topic that was deleted through another node a moment ago.
+            // A stale catalog could bind the subscription to the id of a topic that was just deleted.
             let _ = self.topics.refresh().await;
         }
         let log = self.topics.gossip_by_id(SUBSCRIPTIONS_ID);
@@ -146,7 +145,7 @@ impl Gossip {
         let written = self
             .announce_subscriptions(&log, self.interests.is_handed_off())
             .await;
-        // A failed write is retried. Until then, a restart would restore an ended subscription from the log.
+        // Only unsubscribing needs this write: without it, a restart would restore the old subscription.
         if is_on { Ok(()) } else { written }
     }
 
@@ -223,12 +222,12 @@ impl Gossip {
             .await;
         let profile = answer.map_err(TopicError::Unavailable)?;
         let profile = profile.map_err(TopicError::TooMany)?;
-        // Lists on this node show the change at once. If storing it fails, the sender delivers its profile again.
+        // Store the returned profile, so that local listings show the change at once. A failure is harmless.
         let _ = self.directory.receive(vec![profile]).await;
         Ok(())
     }
 
-    /// Returns whether unsubscribing an unreachable node needs nothing from that node.
+    /// Returns true if the node is known not to subscribe to these topics, so unsubscribing need not reach it.
     fn is_settled(&self, node: NodeId, topics: &[TopicName], was_pending: bool) -> bool {
         topics.iter().all(|topic| {
             let may_be_subscribed = !was_pending && self.id_of(topic).is_some();

@@ -76,7 +76,7 @@ impl PollAttempt<'_> {
         }
     }
 
-    /// Sends a heartbeat. Returns whether the assignment or the grant has changed.
+    /// Sends a heartbeat. Returns whether the member's assignment or its readable partitions have changed.
     async fn has_changed(&self) -> Result<bool, GroupError> {
         let membership = self
             .coordinator

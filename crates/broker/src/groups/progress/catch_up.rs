@@ -93,7 +93,6 @@ impl Groups {
 
     /// Records which nodes are down, so that their progress is pulled when they return.
     pub(super) fn track_down_nodes(&self) {
-        // Called for its side effect of pruning the set.
         let _ = self.returned();
     }
 }

@@ -12,7 +12,6 @@ pub(crate) struct PeerReceipt {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) timestamp: Timestamp,
     pub(crate) duplicate: bool,
-    /// The number of disks that have the batch.
     pub(crate) copies: u16,
 }
 

@@ -23,7 +23,6 @@ pub(crate) struct Session {
 /// A class of replicas with its own session, so that lagging replicas do not delay in-sync ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// Replicas in the ISR.
     Live,
     /// Replicas outside the ISR.
     CatchUp,
@@ -54,7 +53,6 @@ pub(crate) struct FollowerLog {
     pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 
-/// A replica whose log has changed since the last request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ChangedReplica {
     /// The replica's index in the session's initial list.

@@ -41,7 +41,6 @@ impl ProducerTable {
         out.finish()
     }
 
-    /// Decodes the output of [`ProducerTable::encode`]. Returns `None` for invalid input.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut from = Reader::new(bytes).version(VERSION).ok()?;
         let mut table = Self::default();

@@ -27,7 +27,6 @@ pub(super) struct Survivors<'a> {
 /// The offsets before which records have expired.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ExpiryOffsets {
-    /// Tombstones before this offset are dropped.
     pub(super) drop_tombstones_before: Offset,
     /// All records before this offset are dropped. Retention deletes only whole segments, so records that compaction
     /// keeps merging with newer ones would otherwise never expire.
@@ -75,7 +74,6 @@ impl<'a> Survivors<'a> {
         }
     }
 
-    /// Makes the iterator drop superseded and expired records.
     pub(super) fn retention_filter(
         &mut self,
         newest: &'a OffsetMap,

@@ -28,7 +28,6 @@ type Reader<'a> = wire::codec::Reader<'a, Saved>;
 type Writer = wire::codec::Writer<Saved>;
 
 impl Duplicates {
-    /// Encodes the table if it has changed since the last call.
     pub(crate) fn encode_if_changed(&self, ends: impl Iterator<Item = Spot>) -> Option<Vec<u8>> {
         let is_changed = self.is_changed.swap(false, Ordering::Relaxed);
         is_changed.then(|| self.encode(ends))

@@ -59,7 +59,7 @@ async fn describe(node: &ClusterNode, group: &str) -> GroupDescription {
     node.broker.group(group).await.unwrap()
 }
 
-/// Both clients get every message, which would go unnoticed without the flag.
+/// Two clients with one consumer name both get every message, so the group's description flags the name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_programs_with_one_name_are_found_on_any_node() {
     let (_hub, nodes) = Hub::of(2).await;
@@ -164,7 +164,6 @@ async fn a_waiting_member_is_woken_from_any_node() {
     choose_coordinators(&nodes[0], &name).await;
     for (reader, group) in one_group_per_node(&hub, &nodes).into_iter().enumerate() {
         for owner in 0..3 {
-            // Poll through a node other than the coordinator.
             let node = &nodes[(reader + 1) % 3];
             let poll = GroupPoll {
                 wait: LONG,

@@ -84,7 +84,6 @@ async fn requests_that_need_a_majority_fail_fast() {
         assert_eq!(code, "cluster_unavailable", "{why}");
         assert!(why.contains("no majority"), "{why}");
     }
-    // Known topics are served without delay.
     let begun = Instant::now();
     let read = broker.poll(peek(&name, Start::Earliest)).await.unwrap();
     assert_eq!(texts(&read.records), ["a"]);

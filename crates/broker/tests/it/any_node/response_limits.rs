@@ -112,7 +112,6 @@ async fn remote_group_polls_reserve_memory_before_reading() {
     }
 }
 
-/// Reads a topic to its end through `node`, 25 records per poll.
 async fn read_in_pieces(node: &ClusterNode, name: &TopicName) -> Vec<Delivered> {
     let (mut all, mut start) = (Vec::new(), Start::Earliest);
     loop {

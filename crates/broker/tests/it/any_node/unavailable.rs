@@ -44,7 +44,6 @@ async fn a_replay_names_unavailable_partitions() {
     assert_eq!(named(&batches.unwrap().unavailable, gone), away);
     let by_time = broker.poll(by_time(peek(&name, Start::Earliest))).await;
     assert_eq!(named(&by_time.unwrap().unavailable, gone), away);
-    // A poll of the other partitions reports nothing.
     let others = (0..6).filter(there).map(PartitionIndex).collect();
     let others = Poll {
         partitions: Some(others),

@@ -86,7 +86,6 @@ async fn a_waiting_poll_survives_topic_deletion_and_node_shutdown() {
     eventually("the read waits", || waiters() == 3).await;
     nodes[1].broker.delete_topic(&name).await.unwrap();
     eventually("the poll waits for a new topic", || waiters() == 1).await;
-    // A publish through another node recreates the topic.
     send(&nodes[2].broker, &name, 0, "first").await;
     let first = timeout(LONG, waiting).await.unwrap().unwrap().unwrap();
     assert_eq!(texts(&first.records), ["first"]);

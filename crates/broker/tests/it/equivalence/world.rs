@@ -26,13 +26,11 @@ macro_rules! render {
     }};
 }
 
-/// A cluster, and the state of its one client.
 pub(super) struct World {
     nodes: Vec<ClusterNode>,
     name: TopicName,
     grant: ProducerGrant,
     cursor: Cursor,
-    /// The cursor that each group's last poll returned.
     given: [Option<Cursor>; GROUPS],
 }
 

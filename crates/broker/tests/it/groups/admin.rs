@@ -84,7 +84,6 @@ async fn groups_are_described_reset_and_deleted(engine: Engine) {
         .await
         .unwrap();
     assert_eq!(earliest.commits[0].lag, Some(3));
-    // Deleting a topic removes its commits.
     node.broker.delete_topic(&name).await.unwrap();
     let none = node
         .broker

@@ -19,7 +19,6 @@ async fn the_lag_counts_from_where_the_group_begins(engine: Engine) {
     let name = node.topic("t", 2).await;
     node.send_to(&name, 0, &["a", "b", "c"]).await.unwrap();
     let polled = poll(&node, group_poll(&name, "one")).await;
-    // The member has received all records, and committed none.
     let group = node.broker.group("g").await.unwrap();
     assert_eq!((lags(&group.commits), group.committed), (vec![], None));
     assert_eq!(lags(&group.uncommitted), [(0, 0, Some(3))]);

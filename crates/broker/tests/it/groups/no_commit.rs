@@ -8,7 +8,6 @@ use wire::cursor::Cursor;
 use super::{commit, group_poll, poll};
 use crate::node::{Engine, Node, texts};
 
-/// Polls without committing, at least once and until `count` records have arrived.
 async fn look(
     node: &Node,
     poll: &GroupPoll,

@@ -11,7 +11,6 @@ use crate::node::{AppendAcked, Node, after, offset, poll, record, texts, time};
 
 const RECORDS: usize = 1_000;
 
-/// Starts a node with two batches of [`RECORDS`] records each.
 async fn node_with(store: &std::sync::Arc<MemoryStore>, compression: Compression) -> Node {
     let node = Node::on_memory(store).await;
     let name = node.topic("t", 1).await;

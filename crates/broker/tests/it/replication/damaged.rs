@@ -45,7 +45,6 @@ async fn a_read_repairs_damage_from_another_replica() {
     for (base, through) in [(2, leader), (0, cluster.other_than(leader))] {
         cluster.damage(leader, base);
         assert_eq!(cluster.short_ones(through).await, SHORT_TEXTS);
-        // The read has repaired the leader's log.
         assert_eq!(cluster.stored(leader).len(), 8);
     }
     cluster.damage(leader, 0);

@@ -52,7 +52,6 @@ async fn a_member_that_prefers_a_node_reads_its_replicas() {
         wait: Duration::from_secs(20),
         ..group_poll(&cluster.name, "one")
     };
-    // Prefer each of the three nodes, and then one that does not exist.
     for node in [0_u16, 1, 2, 9] {
         let (text, before) = (node.to_string(), delivered());
         cluster.send(cluster.leader(), &text).await.unwrap();
