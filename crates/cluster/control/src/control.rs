@@ -56,7 +56,7 @@ pub struct ControlOptions {
 }
 
 pub(crate) struct Inner {
-    /// The timings before scaling for network distance. See [`Inner::timings`].
+    /// The timings before [`Inner::timings`] scales them to the measured round-trip times.
     base: Timings,
     pub(crate) deps: ControlDeps,
     pub(crate) scope: Scope,
@@ -66,7 +66,6 @@ pub(crate) struct Inner {
     pub(crate) engine: OnceLock<RaftNode>,
     pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
     pub(crate) duplicates: DuplicateChecks,
-    /// The time at which the last leadership transfer request arrived.
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// The last time that this node led a quorum or received a message from the leader.
     leader_contact: Mutex<tokio::time::Instant>,
@@ -89,7 +88,6 @@ pub(crate) struct RaftNode {
 }
 
 impl Control {
-    /// Loads the store, and starts Raft if this node is already a member.
     pub async fn open(options: ControlOptions, deps: ControlDeps) -> Result<Self, OpenError> {
         let loaded = Self::load(options, &*deps.entropy).await?;
         loaded.start(deps).await
@@ -231,7 +229,6 @@ impl Inner {
         }
     }
 
-    /// Returns the error that stopped all writes to the store, if any.
     pub(crate) fn store_failure(&self) -> Option<StoreError> {
         self.writer.failure()
     }

@@ -24,7 +24,6 @@ enum Event {
     Failed,
 }
 
-/// The timeout for one action, such as a membership change.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs until the [`Control`] is dropped or Raft stops.
@@ -200,7 +199,7 @@ async fn perform(inner: Arc<Inner>, running: &RaftNode, action: Action) -> Resul
                 fenced,
             };
             return match (Control { inner }).propose(command).await {
-                // This action was based on stale state, but the remaining actions are still valid.
+                // A refusal means that the node's catalog entry has changed. Later actions still apply.
                 Ok(_) | Err(ProposeError::Refused(_)) => Ok(()),
                 Err(error @ ProposeError::Unavailable(_)) => Err(error.to_string()),
             };

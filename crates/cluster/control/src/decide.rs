@@ -35,7 +35,6 @@ pub struct Facts {
     /// `Some` only on the leader.
     pub leading: Option<Leading>,
     pub nodes: Vec<NodeFacts>,
-    /// Each node's liveness according to gossip.
     pub members: BTreeMap<NodeId, Liveliness>,
     /// The voters. In a joint configuration, the union of the old and new sets.
     pub voters: BTreeSet<RaftId>,
@@ -44,7 +43,6 @@ pub struct Facts {
     pub stable: bool,
     /// True if a joint configuration is committed. The leader that started the change may be gone.
     pub half_done: bool,
-    /// The time at which this node last received a leadership transfer request.
     pub transfer_seen: Option<Instant>,
 }
 
@@ -55,9 +53,7 @@ pub struct Leading {
     /// The time since a quorum last acknowledged this leader; `None` if none has in this term.
     pub quorum_heard: Option<Duration>,
     pub last: u64,
-    /// Each node's match index.
     pub matched: BTreeMap<RaftId, u64>,
-    /// The time since each node last responded.
     pub heard: BTreeMap<RaftId, Duration>,
 }
 
@@ -100,13 +96,12 @@ pub enum Action {
 pub struct Memory {
     /// The term in which this node leads, and the time at which it became leader.
     led: Option<(u64, Instant)>,
-    /// The time at which a leadership transfer was started in this term.
     transfer_started: Option<Instant>,
     /// The time of the last known leadership transfer by any node.
     last_transfer: Option<Instant>,
     /// Each node's incarnation, and the time at which this leader first saw it.
     seen: BTreeMap<NodeId, (Incarnation, Instant)>,
-    /// The time at which this leader first saw each current fence.
+    /// The time at which this leader first saw each fenced node as fenced.
     fenced: BTreeMap<NodeId, Instant>,
     /// The time since which each node has been alive and caught up.
     steady: BTreeMap<RaftId, Instant>,
@@ -137,14 +132,14 @@ pub fn decide(memory: &mut Memory, timings: &Timings, facts: &Facts, busy: bool)
         actions.push(change);
     } else if let Some(step) = evaluation.hand_over() {
         memory.last_transfer = Some(facts.now);
-        // openraft rejects proposals once a transfer has started. Moving the single vote does not block them.
+        // During a leadership transfer openraft rejects proposals, so the leader goes silent if one is stuck.
         memory.transfer_started = matches!(step, Action::Transfer(_)).then_some(facts.now);
         actions.push(step);
     }
     actions
 }
 
-/// Completes the sentence "the controller …".
+/// Formats the action for log lines that start with "the controller".
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |ids: &BTreeSet<RaftId>| {

@@ -55,7 +55,6 @@ impl Inner {
         }
     }
 
-    /// Returns the pending or cached check, or starts one.
     fn check_boot(
         self: &Arc<Self>,
         node: RaftId,
@@ -95,7 +94,7 @@ impl Inner {
             let answer = inner.send_request(node, &Request::GetBootId, timeout).await;
             matches!(answer, Ok(Response::BootId(boot)) if boot == registered)
         });
-        // The task is cancelled only when this node shuts down, and rejecting is then safe.
+        // The task is cancelled only at shutdown. Treating the sender as a duplicate is then harmless.
         let outcome = async move { asking.await.unwrap_or(true) };
         outcome.boxed().shared()
     }

@@ -19,7 +19,7 @@ impl Control {
             return false;
         }
         let (me, timeout) = (self.identity().node(), self.inner.timings().call);
-        // A node that joined while this one was down is not in this catalog, and most likely has its first disk.
+        // A peer missing from the catalog joined while this node was down. Assume that its disk was never replaced.
         let raft_id = |id| {
             catalog
                 .node(id)
@@ -40,7 +40,6 @@ impl Control {
 }
 
 impl Inner {
-    /// Handles [`Request::Users`].
     pub(crate) fn users(&self) -> Response {
         let catalog = self.views.catalog.borrow().clone();
         let has_users = catalog.has_users();

@@ -70,7 +70,6 @@ impl HeartbeatThrottle {
         self.answered.as_ref().is_some_and(is_fresh) && members.is_learner(to)
     }
 
-    /// Records that the heartbeat sent at `at` was acknowledged.
     pub(crate) fn note(&mut self, request: &AppendEntriesRequest<TypeConfig>, at: Instant) {
         self.answered = Some((heartbeat_of(request), at));
     }

@@ -17,7 +17,7 @@ pub struct Identity {
     pub storage: StorageId,
     /// Set once the node has founded or joined a cluster.
     pub member: Option<Member>,
-    /// True from the start of founding a cluster until it completes, so that it resumes after a crash.
+    /// True while this node is founding a cluster, so that founding resumes after a crash.
     pub(crate) founding: bool,
     /// The last boot that the cluster is known to have registered.
     pub confirmed: Option<Confirmed>,
@@ -31,7 +31,6 @@ pub struct Member {
     pub raft_id: RaftId,
 }
 
-/// A boot that the cluster has registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Confirmed {
     pub boot: BootId,

@@ -141,7 +141,6 @@ mod tests {
             SnapshotReceiver::accept(&mut partial, Instant::ZERO, one, &chunk(0, 9)),
             ChunkOutcome::Next(9)
         );
-        // A snapshot from another leader restarts the transfer.
         assert_eq!(
             SnapshotReceiver::accept(&mut partial, Instant::ZERO, RaftId(2), &chunk(9, 2)),
             ChunkOutcome::Next(0)
@@ -171,7 +170,6 @@ mod tests {
         assert!(partial.is_some());
         SnapshotReceiver::forget_stale(&mut partial, after(50), timeout);
         assert!(partial.is_none());
-        // A late chunk restarts the transfer at offset 0.
         let late = SnapshotReceiver::accept(&mut partial, after(51), RaftId(1), &chunk(11, 3));
         assert_eq!(late, ChunkOutcome::Next(0));
     }

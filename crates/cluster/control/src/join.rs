@@ -44,8 +44,8 @@ impl Control {
         }
     }
 
-    /// Returns whether the local catalog contains this node. Until it does, this node may be a founder, and a joining
-    /// node could be assigned its id.
+    /// Returns whether the local catalog contains this node. A founder must not admit nodes before then, or one of them
+    /// could be assigned the founder's id.
     fn is_registered(&self) -> bool {
         let identity = self.identity();
         let catalog = self.view();

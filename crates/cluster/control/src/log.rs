@@ -26,7 +26,6 @@ pub(crate) struct LogStore {
     writer: Writer,
 }
 
-/// The in-memory state, which may be ahead of the disk.
 #[derive(Debug, Default)]
 struct LogCache {
     vote: Option<Vote>,

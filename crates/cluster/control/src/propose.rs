@@ -83,8 +83,8 @@ impl Inner {
         }
     }
 
-    /// Requests new read indexes until one is applied. A read index may name the uncommitted first entry of a leader. If
-    /// the next leader has a shorter log, an idle cluster never reaches that index.
+    /// Requests new read indexes until one is applied. An index may never be reached: it can name a leader's
+    /// uncommitted entry, which the next leader discards and an idle cluster does not refill.
     async fn repeat_read(self: &Arc<Self>) {
         let interval = self.timings().election_min;
         loop {
@@ -138,7 +138,6 @@ impl Inner {
         }
     }
 
-    /// Sends a request to `node`, or handles it locally if that is this node.
     async fn send_or_handle(
         self: &Arc<Self>,
         running: &RaftNode,
@@ -198,7 +197,7 @@ impl Inner {
 /// Returns when this node learns of a new leader other than `leader`.
 async fn until_replaced(running: &RaftNode, leader: RaftId) {
     let mut changes = running.raft.server_metrics();
-    // If `leader` comes from a hint, this node still knows its predecessor.
+    // After a redirect to `leader`, this node may still know an older leader, which is no replacement.
     let known = leader_of(running);
     while leader_of(running).is_none_or(|now| now == leader || Some(now) == known) {
         if changes.changed().await.is_err() {

@@ -15,8 +15,7 @@ use crate::state_machine::StateMachine;
 use crate::{OpenError, Timings};
 
 openraft::declare_raft_types!(
-    /// A log id is (term, leader, index). openraft lets two nodes win the same term one after the other, and orders
-    /// them by node id.
+    /// A log id is (term, leader, index), because openraft allows successive leaders in a term, ordered by node id.
     pub(crate) TypeConfig:
         D = Proposal,
         R = ApplyResult,
@@ -39,7 +38,6 @@ pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, Bytes>;
 /// A catalog command in the Raft log. Retries with the same id take effect only once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Proposal {
-    /// A random id for deduplication.
     pub(crate) id: [u8; 16],
     /// The output of [`catalog::Command::encode`].
     pub(crate) command: Bytes,

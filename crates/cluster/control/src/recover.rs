@@ -48,7 +48,6 @@ pub struct Survivor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastEntry {
     pub term: u64,
-    /// The leader that created the entry.
     pub leader: RaftId,
     pub position: u64,
 }
@@ -76,7 +75,6 @@ pub enum RecoverError {
 }
 
 impl Survivor {
-    /// Reads a member's store without modifying it.
     pub async fn read(store: Arc<dyn Store>) -> Result<Self, RecoverError> {
         let scope = Scope::new(0);
         let read = Self::read_in(&scope, store).await;
@@ -118,7 +116,6 @@ impl Survivor {
         self.member
     }
 
-    /// Returns the id of the last log entry, or `None` if the node has never received one.
     pub fn last_entry(&self) -> Option<LastEntry> {
         self.last.map(|last| LastEntry {
             term: last.leader_id.term,

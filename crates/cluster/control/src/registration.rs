@@ -38,8 +38,8 @@ impl Control {
         self.finish_founding(member, introduction).await
     }
 
-    /// Persists this boot as tried, and returns the claim. Other files may record the boot id only after this, so that
-    /// the next boot recognizes it.
+    /// Persists this boot's id in the identity, and returns the claim. Call it before writing the boot id to any other
+    /// file, or after a crash that file would seem to come from another data directory.
     pub async fn begin(&self) -> Result<Claim, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         self.begin_boot().await?;

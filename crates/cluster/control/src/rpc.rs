@@ -65,7 +65,6 @@ pub(crate) struct SnapshotChunk {
     pub(crate) checksum: u32,
     /// Length of the whole contents.
     pub(crate) length: u64,
-    /// The offset of `bytes` in the contents.
     pub(crate) offset: u64,
     pub(crate) bytes: Bytes,
 }
@@ -88,7 +87,6 @@ pub(crate) enum Response {
 }
 
 impl Request {
-    /// Returns the sender's vote if this is a Raft RPC.
     pub(crate) fn vote(&self) -> Option<&Vote> {
         match self {
             Self::Append(request) => Some(&request.vote),

@@ -53,7 +53,6 @@ pub(crate) struct ClientFactory {
     pub(crate) me: RaftId,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) gate: LeaderGate,
-    /// The timings before scaling.
     pub(crate) timings: Timings,
     /// Provides the current time scale.
     pub(crate) scope: Scope,

@@ -120,7 +120,7 @@ impl Inner {
     ) -> Response {
         let vote = running.raft.server_metrics().borrow_watched().vote;
         if chunk.vote < vote {
-            // Tell a deposed leader now, not after the last chunk.
+            // The sender is a deposed leader. The higher vote in this response makes it stop sending chunks.
             return Response::SnapshotInstalled(vote);
         }
         self.record_leader_contact();
@@ -220,10 +220,9 @@ impl Inner {
         })
     }
 
-    /// Returns whether the process that holds the requested id, or the same disk, is still running.
+    /// Returns whether the *holder*, the process registered with the requested id or the same disk, is still running.
     ///
-    /// A holder that responds is alive, whatever gossip says. For a silent holder, gossip decides. Until it has, this
-    /// returns an error and the new process retries.
+    /// If the holder does not respond, gossip decides. Until then this returns an error, and the new process retries.
     async fn holder_is_alive(
         &self,
         me: RaftId,
@@ -252,7 +251,7 @@ impl Inner {
         }
         let members = self.deps.liveness.members();
         let seen = members.iter().find(|(id, _)| *id == holder.id);
-        // Shortly after a start, gossip may not know the holder. In that case rely on its fence in the catalog.
+        // The holder did not respond. It is dead if gossip says so, or if it is fenced and gossip has not seen it.
         match seen {
             Some((_, is)) if !is.alive => Ok(false),
             None if holder.fenced => Ok(false),
@@ -295,7 +294,6 @@ fn implausible_vote(running: &RaftNode, from: RaftId, vote: &Vote) -> Option<Str
         .then(|| format!("term {asked} is impossibly far ahead of {term}"))
 }
 
-/// Returns the current leader, as far as this node knows.
 pub(crate) fn leader_of(running: &RaftNode) -> Option<RaftId> {
     let metrics = running.raft.server_metrics();
     let leader = metrics.borrow_watched().current_leader;

@@ -39,7 +39,7 @@ pub(crate) struct Scope(Arc<ScopeState>);
 #[derive(Debug)]
 struct ScopeState {
     rng: Mutex<Rng>,
-    /// The bits of a [`TimeScale`].
+    /// A [`TimeScale`], packed into an integer.
     time_scale: AtomicU64,
     tasks: Mutex<Tasks>,
     #[cfg(any(test, feature = "testing"))]

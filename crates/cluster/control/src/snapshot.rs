@@ -24,7 +24,6 @@ pub(crate) fn decode_contents(contents: Bytes) -> Result<(Catalog, DedupCache), 
     Ok((Catalog::decode(&catalog)?, dedup))
 }
 
-/// Encodes a snapshot for storage, with its metadata and a checksum.
 pub(crate) fn encode(snapshot: &Snapshot) -> Vec<u8> {
     let mut to = Writer::default();
     seal(to.put(&snapshot.meta).raw(&snapshot.snapshot).finish())

@@ -192,7 +192,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// A copy of the state from which a snapshot is built.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     catalog: Catalog,

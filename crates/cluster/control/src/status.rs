@@ -29,22 +29,18 @@ pub struct Status {
     pub stable: bool,
     pub last: Option<u64>,
     pub committed: Option<u64>,
-    /// The index of the last entry applied to the catalog.
     pub applied: Option<u64>,
     /// The last index in the latest snapshot.
     pub snapshot: Option<u64>,
-    /// The index of the last entry purged from the log.
     pub purged: Option<u64>,
     /// The time since a quorum last acknowledged this node. Set only on the leader.
     pub quorum_heard: Option<Duration>,
     pub revision: u64,
-    /// The error that stopped Raft on this node, if any.
     pub failure: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// The node has not joined a cluster.
     Outside,
     Learner,
     Follower,
@@ -199,7 +195,6 @@ fn role(metrics: &Metrics) -> Role {
 }
 
 impl Role {
-    /// Returns the name used in all APIs.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Outside => "outside",

@@ -45,11 +45,9 @@ pub enum Change {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     Identity,
-    /// The Raft vote: the current term, and the node voted for.
     Vote,
     /// The id of the last entry known to be committed.
     Committed,
-    /// The id of the last purged entry.
     Purged,
     Snapshot,
 }
@@ -81,7 +79,6 @@ impl Key {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Saved {
     pub values: std::collections::BTreeMap<Key, Vec<u8>>,
-    /// The log entries, by index.
     pub log: std::collections::BTreeMap<u64, Vec<u8>>,
 }
 

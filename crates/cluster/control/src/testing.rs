@@ -51,7 +51,6 @@ impl MemoryDisk {
         })
     }
 
-    /// Sets the duration of a sync, on tokio's clock.
     pub fn set_sync_time(&self, sync_takes: Duration) {
         self.0.lock().sync_takes = sync_takes;
     }
@@ -79,14 +78,12 @@ impl MemoryDisk {
         self.0.lock().is_full = is_full;
     }
 
-    /// Clears the failures injected by [`Self::fail`] and [`Self::fail_after`].
     pub fn heal(&self) {
         let mut disk = self.0.lock();
         disk.failure = None;
         disk.good_commits = None;
     }
 
-    /// Returns the synced contents.
     pub fn saved(&self) -> Saved {
         self.0.lock().synced.clone()
     }
@@ -110,7 +107,6 @@ struct MemoryStore {
 }
 
 impl MemoryStore {
-    /// Fails if a fault is injected or this store belongs to an earlier process.
     fn check(&self) -> Result<(), StoreError> {
         let disk = self.disk.0.lock();
         match &disk.failure {

@@ -12,7 +12,6 @@ const UNIT: u32 = 16;
 /// The maximum factor. A round trip of several seconds indicates a fault, not distance.
 const FACTOR_MAX: u32 = 16 * UNIT;
 
-/// The factors by which Raft's timings are stretched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TimeScale {
     /// The factor for election timeouts and intervals, in sixteenths.

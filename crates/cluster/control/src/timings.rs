@@ -50,7 +50,6 @@ impl Timings {
         }
     }
 
-    /// Returns the timings with the network-dependent ones scaled.
     pub(crate) fn at(&self, time_scale: TimeScale) -> Self {
         Self {
             heartbeat: time_scale.stretch(self.heartbeat),

@@ -52,7 +52,6 @@ impl Writer {
         }
     }
 
-    /// Queues changes and waits until they are durable.
     pub(crate) async fn write(&self, changes: Vec<Change>) -> Result<(), StoreError> {
         self.begin(changes).await
     }
@@ -140,7 +139,6 @@ impl Health {
     }
 }
 
-/// Batches `first` with the jobs queued behind it.
 fn gather(first: Job, inbox: &mut mpsc::UnboundedReceiver<Job>) -> Vec<Job> {
     let mut count = first.changes.len();
     let mut jobs = vec![first];

@@ -164,7 +164,6 @@ impl Sealer {
     }
 }
 
-/// Omits the keys.
 impl fmt::Debug for Sealer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sealer")
@@ -175,7 +174,6 @@ impl fmt::Debug for Sealer {
     }
 }
 
-/// The fields of a well-formed datagram, before decryption.
 struct Parts<'a> {
     prefix: &'a [u8],
     key_id: [u8; KEY_ID_BYTES],

@@ -147,17 +147,14 @@ numbered! {
     /// The cause of a rejection. The numbers are part of the wire format.
     pub enum RejectionCode {
         Protocol = 1,
-        /// The nodes have no protocol version in common.
         Version = 2,
         /// The cluster key is missing or different.
         Key = 3,
         /// The certificate is missing, untrusted, or issued for another node.
         Certificate = 4,
-        /// The node belongs to another cluster.
         OtherCluster = 5,
         /// The process runs on a stale copy of a data directory, or conflicts with another process of the same node id.
         OldCopy = 6,
-        /// The id was removed from the cluster.
         Removed = 7,
         /// The id belongs to another data directory.
         OtherDisk = 8,

@@ -84,7 +84,6 @@ pub(crate) async fn dial<S: Duplex>(
     send_refusal(stream, outcome).await
 }
 
-/// Runs the server side of the handshake.
 pub(crate) async fn answer<S: Duplex>(
     stream: &mut S,
     local: LocalSide<'_>,
@@ -185,7 +184,7 @@ impl LocalSide<'_> {
         Err(Rejection::ours(RejectionCode::Certificate, reason))
     }
 
-    /// Also compares the cluster ids, because an [`Admission`] with an empty catalog admits every node.
+    /// Checks the peer with [`Admission`], and compares the cluster ids, because an empty catalog admits every node.
     fn admit(&self, we: &Claim, they: &Claim) -> Result<(), Rejection> {
         check_clusters(we, they)?;
         self.admission.admit(they)?;
@@ -297,7 +296,6 @@ async fn send_refusal<S: Duplex>(
             code: rejection.code,
             reason: rejection.reason.clone(),
         };
-        // Best effort: the handshake has failed either way.
         let _unread = send(stream, &refusal).await;
         close_gracefully(stream).await;
     }

@@ -48,7 +48,6 @@ impl Drop for ClusterKey {
     }
 }
 
-/// Omits the key.
 impl fmt::Debug for ClusterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClusterKey")
@@ -94,7 +93,6 @@ impl ClusterKeys {
         &self.0[0]
     }
 
-    /// Iterates over all accepted keys, starting with the active one.
     pub fn iter(&self) -> impl Iterator<Item = &ClusterKey> {
         self.0.iter()
     }

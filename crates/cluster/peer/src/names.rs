@@ -88,7 +88,6 @@ impl Resolver {
         }
     }
 
-    /// Joins the pending lookup of `name`, or starts one.
     fn pending(&self, name: &str) -> PendingLookup {
         let mut cache = self.cache.lock();
         if let Some(pending) = cache.pending.get(name) {

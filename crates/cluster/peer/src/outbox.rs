@@ -149,7 +149,6 @@ impl OutboxReceiver {
     }
 }
 
-/// A handle to the writer task. Dropping it aborts the task.
 #[derive(Debug)]
 pub(crate) struct Writer(JoinHandle<io::Result<()>>);
 
@@ -278,7 +277,6 @@ impl Ticket {
         }
     }
 
-    /// Marks the request as being written. Returns `false` if it was cancelled.
     fn begin(&self) -> bool {
         self.transition(STARTED) == QUEUED
     }

@@ -22,7 +22,6 @@ use crate::peers::PeerContext;
 use crate::protocol::FRAME_HEADER_BYTES;
 use crate::{Delivery, Dispatch, Lane, Service, Target};
 
-/// All outgoing connections, by address and lane.
 pub(crate) struct Outgoing {
     shared: Arc<PeerContext>,
     links: Mutex<BTreeMap<(String, Lane), Arc<Link>>>,

@@ -112,9 +112,7 @@ pub(crate) struct PeerContext {
     pub(crate) timings: PeerTimings,
     pub(crate) admission: Arc<dyn Admission>,
     pub(crate) known_sources: KnownSources,
-    /// The release that each node reported in its last handshake.
     releases: Mutex<BTreeMap<NodeId, Release>>,
-    /// The local IP address of the latest non-loopback outgoing connection.
     own_ip: Mutex<Option<IpAddr>>,
 }
 

@@ -72,7 +72,6 @@ impl Holder {
 pub struct Made {
     /// False if an existing CA signed the certificates.
     pub authority_is_new: bool,
-    /// The directory of each holder, in the requested order.
     pub nodes: Vec<(Holder, PathBuf)>,
     /// Set if the directory already existed, was not empty, and is accessible to other users.
     pub is_open: Option<OpenDirectory>,
@@ -130,7 +129,7 @@ fn make_dirs<H>(
     let drafts: Vec<(PathBuf, PathBuf)> = drafts.collect();
     let mut holders = nodes.iter().zip(&drafts);
     let made = holders.try_for_each(|((holder, _), (draft, _))| {
-        // An interrupted run may have left a draft.
+        // An interrupted run may have left the temporary directory behind.
         files::remove_dir(draft);
         fill(holder, draft)
     });
@@ -175,7 +174,6 @@ pub struct Identity {
     pub key: zeroize::Zeroizing<String>,
 }
 
-/// Omits the key.
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Identity")
@@ -214,7 +212,6 @@ impl Authority {
         })
     }
 
-    /// Returns the CA certificate in PEM.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
@@ -248,7 +245,6 @@ impl Authority {
         })
     }
 
-    /// Returns the certificate as PEM.
     fn sign(&self, params: &CertificateParams, key: &KeyPair) -> Result<String, SecurityError> {
         let authority = authority_params();
         let issuer = Issuer::from_params(&authority, &self.key);

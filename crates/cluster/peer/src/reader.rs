@@ -16,8 +16,7 @@ use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader};
 const READ_BYTES: usize = 64 * 1024;
 /// The buffer grows if it has less spare capacity than this, to avoid tiny reads.
 const SPARE_BYTES_MIN: usize = 16 * 1024;
-/// The most memory reserved on the strength of a length field alone. Beyond this, the buffer at most doubles as data
-/// arrives.
+/// The most memory allocated for a frame before its body arrives. Beyond this, the buffer grows with the data.
 const PREALLOCATED_BYTES_MAX: usize = 1024 * 1024;
 /// Frames up to this size bypass the budgets, so that pings and cancels still pass when those are exhausted. Such
 /// bodies are copied, so that they do not pin the read buffer.
@@ -112,7 +111,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Received { frame, held })
     }
 
-    /// Waits until the limits allow reading a frame of `bytes` bytes.
     async fn acquire_budget(&mut self, bytes: usize) -> Result<Option<BudgetPermits>, FrameError> {
         let Some(read_limits) = &self.read_limits else {
             return Ok(None);

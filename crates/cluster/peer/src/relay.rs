@@ -73,7 +73,6 @@ pub struct Routes(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     paths: Mutex<BTreeMap<NodeId, Arc<Path>>>,
-    /// Limits the calls that this node relays for others.
     relayed_calls: Semaphore,
 }
 
@@ -125,7 +124,7 @@ impl Routes {
                 Err(error) if blames_route(&error, relay) => error,
                 answer => return answer,
             };
-            // Fast failover depends on reporting an exited process without waiting for a probe.
+            // If the target's process may have exited, return the error without waiting for a probe, for fast failover.
             let may_have_ended = relay.is_none()
                 && (error.delivery() == Delivery::Unknown || started.elapsed() < REFUSED_WITHIN);
             let path = in_flight.path();
@@ -149,7 +148,7 @@ impl Routes {
 
     /// Returns whether a node answers a ping in time, directly or through a relay.
     pub async fn answers(&self, direct: &impl Direct, to: NodeId, timeout: Duration) -> bool {
-        // Counts as an unanswered call, so that a silent link is probed.
+        // Tracking the ping as a call starts the monitor, which probes the link if it stays silent.
         let in_flight = self.track(direct, to);
         let head_start = match in_flight.path().route() {
             Route::Via(_) => Duration::ZERO,
@@ -162,7 +161,7 @@ impl Routes {
         self.0.paths.lock().get(&to)?.route().relay()
     }
 
-    /// Handles the service Relay: forwards a call of the node `from`.
+    /// Handles [`Service::Relay`]: forwards a call from the node `from` to its target.
     pub async fn pass_on(&self, direct: &impl Direct, from: Claim, body: Bytes) -> Bytes {
         let refused = |why: &str| encode_failure(Delivery::NotSent, why);
         let Some(relayed) = Relayed::decode(body) else {
@@ -272,7 +271,7 @@ impl Call {
     }
 }
 
-/// Handles the service Passed: a call that the member `by` relays for another node.
+/// Handles [`Service::Passed`]: a call that the member `by` relays for another node.
 pub async fn answer_passed(
     services: &dyn Services,
     admission: &dyn Admission,

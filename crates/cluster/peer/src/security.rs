@@ -87,7 +87,6 @@ impl Security {
         })
     }
 
-    /// Configures mutual TLS from the trusted CAs and this node's certificate chain and key.
     pub fn tls(
         authority: Vec<CertificateDer<'static>>,
         chain: Vec<CertificateDer<'static>>,
@@ -132,7 +131,6 @@ impl Security {
     }
 }
 
-/// Omits all keys.
 impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Security")
@@ -229,7 +227,6 @@ pub(crate) fn id_name(id: NodeId) -> String {
     format!("node-{id}.hark.internal")
 }
 
-/// Parses a name produced by [`id_name`].
 fn named_id(name: &str) -> Option<NodeId> {
     let id = name.strip_prefix("node-")?.strip_suffix(".hark.internal")?;
     id.parse().ok().map(NodeId)

@@ -47,7 +47,6 @@ impl KnownSources {
         self.0.lock().last.contains_key(&source)
     }
 
-    /// Records a successful handshake, and evicts the least recent source if the set is full.
     pub(crate) fn add(&self, source: Source) {
         let mut lru = self.0.lock();
         lru.clock += 1;

@@ -23,7 +23,7 @@ impl Catalog {
     ///
     /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions.
     /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
-    /// changes its own basis is refused the second time.
+    /// changes the users or rules that authorized it is refused the second time.
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn apply(&mut self, command: &Command) -> Result<Outcome, Refusal> {
         if self.cluster.is_none() && !matches!(command, Command::Found { .. }) {

@@ -38,7 +38,6 @@ const FORMAT_SUCCESSIONS: u8 = 4;
 const FORMAT_COMPACTION: u8 = 5;
 const FORMAT_SIGNING: u8 = 6;
 
-/// The [`Format`] of all catalog types.
 #[derive(Debug)]
 pub(crate) struct Compact;
 

@@ -62,13 +62,11 @@ pub enum Command {
         /// Places all partitions on this node, which already stores their records.
         preferred_leader: Option<NodeId>,
     },
-    /// Deletes a topic permanently.
     DeleteTopic {
         /// An id rather than a name, so that a retry cannot delete a newer topic of the same name.
         id: TopicId,
     },
-    /// Marks the id of a provisional topic as deleted, so that the topic is never adopted. Has no effect if it was adopted
-    /// first.
+    /// Marks the id of a [`crate::ProvisionalTopic`] as deleted, unless a topic was already created with that id.
     DiscardTopic {
         id: TopicId,
     },
@@ -136,7 +134,6 @@ pub enum Command {
         partition: PartitionId,
         /// The epoch of the reporting leader.
         leader_epoch: LeaderEpoch,
-        /// The partition's final end offset.
         end: Offset,
     },
     RaiseVersion {
@@ -186,7 +183,6 @@ pub struct PartitionChange {
 pub struct Registration {
     /// The node's current or requested id. `None` gets the lowest free id in `site`.
     pub id: Option<NodeId>,
-    /// The range from which to allocate an id.
     pub site: Site,
     pub storage: StorageId,
     pub boot: BootId,
@@ -211,9 +207,7 @@ pub enum Outcome {
         slot: Slot,
         incarnation: Incarnation,
     },
-    /// The topic after the command.
     Topic(Arc<Topic>),
-    /// Producer ids `first..first + count`.
     ProducerIds {
         first: u64,
         count: u32,

@@ -16,7 +16,7 @@ use crate::{Operation, Outcome, Refusal, Resource};
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Basis {
-    /// The absence of users, which lets every client in.
+    /// The fact that the cluster has no users, which lets every client in.
     Open,
     /// The rules for [`ANONYMOUS`].
     Anonymous,
@@ -31,7 +31,7 @@ pub enum Basis {
 pub struct Guarded {
     pub(crate) basis: Basis,
     pub(crate) digest: [u8; 32],
-    /// Never guarded itself.
+    /// Never another [`Command::Guarded`].
     pub(crate) command: Box<Command>,
 }
 

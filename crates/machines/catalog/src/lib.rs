@@ -74,7 +74,6 @@ pub struct Catalog {
     next_producer_id: u64,
     users: Arc<BTreeMap<String, Arc<User>>>,
     acls: Arc<BTreeSet<AclEntry>>,
-    /// See [`Self::version`].
     version: u8,
     /// Replication settings, only for topics that override a default.
     copies: Map<TopicId, ReplicationSettings>,

@@ -11,7 +11,6 @@ use crate::Topic;
 pub struct Load {
     /// Partitions whose preferred leader is this node.
     pub preferred_leads: usize,
-    /// Partitions that this node currently leads.
     pub leads: usize,
     /// Partitions with a replica on this node.
     pub holds: usize,

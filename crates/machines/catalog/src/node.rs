@@ -14,7 +14,6 @@ pub struct Node {
     pub disk: u32,
     /// True after the data directory was declared lost, until a new directory registers under this id.
     pub awaits_disk: bool,
-    /// The most recently registered boot.
     pub boot: BootId,
     /// The number of times the node has registered.
     pub incarnation: Incarnation,

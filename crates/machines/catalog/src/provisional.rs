@@ -55,7 +55,7 @@ impl Catalog {
             mode: Mode::Gossip,
             created: topic.created,
             settings: TopicSettings::default(),
-            // Other nodes need no particular revision to serve it.
+            // No command created this topic, so other nodes need not wait for a revision to serve it.
             changed: 0,
             partitions: Vec::new(),
         });

@@ -128,7 +128,6 @@ impl Catalog {
         !self.users.is_empty()
     }
 
-    /// Returns the users, ordered by name.
     pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.values()
     }
@@ -137,7 +136,6 @@ impl Catalog {
         self.users.get(name)
     }
 
-    /// Returns the ACL rules in sorted order.
     pub fn acls(&self) -> impl Iterator<Item = &AclEntry> {
         self.acls.iter()
     }

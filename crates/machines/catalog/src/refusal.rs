@@ -75,10 +75,9 @@ pub enum Refusal {
     HoldsGroups(NodeId),
     #[error("this is the last user, and without users every client may do everything")]
     LastUser,
-    /// The guard of a command does not hold. The proposer must authorize its client again.
+    /// A [`crate::Command::Guarded`] is outdated. The proposer must authorize its client again.
     #[error("the users or rules that authorized the change have changed since")]
     AccessChanged,
-    /// A topic with this name or id exists.
     #[error("topic '{0}' exists already")]
     TopicExists(String),
     #[error("the topic does not exist")]
@@ -111,7 +110,6 @@ pub enum Limit {
 }
 
 impl Refusal {
-    /// Returns true if the cluster cannot have another topic.
     pub const fn is_topic_limit(&self) -> bool {
         matches!(self, Self::Limit(Limit::Topics(_)))
     }

@@ -17,7 +17,6 @@ use crate::{Catalog, Topic};
 pub struct Succession {
     /// The direct successor, which may itself be superseded.
     pub next: TopicId,
-    /// The time of the switch.
     pub since: Timestamp,
     /// The predecessor's partition count. For a gossip topic, the number of nodes that may have an origin log.
     pub partitions: u32,

@@ -44,12 +44,10 @@ pub struct PartitionState {
 /// A topic's settings. `None` falls back to the node's default, and then to the built-in default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSettings {
-    /// The maximum age of records.
     pub retention: Option<Duration>,
     /// The maximum size of each partition.
     pub retention_bytes: Option<u64>,
     pub segment_bytes: Option<u64>,
-    /// The maximum size of a batch.
     pub max_message_bytes: Option<usize>,
 }
 
@@ -87,7 +85,6 @@ impl ReplicationSettings {
         }
     }
 
-    /// Checks that each setting is within its bounds.
     pub fn check(&self) -> Result<(), Refusal> {
         // The cast is safe: the limit is far below `u16::MAX`.
         let most = REPLICAS_MAX as u16;

@@ -7,8 +7,7 @@ use model::limits::TOPIC_CHANGES_REMEMBERED_MAX;
 
 use crate::{Catalog, Set};
 
-/// The topics most recently created, changed or deleted. This is local state that starts empty after a snapshot, so all
-/// values compare equal.
+/// The topics most recently created, changed or deleted. Not part of snapshots, so catalog equality ignores it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RecentChanges {
     /// Ordered by the revision of the change.

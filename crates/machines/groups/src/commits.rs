@@ -76,7 +76,6 @@ impl Commits {
         self.0.get(&partition).and_then(Slot::value)
     }
 
-    /// Returns the persisted commits, ordered by partition.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (PartitionId, &Commit)> {
         self.0
             .iter()

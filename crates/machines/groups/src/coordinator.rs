@@ -227,7 +227,7 @@ impl Coordinator {
         }
     }
 
-    /// Creates the group unless it exists. If it is still vacant after the request, it is dropped again.
+    /// Creates the group unless it exists. It is dropped again if the request leaves it without state.
     fn ensure_group(&mut self, name: &GroupName) -> Result<(), Error> {
         if self.groups.contains_key(name) {
             return Ok(());
@@ -255,7 +255,7 @@ impl Coordinator {
         }
     }
 
-    /// Runs `event` on a group, then updates the group's timer and drops the group if it is vacant.
+    /// Runs `event` on a group, then updates the group's timer and drops the group if it has no state left.
     fn with_group(&mut self, name: &GroupName, event: impl FnOnce(&mut Group, &mut Context<'_>)) {
         let (groups, mut cx) = self.context();
         let Some(group) = groups.get_mut(name) else {
@@ -283,7 +283,6 @@ impl Coordinator {
         }
     }
 
-    /// Borrows the groups and their [`Context`] at the same time.
     fn context(&mut self) -> (&mut BTreeMap<GroupName, Group>, Context<'_>) {
         let cx = Context {
             now: self.now,

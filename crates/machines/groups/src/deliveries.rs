@@ -1,7 +1,7 @@
 //! Tracks the records that each consumer of a group has received but not committed.
 //!
-//! - **Handover.** A rebalance assigns a partition at once, but its new owner gets no records while a live member still
-//!   *holds* uncommitted records of that partition.
+//! - **Handover.** A consumer *holds* a partition while it has uncommitted records of it. A rebalance assigns the
+//!   partition at once, but its new owner gets no records while a live member holds it.
 //! - **Pace.** After a session timeout, batches shrink and sessions grow until a batch fits into a session.
 //! - **Late commits.** A known consumer may commit what it has processed, even after its membership has expired.
 //!
@@ -28,7 +28,7 @@ pub struct Deliveries {
     consumers: BTreeMap<InstanceId, Consumer>,
     /// The consumer that last claimed each partition. No other consumer can hold that partition.
     readers: BTreeMap<PartitionId, InstanceId>,
-    /// The most recently updated pace, which new consumers inherit.
+    /// The latest batch limit of any consumer, which new consumers inherit.
     pace: Option<Pace>,
     has_released: bool,
 }
@@ -126,7 +126,7 @@ impl Deliveries {
 
         let mut partitions = claim.assigned.to_vec();
         partitions.retain(|id| self.acquire(now, *id, claim.consumer, &mut consumer, group));
-        // Pace only if there is another active consumer: a lone member loses nothing by being slow.
+        // Limit the batch size only if another consumer is active and could take over after a session timeout.
         let is_contended = |_: &Pace| self.consumers.values().any(|it| it.is_active(now));
         let pace = consumer.pace.filter(is_contended);
         let room = claim.max_uncommitted.map_or(usize::MAX, |max| {
@@ -195,7 +195,7 @@ impl Deliveries {
     ) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.will_commit = true;
-            // Even a commit that moves nothing shows that the application is still working, perhaps on one long record.
+            // Even a repeated offset shows that the application is still working, perhaps on one slow record.
             consumer.progressed = now;
             for (partition, next) in positions {
                 self.has_released |= consumer.commit(*partition, *next);
@@ -203,8 +203,7 @@ impl Deliveries {
         }
     }
 
-    /// Records that a late commit is about to advance these partitions, so that their current readers do not move them
-    /// back.
+    /// Flags the other consumers that read these partitions, so that their commits do not undo `name`'s late commit.
     pub fn overtake(&mut self, name: &InstanceId, positions: &[(PartitionId, Offset)]) {
         let readers = positions.iter().filter_map(|(id, _)| self.readers.get(id));
         for reader in readers.filter(|reader| *reader != name) {
@@ -220,12 +219,10 @@ impl Deliveries {
         self.consumers.contains_key(name)
     }
 
-    /// Returns whether another member has taken over the consumer's unfinished records.
     pub fn is_displaced(&self, name: &InstanceId) -> bool {
         self.consumers.get(name).is_some_and(|it| it.is_displaced)
     }
 
-    /// Returns true if another consumer's late commit may be ahead of this consumer's commits.
     pub fn is_overtaken(&self, name: &InstanceId) -> bool {
         self.consumers.get(name).is_some_and(|it| it.is_overtaken)
     }

@@ -49,7 +49,6 @@ pub(crate) struct Group {
     /// Member ids that were issued but not yet used, with their expiry times.
     reserved: BTreeMap<MemberId, Instant>,
     commits: Commits,
-    /// The persisted membership.
     stored: Slot<Arc<Membership>>,
     /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
     unwritten: Option<Ticket>,
@@ -181,7 +180,6 @@ impl Group {
         })
     }
 
-    /// Schedules the timer for `at` or earlier.
     fn wake_at(&mut self, at: Instant) {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }

@@ -26,7 +26,7 @@ pub enum Input {
         name: TopicName,
         count: u32,
     },
-    /// The records of this ticket are on disk.
+    /// The records of the [`Output::Persist`](crate::Output::Persist) with this ticket are on disk.
     Persisted { ticket: Ticket },
     /// The write failed, and will never be reported as persisted.
     PersistFailed { ticket: Ticket },
@@ -53,8 +53,8 @@ pub enum Request {
     /// Sets initial offsets in partitions without a commit, including other members' partitions. Returns
     /// [`Answer::Committed`](crate::Answer::Committed).
     Begin(CommitRequest),
-    /// Commits offsets without checking the fence or partition ownership. The host guarantees that they only move
-    /// forward. Returns [`Answer::Committed`](crate::Answer::Committed).
+    /// Commits offsets without checking membership, generation or partition ownership. The host guarantees that they
+    /// only move forward. Returns [`Answer::Committed`](crate::Answer::Committed).
     LateCommit(CommitRequest),
     FetchCommits(FetchCommits),
     Describe(GroupName),
@@ -70,7 +70,6 @@ pub struct Join {
     pub group: GroupName,
     /// `None` for a process that is not a member yet.
     pub member: Option<MemberId>,
-    /// Set for a static member.
     pub instance: Option<InstanceId>,
     /// The client id, used as the prefix of the member id.
     pub client: Arc<str>,
@@ -159,7 +158,6 @@ impl MemberSubscription {
         found.map(|(_, bytes)| bytes.clone()).unwrap_or_default()
     }
 
-    /// Returns the approximate size in the stored membership record.
     pub(crate) fn size(&self) -> usize {
         let topics: usize = self
             .topics()
@@ -216,7 +214,7 @@ pub struct Departure {
 /// A request to commit offsets (Kafka's `OffsetCommit`).
 #[derive(Debug, Clone)]
 pub struct CommitRequest {
-    /// The group is created by a commit without a fence.
+    /// The group is created if a non-member commits.
     pub group: GroupName,
     /// The committing member. `None` for a non-member, which is allowed only while the group is empty.
     pub fence: Option<Fence>,

@@ -178,7 +178,6 @@ impl Members {
         self.by_client < self.len()
     }
 
-    /// Returns the protocols that every `ByClient` member supports.
     pub(crate) fn common_protocols(&self) -> impl Iterator<Item = &Arc<str>> {
         self.offers
             .iter()
@@ -197,7 +196,6 @@ impl Members {
         let Some(other) = others.next() else {
             return true;
         };
-        // All members have the same protocol type, so checking one is enough.
         if other.subscription.protocol_type() != subscription.protocol_type() {
             return false;
         }
@@ -282,7 +280,6 @@ impl Members {
         before.token()
     }
 
-    /// Restarts the member's session timer, and returns the new deadline.
     pub(crate) fn touch(&mut self, id: &MemberId, now: Instant) -> Option<Instant> {
         let member = self.by_id.get_mut(id)?;
         member.expires = now.after(member.session_timeout);

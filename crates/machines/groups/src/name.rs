@@ -81,7 +81,6 @@ impl MemberIds {
         Self(Rng::new(seed))
     }
 
-    /// Returns a new member id. Its prefix is the instance id or the client id, truncated to fit.
     pub(crate) fn next(&mut self, instance: Option<&InstanceId>, client: &str) -> MemberId {
         let name = match instance {
             Some(instance) => instance.as_str(),

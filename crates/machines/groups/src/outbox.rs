@@ -50,7 +50,6 @@ impl Outbox {
         }
     }
 
-    /// Requests that the host persist `write`, and holds back its replies.
     pub(crate) fn persist(&mut self, write: Write) -> Ticket {
         self.last_ticket = Ticket(self.last_ticket.0 + 1);
         let records = write.records.clone();

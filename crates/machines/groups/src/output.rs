@@ -33,14 +33,12 @@ pub enum Answer {
     Joined(Joined),
     Synced(Synced),
     Alive(Alive),
-    /// One result per leaving member.
     Left(Vec<(Departure, Result<(), Error>)>),
     /// One result per partition, in request order.
     Committed(Vec<(PartitionId, Result<(), Error>)>),
     /// The committed offsets, with `None` for a partition without a commit.
     Commits(Vec<(PartitionId, Option<Commit>)>),
     Description(Description),
-    /// All groups, sorted by name.
     List(Vec<Summary>),
     Deleted,
 }
@@ -67,7 +65,6 @@ pub struct Joined {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CandidateMember {
     pub member: MemberId,
-    /// Set for a static member.
     pub instance: Option<InstanceId>,
     /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
@@ -112,11 +109,8 @@ pub struct Alive {
 pub enum StateName {
     /// No members, but possibly commits.
     Empty,
-    /// Waiting for members to join.
     PreparingRebalance,
-    /// Waiting for the leader's assignment.
     CompletingRebalance,
-    /// Every member has an assignment.
     Stable,
 }
 
@@ -145,20 +139,17 @@ pub struct Description {
     pub group: GroupName,
     pub state: StateName,
     pub generation: u32,
-    /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
     pub protocol: Option<Arc<str>>,
     pub leader: Option<MemberId>,
     /// Ordered by member id.
     pub members: Vec<MemberDescription>,
-    /// The number of partitions with a commit.
     pub commits: usize,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct MemberDescription {
     pub member: MemberId,
-    /// Set for a static member.
     pub instance: Option<InstanceId>,
     pub client: Arc<str>,
     pub host: Arc<str>,

@@ -67,7 +67,6 @@ impl StateRecord {
         codec::value(self)
     }
 
-    /// Decodes the output of [`Self::key`] and [`Self::value`].
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         codec::record(key, value)
     }
@@ -97,13 +96,10 @@ pub enum Assigner {
 #[derive(Debug, Clone, PartialEq)]
 pub struct StoredMember {
     pub member: MemberId,
-    /// Set for a static member.
     pub instance: Option<InstanceId>,
     pub client: Arc<str>,
     pub host: Arc<str>,
-    /// Stored in whole milliseconds.
     pub session_timeout: Duration,
-    /// Stored in whole milliseconds.
     pub rebalance_timeout: Duration,
     pub subscription: MemberSubscription,
     pub assignment: Assignment,

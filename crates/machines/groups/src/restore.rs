@@ -27,7 +27,6 @@ impl CoordinatorLoader {
         Self::default()
     }
 
-    /// Applies the next record of the log.
     pub fn apply(&mut self, record: StateRecord) {
         match record {
             StateRecord::Membership { group, value } => {

@@ -30,7 +30,6 @@ pub struct Account {
 pub struct TokenEntry {
     /// Unique among the user's tokens.
     pub name: String,
-    /// See [`Token::hash`](crate::Token::hash).
     pub hash: Hash,
     pub created: Timestamp,
     /// The time from which the token is rejected.

@@ -8,9 +8,8 @@ use crate::Operation::{
 use crate::rules::{Scope, Verdict};
 use crate::{ANONYMOUS, Account, AclEntry, EVERYBODY, Effect, Pattern};
 
-/// Returns the warnings for a rule of this catalog. `requires_login` is the node's `--require-login`.
-///
-/// They contain no names, so they are valid in any header.
+/// Returns the warnings for a rule of this catalog. `requires_login` is the node's `--require-login`. Warnings quote no
+/// user or resource names, so they are safe to send in an HTTP header.
 pub fn rule_warnings(
     rule: &AclEntry,
     catalog: &Catalog,

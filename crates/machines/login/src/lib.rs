@@ -43,7 +43,6 @@ fn sha256(bytes: &[u8]) -> Hash {
     array(ring::digest::digest(&ring::digest::SHA256, bytes))
 }
 
-/// A deterministic entropy source for tests.
 #[cfg(test)]
 #[derive(Debug, Default)]
 struct CountingEntropy(std::sync::atomic::AtomicU8);

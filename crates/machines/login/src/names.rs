@@ -66,7 +66,6 @@ pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
     }
 }
 
-/// Parses the output of [`pattern_parts`].
 pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invalid> {
     let why = match (normalize_keyword(kind).as_str(), name) {
         ("cluster", None) => return Ok(Pattern::Cluster),
@@ -80,7 +79,6 @@ pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invali
     Err(Invalid(why.to_owned()))
 }
 
-/// Returns true if the operation exists for the pattern's resource kind.
 pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
     match pattern {
         _ if matches!(operation, Describe | Admin | All) => true,

@@ -22,7 +22,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub struct RejectedLogins {
     key: hmac::Key,
     recent: HashMap<Hash, Instant>,
-    /// The previous generation, dropped when `recent` fills up again.
+    /// The previous contents of `recent`, dropped when it fills up again.
     older: HashMap<Hash, Instant>,
 }
 
@@ -56,7 +56,6 @@ impl RejectedLogins {
         }
     }
 
-    /// Returns whether the same attempt has failed before.
     pub fn contains(&self, attempt: Attempt<'_>) -> bool {
         let hash = self.hash(attempt);
         self.recent.contains_key(&hash) || self.older.contains_key(&hash)

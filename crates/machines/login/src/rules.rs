@@ -21,7 +21,6 @@ pub enum Resource<'a> {
     Group(&'a str),
 }
 
-/// The rules of a cluster, by principal.
 #[derive(Debug, Default)]
 pub struct Rules(HashMap<String, Rights>);
 
@@ -85,7 +84,7 @@ impl Rules {
         self.verdict_on(user, operation, resource).denied & bit(operation) != 0
     }
 
-    /// Returns whether a rule allows anything to clients that have not logged in. Denials alone open nothing.
+    /// Returns whether any `allow` rule applies to clients that have not logged in.
     pub fn admit_anonymous(&self) -> bool {
         self.0
             .get(ANONYMOUS)
@@ -158,8 +157,7 @@ impl NameIndex {
 impl Verdict {
     pub(crate) fn of(rule: &AclEntry) -> Self {
         let covered = covered_by(rule.operation);
-        // Any allowed operation implies `describe`, except that creating topics or producer ids does not reveal the
-        // cluster.
+        // An `allow` implies `describe`. On the cluster, only `alter` and the two config operations imply it.
         let shows = rule.resource != Pattern::Cluster
             || matches!(rule.operation, Alter | AlterConfigs | DescribeConfigs);
         let implied = if shows { bit(Describe) } else { 0 };
@@ -188,7 +186,6 @@ impl Verdict {
     }
 }
 
-/// Returns the bit set of operations that a rule for `operation` covers.
 const fn covered_by(operation: Operation) -> u16 {
     match operation {
         All => u16::MAX,

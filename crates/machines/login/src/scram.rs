@@ -15,7 +15,6 @@ const ITERATIONS: u32 = 8192;
 /// The keys that verify a password for HTTP Basic, SASL PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordKeys {
-    /// Random for each password.
     pub salt: [u8; 16],
     /// Rounds of PBKDF2, at least 1.
     pub iterations: u32,

@@ -23,7 +23,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A failure count resets after this time without a new failure.
 const FAILURE_TTL: Duration = Duration::from_secs(600);
 
-/// Recent failures, by client.
 #[derive(Debug, Default)]
 pub struct Throttle(HashMap<Key, Failures>);
 

@@ -21,7 +21,6 @@ pub struct Token {
 }
 
 impl Token {
-    /// Generates a token, and returns it with its secret text.
     pub fn generate(user: &str, entropy: &dyn Entropy) -> (Self, Secret) {
         let mut bytes = Zeroizing::new(vec![0; RANDOM_BYTES]);
         entropy.fill(&mut bytes);

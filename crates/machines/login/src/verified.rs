@@ -16,7 +16,7 @@ use crate::{Hash, PasswordKeys, array};
 pub struct VerifiedLogins {
     key: hmac::Key,
     recent: HashSet<Hash>,
-    /// The previous generation, dropped when `recent` fills up again.
+    /// The previous contents of `recent`, dropped when it fills up again.
     older: HashSet<Hash>,
 }
 
@@ -31,7 +31,6 @@ impl VerifiedLogins {
         }
     }
 
-    /// Returns true if this password from this client has already been verified against these keys.
     pub fn contains(&self, client: IpAddr, keys: &PasswordKeys, password: &str) -> bool {
         let hash = self.hash(client, keys, password);
         self.recent.contains(&hash) || self.older.contains(&hash)

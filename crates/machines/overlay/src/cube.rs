@@ -23,7 +23,6 @@ pub struct Cube {
 }
 
 impl Cube {
-    /// Returns the ids in ascending order.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().copied()
     }

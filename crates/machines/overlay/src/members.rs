@@ -20,7 +20,6 @@ impl From<NodeId> for Peer {
 }
 
 impl Peer {
-    /// Returns the node id, or `None` if the value is too large for one.
     pub fn node(self) -> Option<NodeId> {
         u16::try_from(self.0).ok().map(NodeId)
     }
@@ -31,7 +30,6 @@ pub(crate) const fn level_between(a: Peer, b: Peer) -> u32 {
     u32::BITS - (a.0 ^ b.0).leading_zeros()
 }
 
-/// The sorted members of a gossip topic.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Members(Vec<Peer>);
 
@@ -56,7 +54,6 @@ impl FromIterator<Peer> for Members {
 }
 
 impl Members {
-    /// Returns the members in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Peer> {
         self.0.iter().copied()
     }

@@ -35,9 +35,9 @@ pub type Heads = Vec<(PartitionIndex, Offset)>;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
-    /// The time without an acknowledgement after which a peer becomes a suspect.
+    /// The time without an acknowledgement after which a peer is suspected of being down.
     pub ack_timeout: Duration,
-    /// The time for which a suspect is bypassed.
+    /// The time for which pushes avoid a suspected peer.
     pub suspicion: Duration,
     /// The interval between announcements while a log grows.
     pub announce_interval: Duration,
@@ -86,7 +86,6 @@ pub enum Input {
     Tick,
 }
 
-/// The result of pushing one [`Part`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
     /// The log is on the peer's disk up to this offset.
@@ -101,11 +100,9 @@ pub enum Answer {
 pub enum Arrival {
     /// The records were on disk at startup.
     Found,
-    /// This node is the origin.
     Written,
     /// A peer pushed the records with this [scope](Part::scope).
     Pushed(u32),
-    /// This node fetched the records.
     Pulled,
 }
 
@@ -128,7 +125,6 @@ pub enum Output {
     Pull {
         from: Peer,
         log: PartitionId,
-        /// The local end offset.
         at: Offset,
     },
     Probe(Peer),
@@ -139,9 +135,9 @@ pub enum Output {
 pub struct Part {
     pub log: PartitionId,
     pub from: Offset,
-    /// The receiver's forwarding scope, below 256. The receiver passes it to [`Arrival::Pushed`].
+    /// The encoded subcube levels to which the receiver must forward, below 256. See [`Arrival::Pushed`].
     pub scope: u32,
-    /// True if the receiver is known to lack everything from `from`. Otherwise a large push might be redundant.
+    /// False if an earlier push timed out, so the receiver may have records after `from`. The host then sends few.
     pub is_sure: bool,
 }
 
@@ -216,7 +212,6 @@ impl Spread {
         self.topics.contains_key(&topic)
     }
 
-    /// Returns the time at which the host must send [`Input::Tick`].
     pub fn deadline(&self) -> Option<Instant> {
         let links = self
             .links
@@ -271,10 +266,9 @@ impl Spread {
         topic
             .announcer
             .members_changed(now, members.iter().any(is_new));
-        // Only peers with a link have state to update.
         for (peer, link) in &mut self.links {
             if is_new(*peer) && members.contains(*peer) {
-                // Announcements will reveal what the peer missed while it was away.
+                // The peer has (re)joined the topic: clear its suspicion and probes, so that pushes go to it again.
                 link.trust();
             }
         }

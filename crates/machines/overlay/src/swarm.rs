@@ -22,7 +22,6 @@ pub struct Options {
     pub seed: u64,
     /// The probability that a transmission is lost. Lost messages are retransmitted, so they arrive late.
     pub loss: f64,
-    /// The minimum and maximum one-way latency.
     pub latency: (Duration, Duration),
     pub timings: Timings,
 }
@@ -34,7 +33,6 @@ pub struct Outcome {
     pub reached: Vec<Option<Duration>>,
     /// For each node, the peer that sent it the record and the hop count.
     pub paths: Vec<Option<(Peer, u32)>>,
-    /// The total number of times that the record was sent.
     pub sends: u64,
     /// The highest number of sends by one node.
     pub sends_max: u64,
@@ -68,7 +66,6 @@ const WARM_UP: u32 = 4;
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
 impl Swarm {
-    /// Creates idle nodes that are all members of one topic.
     pub fn new(options: Options) -> Self {
         let members: Arc<Members> = Arc::new((0..options.nodes).map(Peer).collect());
         let mut random = Rng::new(options.seed);
@@ -220,7 +217,6 @@ impl Outcome {
         self.reached.iter().flatten().count() as u64
     }
 
-    /// Returns the time until the last delivery.
     pub fn last(&self) -> Duration {
         self.reached
             .iter()

@@ -35,11 +35,9 @@ use progress::Followers;
 /// The time that a follower may lag before it leaves the ISR (Kafka's `replica.lag.time.max.ms`).
 pub const LAG_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A follower's replication lag, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lag {
     pub node: NodeId,
-    /// The number of records that the follower lacks.
     pub records: u64,
     /// The time since the follower was last caught up, or `None` if it never was under this leader.
     pub time: Option<Duration>,

@@ -115,12 +115,10 @@ impl Observer {
         self.identity.lock().member
     }
 
-    /// See [`Control::claim`].
     pub fn claim(&self) -> Claim {
         self.identity.lock().claim(self.boot)
     }
 
-    /// See [`Control::view`].
     pub fn view(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
     }

@@ -199,9 +199,9 @@ impl Evaluation<'_> {
             return NodeHealth::Alive(seen_for);
         }
         match self.facts.members.get(&node.id) {
-            // Liveness of an earlier incarnation does not count for this one.
+            // Capped at `seen_for`, so that time before the node's last restart does not count.
             Some(is) if is.alive => NodeHealth::Alive(self.since(is.since).min(seen_for)),
-            // A Raft response overrides gossip, which is wrong about every node if only its datagrams are lost.
+            // A Raft response overrides gossip, which reports every node as down if this node's UDP traffic is lost.
             _ if self.answers(node.raft_id) => NodeHealth::Alive(Duration::ZERO),
             Some(is) => NodeHealth::Down(self.since(is.since).min(seen_for)),
             None => match seen_for.checked_sub(self.timings.unknown_after) {
@@ -218,7 +218,6 @@ impl Evaluation<'_> {
         node == self.facts.me || heard.is_some_and(|ago| *ago < self.timings.election_max)
     }
 
-    /// Returns the number of entries that a node lacks, if its match index is known.
     fn lag(&self, node: RaftId) -> Option<u64> {
         if node == self.facts.me {
             return Some(0);

@@ -71,7 +71,6 @@ impl Scene {
         self.hear(id, if alive { Duration::ZERO } else { SILENT });
     }
 
-    /// Sets the time since a node last responded to the leader.
     fn hear(&mut self, id: u16, ago: Duration) {
         let raft_id = self.node(id).raft_id;
         self.leading().heard.insert(raft_id, ago);
@@ -137,7 +136,6 @@ fn named(nodes: &BTreeSet<RaftId>) -> String {
     names.collect::<Vec<_>>().join("+")
 }
 
-/// Asserts the actions of the first tick.
 fn check(mut scene: Scene, expected: Expect) {
     expected.assert_eq(&shown(&scene.look()));
 }
@@ -284,7 +282,7 @@ fn a_leader_without_a_quorum_is_silent_for_three_quarters_of_the_time() {
         12 silent
     "#]]
     .assert_eq(&trace);
-    // A follower is never silent.
+    // Only a leader gets the `Silence` action.
     scene.facts.leading = None;
     check(scene, expect!["-"]);
 }

@@ -11,20 +11,20 @@ use model::limits;
 
 use super::evaluate::Evaluation;
 
-/// The condition of a voter, ordered by which to demote first.
+/// The condition of a voter: the first variant that applies. Earlier variants are demoted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum VoterCondition {
     /// Removed, or its disk was declared lost. It will never respond again.
     Gone,
     /// Fenced and down.
     Down,
-    /// Draining, but still able to vote.
+    /// Draining. It may or may not be reachable.
     Leaving,
     /// Not known to be alive.
     Unseen,
-    /// Alive, but not eligible to lead.
+    /// Alive, but lagging or still fenced.
     Behind,
-    /// Alive and caught up.
+    /// Active, unfenced, alive and caught up.
     Fit,
 }
 
@@ -56,7 +56,6 @@ impl Evaluation<'_> {
         Some(next)
     }
 
-    /// Adds two voters if enough nodes are eligible.
     fn grown(&self) -> Option<BTreeSet<RaftId>> {
         let mut next = self.facts.voters.clone();
         if limits::voters_among(self.fit().count()) < next.len() + 2 {
@@ -153,8 +152,8 @@ impl Evaluation<'_> {
         self.answering(voters) * 2 > voters.len()
     }
 
-    /// Returns whether `voters` keeps its majority if one more responsive node fails, since one may have just died. A
-    /// sole voter only needs to respond.
+    /// Returns whether `voters` would keep a responsive majority after one more failure, which may have happened
+    /// undetected. A sole voter only needs to respond.
     fn can_lose_one(&self, voters: &BTreeSet<RaftId>) -> bool {
         let spare = usize::from(voters.len() > 1);
         self.answering(voters).saturating_sub(spare) * 2 > voters.len()

@@ -40,7 +40,7 @@ async fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
     assert_eq!(shown, Some(kept.meta));
 }
 
-/// Otherwise this node's catalog would diverge.
+/// A node that ran on a catalog version which it does not understand would diverge from the other nodes.
 #[tokio::test]
 async fn a_catalog_that_uses_later_features_is_refused() {
     let disk = MemoryDisk::new();

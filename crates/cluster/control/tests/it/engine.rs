@@ -7,9 +7,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::world::{World, topic};
 
-/// The kind of a snapshot request, and of its acknowledgement.
+/// The kind byte of a snapshot request, and of its response.
 const SNAPSHOT: u8 = 4;
-/// The kind of a read request, and of its answer.
+/// The kind byte of a read index request, and of its response.
 const READ: u8 = 7;
 
 #[tokio::test(start_paused = true)]

@@ -45,7 +45,6 @@ async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
     world.until_equal().await;
 }
 
-/// The boot must be durable by the time its registration returns.
 #[tokio::test(start_paused = true)]
 async fn a_boot_is_durable_before_its_registration_returns() {
     let mut world = World::of(3).await;
@@ -69,7 +68,7 @@ async fn a_boot_is_durable_before_its_registration_returns() {
     }
 }
 
-/// Other files may record a boot that was never registered, so the next boot must recognize it.
+/// A file may record the id of a boot that crashed before it registered. The next boot must know that id as its own.
 #[tokio::test(start_paused = true)]
 async fn an_unregistered_boot_is_known_to_the_next_boot() {
     let mut world = World::of(1).await;
@@ -155,7 +154,7 @@ async fn a_holder_unknown_to_gossip_is_still_checked() {
     world.forget(2);
     let refusal = refused(&world, &duplicate, 2).await;
     assert!(matches!(refusal, Refusal::AlreadyRunning(NodeId(2), _)));
-    // A holder that gossip has never seen counts as dead only once the controller has fenced it.
+    // If gossip has never seen the process that has the id, it counts as dead only once it is fenced.
     world.kill(2);
     world.forget(2);
     let early = world.register_from(&duplicate, 1, 2);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::world::{World, topic};
 
-/// Roughly Europe to East Asia, and more than any real distance on Earth.
+/// The first is roughly Europe to East Asia. The second exceeds any real distance on Earth.
 const ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(400)];
 
 async fn spread(round_trip: Duration) -> World {

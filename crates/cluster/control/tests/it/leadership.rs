@@ -206,7 +206,7 @@ async fn leadership_moves_to_the_most_up_to_date_responsive_voter() {
     for with_commands in [false, true] {
         let world = World::of(3).await;
         assert_eq!(world.leader(), Some(1));
-        // Gossip sees the unreachable node 3. In the case with commands, it also misses the reachable node 2.
+        // Node 3 is unreachable, but alive in gossip. With commands, gossip also wrongly reports node 2 as down.
         world.cut_both_ways(1, 3, true);
         world.note(2, !with_commands);
         for n in 0..if with_commands { 18 } else { 0 } {
@@ -233,7 +233,7 @@ async fn a_proposal_leaves_an_isolated_leader_as_soon_as_the_next_is_known() {
         world.cut(other, isolated, true);
     }
     let proposer = world.control(others.min().unwrap());
-    // Still within the lease, and the call's own timeout ends long after the election.
+    // Propose late in the old leader's lease, so that the election ends long before the forwarded call times out.
     tokio::time::sleep(world.timings.election_max * 3 / 4).await;
     let sent = tokio::time::Instant::now();
     proposer.propose(topic(1)).await.unwrap();

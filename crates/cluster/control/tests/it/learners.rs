@@ -64,7 +64,6 @@ async fn a_learner_is_fenced_only_if_it_is_really_down() {
     world.kill(dead);
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert!(is_fenced(&world, dead));
-    // The learner catches up after its restart.
     world.control(leader).propose(topic(1)).await.unwrap();
     world.start(dead).await.unwrap();
     world.until_equal().await;

@@ -154,7 +154,6 @@ async fn a_node_that_was_away_for_long_catches_up_by_a_snapshot() {
     world.start(3).await.unwrap();
     world.until_equal().await;
     assert_eq!(world.control(3).view().topics().count(), 300);
-    // After another crash, the node restarts from its own snapshot.
     world.kill(3);
     world.start(3).await.unwrap();
     world.until_equal().await;

@@ -252,7 +252,7 @@ async fn no_disk_is_given_up_while_the_other_voters_are_no_majority() {
         incarnation,
         lose_partitions: true,
     };
-    // The command would commit when that node returns, and then block all later commits.
+    // If accepted, the command would commit once the fenced node returns, cut that node off, and leave no quorum.
     let refusal = world.control(leader).propose(forget).await.unwrap_err();
     assert!(refusal.to_string().contains("no majority"), "{refusal}");
     world.start(others[0]).await.unwrap();

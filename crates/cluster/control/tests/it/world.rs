@@ -87,7 +87,6 @@ impl World {
         self.until_equal().await;
     }
 
-    /// Starts a new node, or restarts a node on its existing disk.
     pub(crate) async fn start(&mut self, id: u16) -> Result<(), ControlError> {
         let fresh = || Node::on(MemoryDisk::new());
         let store = self.nodes.entry(id).or_insert_with(fresh).disk.open();
@@ -162,7 +161,6 @@ impl World {
         control
     }
 
-    /// Founds, joins or registers, depending on the node's state.
     pub(crate) async fn enter(&self, id: u16, control: &Control) -> Result<(), ControlError> {
         let introduction = self.introduction(id);
         if control.identity().member.is_some() {
@@ -226,7 +224,6 @@ impl World {
         self.shared.members.lock().insert(NodeId(id), belief);
     }
 
-    /// Removes a node from the failure detector, as if it had never been seen.
     pub(crate) fn forget(&self, id: u16) {
         self.shared.members.lock().remove(&NodeId(id));
     }
@@ -239,7 +236,6 @@ impl World {
         self.nodes.values().filter_map(|node| node.control.as_ref())
     }
 
-    /// Returns the last request of this kind that arrived at any node.
     pub(crate) fn last_request(&self, kind: u8) -> Bytes {
         self.shared.last_requests.lock()[&kind].clone()
     }
@@ -286,7 +282,6 @@ impl World {
         .await;
     }
 
-    /// Waits, in simulated time, until `condition` holds.
     pub(crate) async fn until(&self, what: &str, seconds: u64, condition: impl Fn() -> bool) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(seconds);
         while !condition() {

@@ -67,7 +67,6 @@ impl Window {
         is_new
     }
 
-    /// Slides the window up to `sequence`, clearing the bits that are reused.
     fn advance(&mut self, sequence: u64) {
         if sequence - self.highest >= WINDOW {
             self.seen = [0; WORDS];

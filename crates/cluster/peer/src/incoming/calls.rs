@@ -52,7 +52,6 @@ impl Calls {
         }
     }
 
-    /// Waits for a handler to finish. Returns `None` if there are no handlers.
     pub(super) async fn next_done(&mut self) -> Option<Result<Id, JoinError>> {
         let done = self.tasks.join_next_with_id().await?;
         Some(done.map(|(id, ())| id))

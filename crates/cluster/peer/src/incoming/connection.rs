@@ -44,7 +44,6 @@ enum Event {
 /// explicitly during this time, so the peer knows that they are safe to retry.
 const DRAIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The lower bound of the tick interval, for very short silence timeouts.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
 /// `Ok` to continue, or the reason for closing the connection.
@@ -223,14 +222,14 @@ impl<'a> Connection<'a> {
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
-        // Keep the connection alive while reads are paused. Queued frames have the same effect.
+        // Pings go unread while reads are paused, so send a keep-alive, unless queued responses serve as one.
         if activity.is_paused() && !self.outbox.is_congested() {
             self.outbox.push(Frame::Busy);
         }
         Ok(())
     }
 
-    /// Gives the peer more time. It closes the connection once it has received all responses.
+    /// Keeps the connection open for another `DRAIN_INTERVAL`, so that the peer can read its responses and close it.
     fn schedule_drain_check(&mut self) -> LoopResult {
         self.closing = Some(Instant::now() + DRAIN_INTERVAL);
         Ok(())

@@ -36,7 +36,6 @@ struct PendingHandshakes {
     by_source: BTreeMap<Source, Waiting>,
     count: usize,
     arrivals: u64,
-    /// Rate-limits the eviction warning during a flood.
     eviction_log: LogRateLimiter,
 }
 

@@ -22,7 +22,6 @@ impl Fixed {
         fixed
     }
 
-    /// Sets the liveness of a listed node as of `now`.
     pub fn set(&self, node: NodeId, liveness: Liveness, now: Instant) {
         let mut rows = self.rows();
         for row in rows.iter_mut().filter(|row| row.id == node) {

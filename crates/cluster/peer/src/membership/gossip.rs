@@ -29,7 +29,6 @@ pub struct GossipOptions {
     /// The cluster keys. Without them, datagrams are not authenticated, and only loopback senders are accepted.
     pub keys: Option<ClusterKeys>,
     pub profile: Profile,
-    /// Seeds the random choice of members.
     pub seed: u64,
 }
 
@@ -100,7 +99,6 @@ impl Gossip {
         (gossip, inbox)
     }
 
-    /// Starts the task for a handle from [`Self::new`].
     pub fn run(
         &self,
         inbox: GossipInbox,

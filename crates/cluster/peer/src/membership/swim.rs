@@ -113,11 +113,11 @@ pub struct Swim {
     rows: BTreeMap<NodeId, Row>,
     timers: Timers,
     health: LocalHealth,
-    /// The number of exchanges started since this process last joined or rejoined.
+    /// The number of full state exchanges started since this process last joined or rejoined.
     exchanges: u32,
     outputs: VecDeque<Output>,
     changed: bool,
-    /// The sender and the maximum response length, while a message from an unknown member is handled.
+    /// Set while handling a message from an unknown member: the sender, and the maximum length of a reply to it.
     answer_limit: Option<(NodeId, usize)>,
     /// True while handling a message that arrived over TCP.
     is_by_call: bool,
@@ -202,7 +202,6 @@ impl Swim {
         self.outputs.pop_front()
     }
 
-    /// Returns the time at which the next [`Input::Tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         if self.ended {
             return None;
@@ -258,8 +257,7 @@ impl Swim {
         }
     }
 
-    /// Announces this node to listed nodes that the engine does not know, or to any listed node while none is alive.
-    /// The engine contacts members that are down on its own schedule.
+    /// Announces this node to listed nodes that foca does not know yet, or to any listed node if none is alive.
     fn seek(&mut self, now: Instant) {
         let is_alone = self.engine.num_members() == 0;
         let held: BTreeSet<NodeId> = self
@@ -291,7 +289,7 @@ impl Swim {
         self.drive(now, |engine, effects| engine.announce(to, effects));
     }
 
-    /// Runs one engine operation and applies its effects.
+    /// Runs one foca operation, then executes the sends and timers that it requested.
     fn drive(
         &mut self,
         now: Instant,

@@ -25,7 +25,6 @@ pub struct MemberRow {
     pub liveness: Liveness,
     /// The monotonic time of the last liveness change.
     pub since: Instant,
-    /// The incarnation seen in gossip.
     pub incarnation: Option<Incarnation>,
     pub address: Option<SocketAddr>,
     /// The round-trip time of the last direct ping.
@@ -49,7 +48,6 @@ pub enum Liveness {
 }
 
 impl Liveness {
-    /// Returns the name used in all APIs.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Alive => "alive",

@@ -104,12 +104,11 @@ impl Connection {
         self.activity.silence()
     }
 
-    /// Returns the smoothed round-trip time, or `None` before the first pong.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         self.round_trip.smoothed()
     }
 
-    /// Returns the minimum recent round-trip time, or `None` before the first pong.
+    /// Returns the minimum recent round-trip time.
     pub(super) fn distance(&self) -> Option<Duration> {
         self.round_trip.least()
     }
@@ -151,7 +150,6 @@ impl Connection {
         answer.inspect_err(|error| dispatch.set(error.delivery()))
     }
 
-    /// Acquires a call slot and `bytes` of the connection's request budget.
     async fn ticket(&self, bytes: usize) -> Result<Arc<Ticket>, CallError> {
         let closed = |_| CallError::Closed;
         let bytes = u32::try_from(bytes).map_err(|_| CallError::TooLarge(bytes))?;

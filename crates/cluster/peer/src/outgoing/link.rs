@@ -60,7 +60,6 @@ impl Link {
         })
     }
 
-    /// Returns the open connection without checking the peer's identity.
     pub(super) fn open_connection(&self) -> Option<Arc<Connection>> {
         let connection = self.connection.lock();
         connection.as_ref().filter(|it| it.is_open()).cloned()

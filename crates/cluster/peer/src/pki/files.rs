@@ -20,7 +20,7 @@ pub(super) fn make_dir(path: &Path) -> Result<(), SecurityError> {
     builder.create(path).map_err(failed("make", path))
 }
 
-/// Renames each draft directory to its final path, and rolls back on failure.
+/// Renames each temporary ("draft") directory to its final path, and rolls back on failure.
 pub(super) fn name_dirs(dirs: &[(PathBuf, PathBuf)]) -> Result<(), SecurityError> {
     for (at, (draft, path)) in dirs.iter().enumerate() {
         if let Err(error) = fs::rename(draft, path) {

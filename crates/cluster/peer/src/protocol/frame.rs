@@ -47,7 +47,6 @@ pub enum Frame {
     UnknownService {
         call: u64,
     },
-    /// The caller no longer wants the response.
     Cancel {
         call: u64,
     },

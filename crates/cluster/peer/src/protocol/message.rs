@@ -61,11 +61,9 @@ pub enum Message {
     Hello(Hello),
     /// Proof that the sender holds the cluster key; `None` if it has no key.
     Proof(Option<[u8; PROOF_BYTES]>),
-    /// The handshake has succeeded, and frames may follow.
     Welcome {
         version: u8,
     },
-    /// The sender rejects the peer and closes the connection.
     Refusal {
         code: RejectionCode,
         reason: String,

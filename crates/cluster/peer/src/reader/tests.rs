@@ -142,7 +142,6 @@ async fn a_length_alone_takes_little_memory() {
     }
 }
 
-/// Returns a stream, the read limits and the write queue of a server-side connection.
 fn connection(shared: &Arc<Semaphore>) -> (tokio::io::DuplexStream, ReadLimits, Outbox) {
     let (outbox, _) = Outbox::new();
     let read_limits = ReadLimits {
@@ -207,7 +206,6 @@ async fn reading_pauses_without_holding_budget_while_the_outbox_is_congested() {
         Duration::ZERO,
         "it is not the other side that is silent"
     );
-    // Drain the write queue.
     let _writer = receiver.spawn(tokio::io::sink(), activity, Duration::from_secs(1));
     let received = frames.next().await.unwrap().unwrap();
     assert_eq!(received.frame, request(1, 500_000));

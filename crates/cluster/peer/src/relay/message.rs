@@ -52,7 +52,6 @@ impl Relayed {
         to.raw(&self.body).finish().into()
     }
 
-    /// Decodes the message. Returns `None` if it is malformed or its service may not be relayed.
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::shared(&bytes);
         Some(Self {
@@ -71,7 +70,6 @@ impl Passed {
         to.raw(&self.body).finish().into()
     }
 
-    /// Decodes the message. Returns `None` if it is malformed or its service may not be relayed.
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::shared(&bytes);
         Some(Self {

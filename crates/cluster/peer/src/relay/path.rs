@@ -21,7 +21,6 @@ pub(super) enum Route {
     Unreachable,
 }
 
-/// The route to one node, and the calls that use it.
 #[derive(Debug, Default)]
 pub(super) struct Path {
     route: watch::Sender<Route>,
@@ -66,7 +65,7 @@ impl Path {
         let _ = self.route.subscribe().wait_for(|it| condition(*it)).await;
     }
 
-    /// Records that the node has answered directly. Only the monitor ends the use of a relay.
+    /// Changes the route from `Unreachable` to `Direct` after a direct response. Leaves a relayed route unchanged.
     pub(super) fn mark_reachable(&self) {
         if self.route() == Route::Unreachable {
             self.route.send_if_modified(|route| {

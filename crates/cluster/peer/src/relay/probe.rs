@@ -20,13 +20,12 @@ use crate::{CallError, Dispatch, Lane, Service};
 const HEAD_START: Duration = Duration::from_millis(100);
 /// The time allowed for a direct response after an indirect one arrived. TCP retransmits a lost packet after 200 ms.
 const GRACE: Duration = Duration::from_millis(400);
-/// The number of timer steps that the grace period is divided into, so that a local stall costs only one.
+/// The grace period is timed in this many steps, so that a stall of this process uses up only one.
 const GRACE_STEPS: u32 = 16;
 /// The timeout for a response over any route.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The round trips added to every timeout, because a ping may need a new connection.
 const ROUND_TRIPS: u32 = 4;
-/// The number of relays that are tried for an indirect ping.
 const RELAYS_MAX: usize = 2;
 
 impl Routes {
@@ -86,7 +85,7 @@ impl Routes {
         relay: NodeId,
         margin: Duration,
     ) -> Option<Route> {
-        // A connection attempt outlives this short ping, and serves the next one.
+        // If this short ping times out while connecting, the attempt continues, and the next ping can use it.
         let directly = ping(direct, to, HEAD_START + margin);
         let indirectly = async {
             let deadline = Instant::now() + GRACE + margin + direct.round_trip(relay) * ROUND_TRIPS;

@@ -82,7 +82,6 @@ fn own_fault(alert: Alert, security: &Security) -> String {
     }
 }
 
-/// Formats a date as `2026-01-31`.
 fn day(time: UnixTime) -> String {
     let since_1970 = Duration::from_secs(time.as_secs()).try_into();
     let time = since_1970.map(|since| date_time_ymd(1970, 1, 1).checked_add(since));

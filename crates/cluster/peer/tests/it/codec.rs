@@ -84,7 +84,6 @@ fn a_reason_is_cut_at_a_character() {
     assert!(reason.as_bytes().starts_with(&body));
 }
 
-/// The check must happen before the body is allocated.
 #[test]
 fn an_oversized_body_is_rejected_from_the_header_alone() {
     let reason = u32::try_from(PEER_REASON_BYTES_MAX).unwrap();

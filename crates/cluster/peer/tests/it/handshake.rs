@@ -156,7 +156,6 @@ async fn a_process_without_an_id_may_only_discover_join_and_ping() {
     // Once the process has an id, its next call presents it.
     fresh.identity.become_known_as(claim(7));
     assert_eq!(fresh.ask(&two, "whoami").await.unwrap(), "Some(7)");
-    // Other nodes can now call it by that id.
     assert_eq!(two.ask(&fresh, "x").await.unwrap(), "x");
 }
 

@@ -28,7 +28,6 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Listens on a free port.
     pub(crate) async fn start(claim: Claim, security: Security) -> Self {
         Self::start_at("127.0.0.1:0", claim, security).await
     }
@@ -65,7 +64,6 @@ impl Node {
         }
     }
 
-    /// Starts node `id` without TLS.
     pub(crate) async fn plain(id: u16) -> Self {
         Self::start(claim(id), Security::loopback()).await
     }
@@ -147,7 +145,6 @@ pub(crate) fn unjoined() -> Claim {
 
 type Policy = Box<dyn Fn(&Claim) -> Result<(), Refusal> + Send + Sync>;
 
-/// A node's identity and admission policy, which tests can change.
 pub(crate) struct Identity {
     claim: Mutex<Claim>,
     policy: Mutex<Policy>,

@@ -42,14 +42,12 @@ pub(crate) async fn connect_with(address: &str, hello: Hello) -> TcpStream {
     stream
 }
 
-/// Binds a listener on which the test plays the server.
 pub(crate) async fn listen() -> (TcpListener, Target) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let target = Target::anybody(listener.local_addr().unwrap().to_string());
     (listener, target)
 }
 
-/// Runs the server side of the handshake.
 pub(crate) async fn accept(stream: &mut TcpStream, claim: Claim) {
     assert!(matches!(read_message(stream).await, Message::Hello(_)));
     write(stream, &Message::Hello(hello(claim)).encode()).await;

@@ -58,7 +58,6 @@ impl Catalog {
         held.map(|(topic, _, _)| topic).collect()
     }
 
-    /// Returns the node's partitions that match the predicate, ordered by topic name and index.
     fn held_where(&self, id: NodeId, holds: impl Fn(&PartitionState) -> bool) -> Vec<PartitionId> {
         let held = self.held_by(id).filter(|(_, _, state)| holds(state));
         let ids = held.map(|(topic, index, _)| PartitionId {

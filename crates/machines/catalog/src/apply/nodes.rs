@@ -55,7 +55,7 @@ impl Catalog {
         lose_partitions: bool,
     ) -> Result<Outcome, Refusal> {
         let node = self.existing_node(id)?;
-        // A delayed retry must not discard the replacement disk.
+        // The node has registered since. A delayed retry of this command must not discard its replacement disk.
         if node.incarnation != seen {
             return Err(Refusal::Stale);
         }
@@ -82,7 +82,6 @@ impl Catalog {
         }
     }
 
-    /// Updates a node, and increments the revision if the node changed.
     fn put_node(&mut self, before: &Node, change: impl FnOnce(&mut Node)) {
         let mut node = before.clone();
         change(&mut node);

@@ -48,7 +48,6 @@ impl Catalog {
         self.record_boot(node, registration)
     }
 
-    /// Registers a new data directory under the requested id.
     fn register_as(&mut self, id: NodeId, registration: &Registration) -> Result<Outcome, Refusal> {
         if self.is_removed(id) {
             return Err(Refusal::Removed(id));

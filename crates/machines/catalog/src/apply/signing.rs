@@ -16,7 +16,7 @@ impl Catalog {
         if self.is_signed(id) == is_on {
             return Ok(Outcome::Done);
         }
-        // The existing batches are unsigned, so every node would reject them.
+        // Signing cannot change after creation: nodes would reject the unsigned batches of a signed topic.
         if self.topic_by_id(id).is_some() || self.is_deleted(id) {
             return Err(Refusal::Invalid(
                 "whether a topic is signed is chosen when it is made".to_string(),

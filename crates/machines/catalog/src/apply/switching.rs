@@ -23,7 +23,6 @@ pub(super) struct Successor<'a> {
 }
 
 impl Catalog {
-    /// Atomically replaces topic `id` by a successor with the same name.
     pub(super) fn switch_mode(
         &mut self,
         id: TopicId,
@@ -90,7 +89,7 @@ impl Catalog {
         self.preceded.insert_mut(next, topic.id);
         self.put_topic(Topic {
             name,
-            // Creating the successor increments the revision.
+            // The revision that the caller is about to reach by creating the successor.
             changed: self.revision.saturating_add(1),
             ..topic.clone()
         });

@@ -277,7 +277,6 @@ impl Catalog {
         Ok(Outcome::Topic(self.put_topic(topic)))
     }
 
-    /// Chooses replica sets for `partitions` based on the nodes' current load.
     pub(super) fn places(
         &self,
         partitions: &[PartitionId],

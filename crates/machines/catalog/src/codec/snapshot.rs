@@ -208,7 +208,6 @@ fn are_distinct<'a, T: Ord + 'a>(mut things: impl Iterator<Item = &'a T>) -> boo
     things.all(|thing| seen.insert(thing))
 }
 
-/// Reads a list that must be strictly ascending by `key`.
 fn ascending<T: Coded<Compact>, K: Ord>(
     from: &mut Reader<'_>,
     key: fn(&T) -> &K,

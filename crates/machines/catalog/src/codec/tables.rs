@@ -147,7 +147,6 @@ impl Coded<Compact> for Limit {
     }
 }
 
-/// Encoded as its `Display` text.
 impl Coded<Compact> for Site {
     fn write(&self, to: &mut Writer) {
         to.put(&self.to_string());
@@ -160,7 +159,6 @@ impl Coded<Compact> for Site {
     }
 }
 
-/// Encoded as seconds and nanoseconds.
 impl Coded<Compact> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&self.as_secs()).put(&self.subsec_nanos());

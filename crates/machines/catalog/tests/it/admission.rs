@@ -7,7 +7,7 @@ use crate::clusters::{
     CLUSTER, applied, boot, cluster, forget, register, set_fenced, start, storage,
 };
 
-/// Returns a claim of node `disk - 1` of [`cluster`].
+/// Returns the claim of the node of [`cluster`] that has storage id `disk`, which is node `disk - 1`.
 fn claim(disk: u8, its_boot: u8, known: &[u8], incarnation: u64) -> Claim {
     Claim {
         cluster: Some(CLUSTER),

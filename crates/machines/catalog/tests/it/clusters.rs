@@ -90,7 +90,6 @@ pub(crate) fn applied_as_noop(catalog: &mut Catalog, command: &Command) -> Outco
     outcome
 }
 
-/// Applies a command that must be refused and change nothing.
 pub(crate) fn refused(catalog: &mut Catalog, command: &Command) -> Refusal {
     let before = catalog.clone();
     let refusal = catalog.apply(command).unwrap_err();

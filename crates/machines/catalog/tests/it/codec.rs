@@ -13,7 +13,6 @@ use crate::clusters::{
 };
 use crate::strategies::command;
 
-/// Returns a catalog with nodes, topics, removals, a user and a rule.
 fn full() -> Catalog {
     let mut catalog = cluster(3);
     let mut racked = start(9, 109);

@@ -58,7 +58,6 @@ fn ids_and_slots_of_new_nodes() {
             applied(&mut catalog, &register(registration.clone())),
             expected
         );
-        // A retry gets the same response.
         assert_eq!(
             applied_as_noop(&mut catalog, &register(registration)),
             expected

@@ -5,7 +5,6 @@ use model::{LeaderEpoch, NodeId};
 
 use crate::clusters::{applied, cluster, create, forget, refused, set_fenced, topic, topic_id};
 
-/// Returns a cluster of three nodes with two topics.
 fn loaded() -> Catalog {
     let mut catalog = cluster(3);
     applied(&mut catalog, &create(1, "a", 7));

@@ -66,7 +66,6 @@ impl CheckedCatalog {
         }
     }
 
-    /// Checks that `touched_since` lists exactly the changed topics.
     fn check_touched(&self, before: &Catalog) {
         let topics = before.topics().chain(self.catalog.topics());
         let has_changed = |id: &TopicId| before.topic_by_id(*id) != self.catalog.topic_by_id(*id);

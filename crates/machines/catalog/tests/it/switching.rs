@@ -53,7 +53,6 @@ fn the_successor_takes_the_name_and_the_predecessor_remains() {
     assert_eq!(catalog.public_name(old).as_str(), "t");
     assert_eq!(catalog.before(topic_id(2)), [topic_id(1)]);
 
-    // A retry gets the same response.
     let before = catalog.clone();
     let again = catalog.apply(&switch(1, 2, Mode::Gossip));
     assert!(matches!(again, Ok(Outcome::Topic(topic)) if topic.id == topic_id(2)));
@@ -63,7 +62,6 @@ fn the_successor_takes_the_name_and_the_predecessor_remains() {
         Refusal::Stale
     );
 
-    // Switch back to leader mode.
     applied(&mut catalog, &switch(2, 3, Mode::Leader));
     assert_eq!(catalog.before(topic_id(3)), [topic_id(1), topic_id(2)]);
     let old = catalog.topic_by_id(topic_id(1)).unwrap();
@@ -137,7 +135,6 @@ fn a_mode_switch_needs_version_4() {
         refused(&mut catalog, &switch(1, 2, Mode::Gossip)),
         Refusal::Mode
     );
-    // Switching to the current mode is a no-op.
     let same = catalog.apply(&switch(1, 2, Mode::Leader));
     assert!(matches!(same, Ok(Outcome::Topic(topic)) if topic.id == topic_id(1)));
 }

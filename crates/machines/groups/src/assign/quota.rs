@@ -73,9 +73,8 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
     class.topics.iter().filter_map(demand).collect()
 }
 
-/// The distribution of extra partitions among a class's members.
 struct Extras {
-    /// For each demand, the members that get an extra.
+    /// For each topic, the members that get an extra partition.
     of_topic: Vec<BTreeSet<usize>>,
     /// Pairs of (number of extras, member), fewest first.
     ranking: BTreeSet<(usize, usize)>,

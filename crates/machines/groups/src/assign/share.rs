@@ -60,12 +60,10 @@ impl Load {
         }
     }
 
-    /// Returns the partition count of the least loaded member.
     const fn least(&self) -> usize {
         self.partitions / self.members
     }
 
-    /// Returns the partition count of the most loaded member.
     const fn most(&self) -> usize {
         self.partitions.div_ceil(self.members)
     }

@@ -14,14 +14,13 @@ use super::pace::{Batch, Pace};
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Consumer {
     pub(super) holds: BTreeMap<PartitionId, Hold>,
-    /// The batch in progress and its cursor. `None` if the consumer reads ahead.
+    /// The batch in progress and its cursor. `None` if the consumer polls before it has finished its batches.
     pub(super) batch: Option<(Batch, Cursor)>,
-    /// Set once this consumer or its group has had a timeout.
+    /// The adapted batch limit and session timeout. Set once a session in this group has timed out.
     pub(super) pace: Option<Pace>,
     pub(super) last_seen: Instant,
     pub(super) progressed: Instant,
     pub(super) requested_session: Duration,
-    /// The session timeout in effect.
     pub(super) session: Duration,
     /// True if the consumer has committed before, or limits its uncommitted records.
     pub(super) will_commit: bool,
@@ -85,7 +84,7 @@ impl Consumer {
 
     /// Records that another member claims a held partition. Returns true if that member must keep waiting.
     pub(super) fn blocks_handover(&mut self, now: Instant, partition: PartitionId) -> bool {
-        // A consumer that has never committed may not intend to.
+        // A consumer that has never committed may never do so, so the new owner waits only one session for it.
         let timeout = match self.will_commit {
             true => self.session.max(HANDOVER_TIMEOUT),
             false => self.session,

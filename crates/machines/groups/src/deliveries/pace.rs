@@ -103,7 +103,7 @@ impl Pace {
         let fitting = fitting(batch.records, took, target);
         self.records_max = match took > target {
             true => fitting,
-            // A batch that was small for lack of records is no reason to shrink.
+            // The batch finished in time, so never lower the limit: it may have been small for lack of records.
             false => fitting.clamp(self.records_max, GROWTH_MAX * self.records_max),
         };
         self.expected = target;

@@ -11,7 +11,6 @@ use crate::outbox::Write;
 use crate::{Answer, Commit, CommitRequest, Error, Fence, StateRecord, Token};
 
 impl Group {
-    /// Stores committed offsets, and replies once they are on disk.
     pub(crate) fn commit(&mut self, cx: &mut Context<'_>, token: Token, request: CommitRequest) {
         let fence = request.fence.as_ref();
         if let Err(error) = self.check_committer(cx, fence) {
@@ -20,7 +19,7 @@ impl Group {
         self.store_commits(cx, token, fence, request.offsets);
     }
 
-    /// Stores the offsets that pass their checks. With a fence, the member must own the partition.
+    /// Stores the offsets that pass their checks. A commit by a member is limited to the partitions that it owns.
     pub(crate) fn store_commits(
         &mut self,
         cx: &mut Context<'_>,
@@ -129,8 +128,7 @@ impl Group {
         }
     }
 
-    /// Returns true if the member owns the partition. A client leader's assignment is opaque, so its members are
-    /// trusted.
+    /// Returns true if the member owns the partition, or if a client assigned partitions, so that owners are unknown.
     fn may_commit(&self, fence: &Fence, partition: PartitionId) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
             return self.expired.held(fence, partition);

@@ -24,13 +24,11 @@ impl ExpiredMembers {
         self.0.clear();
     }
 
-    /// Returns true if the sender is an expired member.
     pub(super) fn has(&self, fence: &Fence) -> bool {
         self.get(fence).is_some()
     }
 
-    /// Returns true if the sender owned the partition. A client leader's assignment is opaque, so its members are
-    /// trusted.
+    /// Returns true if the sender owned the partition, or if a client assigned partitions, so that owners are unknown.
     pub(super) fn held(&self, fence: &Fence, partition: PartitionId) -> bool {
         self.get(fence).is_some_and(|member| {
             let held = member.assignment.partitions();

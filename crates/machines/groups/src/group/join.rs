@@ -151,7 +151,6 @@ impl Group {
         }
     }
 
-    /// Builds the join response for a member of the current generation.
     pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> Answer {
         let member = self.members.get(id);
         let leads = self.is_leading_client(id);
@@ -186,8 +185,7 @@ impl Group {
         cx.out.reply_after(self.unwritten, (token, answer));
     }
 
-    /// Parks a member's request. An earlier parked request, which the client has abandoned, fails with
-    /// `RebalanceInProgress`.
+    /// Parks a member's request. Its earlier parked request, if any, fails with `RebalanceInProgress`.
     pub(super) fn wait(&mut self, cx: &mut Context<'_>, id: &MemberId, waiting: Waiting) {
         if let Some(given_up) = self.members.set_waiting(id, waiting) {
             cx.out.refuse(given_up, Error::RebalanceInProgress);

@@ -69,7 +69,6 @@ impl Group {
         }
     }
 
-    /// Ends the join phase if all members have joined or the deadline has passed.
     pub(super) fn complete_if_joined(&mut self, cx: &mut Context<'_>) {
         let State::Preparing {
             earliest, deadline, ..
@@ -94,7 +93,6 @@ impl Group {
         }
     }
 
-    /// Returns the number of assigned partitions per topic.
     fn assigned(&self) -> BTreeMap<TopicId, u32> {
         let mut counts = BTreeMap::new();
         let shares = self
@@ -161,8 +159,7 @@ impl Group {
         self.store(cx, Vec::new());
     }
 
-    /// Assigns partitions on the coordinator. A `ByServer` member becomes the nominal leader, so that no client
-    /// assigns.
+    /// Assigns partitions on the coordinator. Names a `ByServer` member as leader, so that no client assigns.
     fn assign_all(&mut self, cx: &mut Context<'_>) {
         self.state = State::Stable;
         self.assigner = Assigner::Coordinator;
@@ -178,7 +175,6 @@ impl Group {
         self.reply_to_joins(cx);
     }
 
-    /// Elects the client that will assign partitions, preferring the previous leader.
     fn elect(&mut self, cx: &mut Context<'_>) {
         let deadline = cx.now.after(self.rebalance_timeout());
         self.state = State::Completing { deadline };
@@ -234,7 +230,6 @@ impl Group {
             .map(|(name, _)| name.clone())
     }
 
-    /// Runs the sticky assignor on the members' subscriptions.
     fn compute_assignment(&self, cx: &Context<'_>) -> Vec<(MemberId, Arc<[PartitionId]>)> {
         let ids = |member: &Member| {
             let found = member

@@ -30,7 +30,6 @@ impl Group {
         }
     }
 
-    /// Removes the listed members, and starts a single rebalance.
     pub(crate) fn leave(&mut self, cx: &mut Context<'_>, token: Token, leave: Leave) {
         let members_before = self.members.len();
         let mut results = Vec::with_capacity(leave.members.len());
@@ -74,7 +73,6 @@ impl Group {
         Some(member)
     }
 
-    /// Starts a rebalance if members were removed.
     fn after_loss(&mut self, cx: &mut Context<'_>, members_before: usize) {
         if self.members.len() < members_before {
             self.prepare(cx);

@@ -107,7 +107,6 @@ impl Group {
         self.write_deletions(cx, records, replies);
     }
 
-    /// Deletes the group's commits in a deleted topic.
     pub(crate) fn erase_topic(&mut self, cx: &mut Context<'_>, topic: TopicId) {
         let records = self.deletions(self.commits.partitions_of(topic));
         self.write_deletions(cx, records, Vec::new());
@@ -158,7 +157,6 @@ impl Group {
         }
     }
 
-    /// Applies a write that has reached the disk.
     pub(crate) fn written(&mut self, cx: &Context<'_>, ticket: Ticket, records: Vec<StateRecord>) {
         for record in records {
             match record {

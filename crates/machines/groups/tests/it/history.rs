@@ -56,7 +56,6 @@ enum Op {
     Advance {
         millis: u64,
     },
-    /// An in-flight write succeeds or fails.
     EndWrite {
         which: usize,
         ok: bool,

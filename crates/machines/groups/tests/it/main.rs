@@ -15,7 +15,6 @@ mod records;
 mod scenarios;
 mod script;
 
-/// Returns the name of the error's variant in snake case.
 fn error_name(error: &groups::Error) -> String {
     let debug = format!("{error:?}");
     let mut name = String::new();

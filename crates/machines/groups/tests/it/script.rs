@@ -303,7 +303,6 @@ impl Script {
         self.restart();
     }
 
-    /// Restarts the coordinator from the log, encoding and decoding each record.
     fn restart(&mut self) {
         self.held.clear();
         self.processes += 1;

@@ -26,8 +26,8 @@ pub(super) struct Step {
 }
 
 impl Layout {
-    /// Shifts one replica of load from a node that matches `from` to a node that matches `to`, by the cheapest chain.
-    /// Returns false if no chain fits the budget.
+    /// Moves one replica's worth of load from a node that matches `from` to one that matches `to`, by the cheapest
+    /// chain. Returns false if every chain would move more than `budget` existing replicas.
     pub(super) fn shift_load(
         &mut self,
         budget: usize,
@@ -79,7 +79,6 @@ impl Layout {
     }
 }
 
-/// The state of Dijkstra's algorithm over nodes.
 struct Search {
     reached: Vec<BestPath>,
 }
@@ -91,7 +90,6 @@ struct BestPath {
     at: (usize, usize),
     /// The last step, or `None` for a start node.
     by: Option<Step>,
-    /// True once the node has been expanded.
     done: bool,
 }
 

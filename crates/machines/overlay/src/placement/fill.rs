@@ -20,7 +20,7 @@ impl Layout {
         Some(())
     }
 
-    /// Balances the load: exactly where only planned replicas must move, and within the slack where existing ones must.
+    /// Balances the load. Planned replicas move until shares are exact; existing ones only to get within the slack.
     pub(super) fn even_out(&mut self) {
         while self.shift_load(0, |node| node.load > node.most, NodeLoad::fits_share) {}
         while self.shift_load(0, |node| node.load > node.least, NodeLoad::lacks) {}
@@ -120,7 +120,6 @@ impl<'a> Filler<'a> {
         Some(())
     }
 
-    /// Returns the best node for the partition among those that pass `allowed` and `fit`.
     fn best(
         &self,
         partition: usize,
@@ -193,8 +192,8 @@ impl<'a> Filler<'a> {
         Some(node)
     }
 
-    /// Ranks a node by how far it is ahead of schedule, so that all nodes reach their share at about the same time. A
-    /// remote node that fell behind could not catch up at the end, because it can hold each partition only once.
+    /// Ranks a node by how far its load is ahead of an even fill rate, so that all nodes reach their share together. A
+    /// node that fell behind could not catch up at the end, because it can hold each partition only once.
     fn load_rank(&self, node: &NodeLoad, began: usize) -> usize {
         let gets = node.least.saturating_sub(began);
         let by_now = began + gets.saturating_mul(self.done) / self.missing.max(1);

@@ -23,7 +23,6 @@ pub(super) struct Layout {
     pub(super) nodes: Vec<NodeLoad>,
     /// The replicas of each partition, preferred leader first.
     replicas: Vec<Vec<usize>>,
-    /// The partitions on each node.
     held: Vec<Vec<usize>>,
     /// The nodes that already store each partition.
     present: Vec<Vec<usize>>,
@@ -103,7 +102,6 @@ impl Layout {
         self.replicas.len()
     }
 
-    /// Returns a partition's replicas, preferred leader first.
     pub(super) fn replicas(&self, partition: usize) -> &[usize] {
         &self.replicas[partition]
     }
@@ -180,18 +178,15 @@ impl Layout {
         held.fold(0, usize::saturating_add) / self.nodes.len().max(1)
     }
 
-    /// Returns a node's load minus its rounded-up share.
     pub(super) fn excess(&self, node: usize) -> isize {
         let node = &self.nodes[node];
         node.load.cast_signed() - node.most.cast_signed()
     }
 
-    /// Returns true if no node in this node's rack has a replica of the partition.
     pub(super) fn is_new_rack(&self, partition: usize, node: usize) -> bool {
         !self.replicas[partition].contains(&node) && !self.shares_rack(partition, node)
     }
 
-    /// Returns true if another node in this node's rack has a replica of the partition.
     pub(super) fn shares_rack(&self, partition: usize, node: usize) -> bool {
         let rack = self.nodes[node].rack;
         let mut replicas = self.replicas[partition].iter();
@@ -209,7 +204,6 @@ impl Layout {
         first.count()
     }
 
-    /// Adds a replica on a node that has none of this partition.
     pub(super) fn add(&mut self, partition: usize, node: usize) {
         self.replicas[partition].push(node);
         self.held[node].push(partition);
@@ -252,7 +246,6 @@ fn form_racks(nodes: &mut [NodeLoad], candidates: &[Candidate<'_>]) -> Vec<Rack>
 }
 
 impl NodeLoad {
-    /// Returns true if the load is below the rounded-down share.
     pub(super) const fn lacks(&self) -> bool {
         self.load < self.least
     }
@@ -263,12 +256,10 @@ impl NodeLoad {
         self.load + slack < self.least
     }
 
-    /// Returns true if another replica fits within the rounded-up share.
     pub(super) const fn fits_share(&self) -> bool {
         self.load < self.most && self.has_room()
     }
 
-    /// Returns true if another replica fits within the share plus the slack.
     pub(super) const fn fits_slack(&self) -> bool {
         self.load < self.most + self.slack && self.has_room()
     }

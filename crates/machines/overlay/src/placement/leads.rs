@@ -15,7 +15,6 @@ const ROUNDS_MAX: usize = 32;
 /// The number of partitions that each node leads. Includes every node with a replica.
 type Leads = BTreeMap<usize, usize>;
 
-/// Balances the preferred leaders. Each topic is a list of partition indices.
 pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
     for partitions in topics {
         even_out_one(layout, partitions);
@@ -125,7 +124,7 @@ fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(us
     let too_many = leads.iter().filter(|(_, count)| **count > least + 1);
     let mut starts: Vec<_> = too_many.map(|(node, count)| (*count, *node)).collect();
     starts.sort_unstable();
-    // A node reached in vain from a more loaded start cannot help a less loaded start.
+    // Shared by all searches: a node that was a dead end from a busier start is one from the later starts too.
     let mut reached = BTreeSet::new();
     starts
         .into_iter()

@@ -58,7 +58,6 @@ fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
     topics.into_values().collect()
 }
 
-/// Returns the moves that empty every replica set, for a cluster without members.
 fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Move> {
     let lost = present.iter().filter(|(_, replicas)| !replicas.is_empty());
     lost.map(|(partition, _)| Move {
@@ -75,7 +74,6 @@ struct Plan {
 }
 
 impl Plan {
-    /// Starts from the existing replicas that are on members.
     fn new(present: &[(PartitionId, Vec<NodeId>)], copies: usize, members: &[Member<'_>]) -> Self {
         let candidates: Vec<_> = members.iter().map(|member| idle(*member)).collect();
         let places: BTreeMap<_, _> = members.iter().map(|member| member.id).zip(0..).collect();
@@ -216,7 +214,6 @@ impl Plan {
     }
 }
 
-/// Returns a candidate with no load and unlimited room.
 const fn idle(member: Member<'_>) -> Candidate<'_> {
     Candidate {
         member,

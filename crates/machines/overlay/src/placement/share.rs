@@ -3,7 +3,6 @@
 /// An even division: every node gets the quotient, and the remainder goes to some nodes, one each.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shares {
-    /// The quotient.
     each: usize,
     /// The number of nodes that may still get `each + 1`.
     larger: usize,
@@ -30,7 +29,6 @@ impl Shares {
         (load + 1).saturating_sub(self.each)
     }
 
-    /// Records that a node with `load` got one more item.
     pub(super) const fn give(&mut self, load: usize) {
         if load == self.each {
             self.larger = self.larger.saturating_sub(1);

@@ -9,7 +9,6 @@ use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use super::{Heads, Output, Spread, Topic};
 use crate::{Members, Peer};
 
-/// The number of neighbours that get an announcement in each round.
 const ANNOUNCE_FANOUT: usize = 2;
 
 #[derive(Debug)]
@@ -22,7 +21,6 @@ pub(super) struct Announcer {
     last: u64,
     /// The value of `changes` at the last announcement to each peer.
     announced: BTreeMap<Peer, u64>,
-    /// The round-robin position among the levels.
     turn: u32,
 }
 
@@ -251,7 +249,7 @@ impl Spread {
                 wanted.pull_at = now;
                 self.send_due_pulls(now);
             }
-            // A later announcement will schedule another pull if needed.
+            // The pull fetched nothing. Give up until a peer announces more records again.
             wanted => *wanted = None,
         }
     }

@@ -33,7 +33,6 @@ pub(super) struct Link {
     suspect_until: Option<Instant>,
     /// The earliest time to probe a suspect again, if its subcube has no other member to use.
     next_probe: Option<Instant>,
-    /// The number of consecutive timeouts.
     silences: u32,
     heard: Option<Instant>,
     /// The send time of an unanswered probe.
@@ -45,7 +44,6 @@ impl Link {
         self.suspect_until.is_some_and(|until| now < until)
     }
 
-    /// Returns true if the peer was heard from in the last `within`.
     pub(super) fn is_alive(&self, now: Instant, within: Duration) -> bool {
         self.heard.is_some_and(|heard| now.since(heard) <= within)
     }
@@ -91,7 +89,6 @@ impl Link {
         self.next_probe.take_if(|at| *at <= now);
     }
 
-    /// Returns the send time of the oldest unanswered push or probe.
     fn waits_since(&self) -> Option<Instant> {
         let sending = self.sending.as_ref().map(|sending| sending.since);
         sending.into_iter().chain(self.probed).min()

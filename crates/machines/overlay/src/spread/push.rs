@@ -27,11 +27,11 @@ pub(super) struct SubcubeProgress {
     passed: Offset,
     /// The peer that currently has the forwarding task.
     target: Option<Peer>,
-    /// The level, as seen by the target, that contains a peer which this node bypassed. 0 if none was bypassed.
+    /// The level of the target's subcube that contains a suspected peer which this node skipped, or 0 for none.
     suspect_level: u32,
     /// True after a timeout in this subcube. The next target must then be known to be alive.
     must_probe: bool,
-    /// True unless a timeout has made it uncertain that the subcube has exactly `covered`.
+    /// False after a timeout, until the next acknowledgement: the subcube may have records beyond `covered`.
     is_sure: bool,
 }
 
@@ -46,7 +46,7 @@ enum Choice {
 }
 
 impl SubcubeProgress {
-    /// Creates the state for a subcube that is owed nothing up to `end`.
+    /// Creates the state for a subcube to which no record before `end` needs to be forwarded.
     const fn at(end: Offset) -> Self {
         Self {
             covered: end,
@@ -75,7 +75,7 @@ impl SubcubeProgress {
         self.skip_unowed();
     }
 
-    /// Skips the records that are another node's responsibility, once all owed records are acknowledged.
+    /// Skips the records that another node forwards, once those that this node must forward are acknowledged.
     fn skip_unowed(&mut self) {
         if !self.is_due() {
             self.covered = self.covered.max(self.passed);
@@ -115,7 +115,7 @@ impl Spread {
             }
         };
         let before = core::mem::replace(&mut log.end, end);
-        // Levels above the scope need no state until they are owed records.
+        // Track progress only for the levels to which this node has ever had to forward.
         let count = (scope.level as usize).max(log.levels.len());
         log.levels
             .resize(count.min(levels as usize), SubcubeProgress::at(before));
@@ -235,7 +235,7 @@ impl Spread {
         }
     }
 
-    /// Chooses a target for a task, if its subcube is owed records and has no target yet.
+    /// Chooses a target peer for a task, if it has records to forward and no target yet.
     fn assign(&mut self, now: Instant, task: ForwardTask) {
         let Some(level) = self.level(task).filter(|level| level.needs_target()) else {
             return;
@@ -292,7 +292,7 @@ impl Spread {
             }
         }
         if probed == 0 {
-            // All members of the subcube are suspects. Probe them, in case only a response was lost.
+            // Every member of the subcube is suspected. Probe them, in case only a response was lost.
             let suspects = members.subcube(self.me, task.level).take(PROBED_AT_ONCE);
             for peer in suspects {
                 let link = self.links.entry(peer).or_default();

@@ -9,7 +9,6 @@ use super::Swarm;
 use crate::Peer;
 use crate::spread::{Answer, Arrival, Heads, Input, Output, Part};
 
-/// The simulated RPC timeout.
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial retransmission timeout of the simulated TCP connections. It doubles with each loss.
 const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -75,7 +74,6 @@ impl Swarm {
         has_now
     }
 
-    /// Stores a log up to `end` on `peer`, and records the sender and the hop count.
     pub(super) fn store(
         &mut self,
         peer: Peer,
@@ -241,7 +239,6 @@ impl Swarm {
         probability > 0.0 && self.random.fraction() < probability
     }
 
-    /// Returns true if both nodes have the same end offset in every log.
     pub fn are_equal(&self, a: Peer, b: Peer) -> bool {
         let logs = (0..self.options.nodes).map(Peer);
         let mut logs = logs;

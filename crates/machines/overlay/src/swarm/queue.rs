@@ -13,7 +13,6 @@ const SLICE_BITS: u32 = 18;
 #[derive(Debug)]
 pub(super) struct Queue<T> {
     current: BinaryHeap<Reverse<Event<T>>>,
-    /// The index of the slice in `current`.
     slice: u64,
     later: BTreeMap<u64, Vec<Reverse<Event<T>>>>,
     /// A sequence number that orders simultaneous events.
@@ -49,7 +48,6 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Pops the next event if it is due at or before `until`.
     pub(super) fn pop_until(&mut self, until: Instant) -> Option<(Instant, T)> {
         if self.current.is_empty() {
             let first = self.later.first_entry()?;
@@ -106,7 +104,6 @@ mod tests {
         while let Some((now, number)) = queue.pop_until(at(1_000_000)) {
             happened.push(number);
             if number == 0 {
-                // Schedule one event for the same instant, and one slightly later.
                 queue.push(now, 7);
                 queue.push(now.after(Duration::from_millis(3)), 8);
             }

@@ -86,7 +86,6 @@ pub(crate) fn members(ids: &[NodeId], racks: Racks) -> Vec<Member<'static>> {
         .collect()
 }
 
-/// A replica assignment, with each node's load.
 #[derive(Debug, Default)]
 pub(crate) struct Placed {
     pub(crate) partitions: Vec<(PartitionId, Vec<NodeId>)>,
@@ -95,7 +94,6 @@ pub(crate) struct Placed {
 }
 
 impl Placed {
-    /// Places one more topic on the members.
     pub(crate) fn add(
         &mut self,
         topic: TopicId,
@@ -210,7 +208,6 @@ pub(crate) fn shares(
     nodes.collect()
 }
 
-/// Groups the nodes by rack. A node without a rack gets its own.
 pub(crate) fn racks<'a>(
     members: &[Member<'a>],
 ) -> BTreeMap<(Option<&'a str>, Option<NodeId>), Vec<NodeId>> {

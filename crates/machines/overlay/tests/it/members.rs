@@ -2,7 +2,6 @@ use std::collections::BTreeSet;
 
 use overlay::{Members, Peer};
 
-/// Returns dense and sparse sets of ids.
 fn sets() -> impl Iterator<Item = Members> {
     let small = (1_u32..1 << 9).map(|bits| {
         (0..9)

@@ -22,7 +22,6 @@ pub(crate) struct Cost {
     pub(crate) after: Placed,
 }
 
-/// Applies the plan for a membership change from `then` to `now`.
 pub(crate) fn change(
     before: &Placed,
     copies: usize,
@@ -218,7 +217,6 @@ fn little_moves_on_all_small_cubes() {
 }
 
 proptest! {
-    /// Holds for any previous placement and any set of nodes.
     #[test]
     fn a_plan_leaves_nothing_out(
         seed in 0..10_000u64,

@@ -164,7 +164,7 @@ fn followers_are_the_nearest_where_the_cube_is_whole() {
         followers.all(|id| distance(replicas[0], *id) == 1)
     };
     let as_near = placed.partitions.iter().filter(|(_, r)| near(r));
-    // In the remaining partitions, balance put a follower farther away.
+    // Of 1,600 partitions. In the rest, balancing the load put a follower more than one bit away.
     expect!["1506"].assert_eq(&as_near.count().to_string());
 }
 
@@ -239,7 +239,6 @@ fn nodes_that_are_full_or_too_few() {
     ];
     assert_eq!(loads(9, 1, &uneven), Some(vec![3, 3, 3]));
     assert_eq!(loads(1, 1, &uneven), Some(vec![0, 0, 1]));
-    // A node never gets more replicas than it has room for.
     let narrow = [candidate(0, 0, 1), candidate(1, 0, 100), candidate(2, 0, 0)];
     assert_eq!(loads(9, 1, &narrow), Some(vec![1, 8, 0]));
     assert_eq!(loads(2, 2, &narrow), None);

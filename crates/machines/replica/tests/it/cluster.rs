@@ -15,7 +15,6 @@ pub(crate) struct Cluster {
     now: Instant,
     agreed: PartitionState,
     nodes: BTreeMap<NodeId, Node>,
-    /// The acknowledged values, by offset.
     acknowledged: BTreeMap<u64, u64>,
     next_value: u64,
     truncations: usize,
@@ -142,7 +141,6 @@ impl Cluster {
         }
     }
 
-    /// Syncs a follower's log, then fetches from its leader.
     fn follow(&mut self, id: NodeId) {
         let follower = self.nodes.get_mut(&id).unwrap();
         let leader = follower.view.leader.filter(|leader| *leader != id);

@@ -46,7 +46,7 @@ fn a_node_that_shuts_down_is_not_waited_for() {
         write(&mut leader, if lacks_records { 11 } else { 10 });
         assert_eq!(leader.next_isr(at(50), |node| node == JOINER), None);
         assert_eq!(write(&mut leader, 12), 12);
-        // The controller lifts the fence if the shutdown is slow, but the node no longer follows.
+        // The controller may unfence a node that is slow to shut down. It has stopped fetching, so it must not join.
         assert_eq!(leader.next_isr(at(300), |_| false), None);
         assert_eq!(write(&mut leader, 13), 13);
         leader.follower_synced(JOINER, offset(13), at(400));

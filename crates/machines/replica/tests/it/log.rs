@@ -32,7 +32,6 @@ impl Log {
         self.records.get(index).copied()
     }
 
-    /// Deletes the records before `start`, which must all be on disk.
     pub(crate) fn delete_before(&mut self, start: Offset) {
         let gone = start.get().saturating_sub(self.start);
         self.records.drain(..usize::try_from(gone).unwrap());
@@ -40,7 +39,6 @@ impl Log {
         self.start += gone;
     }
 
-    /// Truncates the log to `end`, and syncs it.
     pub(crate) fn truncate(&mut self, end: Offset) {
         let length = end.get().checked_sub(self.start);
         match length {
@@ -55,7 +53,6 @@ impl Log {
         self.synced = self.records.len();
     }
 
-    /// Discards all records, and restarts the log at `start`.
     pub(crate) fn begin_at(&mut self, start: Offset) {
         *self = Self {
             start: start.get(),

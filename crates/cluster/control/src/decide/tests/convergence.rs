@@ -44,7 +44,6 @@ fn drawn() -> impl Strategy<Value = RandomNode> {
     )
 }
 
-/// Builds a cluster from the generated nodes. `leader` selects one of the registered voters.
 fn scene(drawn: &[RandomNode], leader: prop::sample::Index) -> Option<Scene> {
     let mut scene = Scene::new(0, 0, 1);
     scene.leading().last = 1000;
@@ -135,7 +134,7 @@ impl Scene {
 
     fn lead(&mut self, leader: RaftId) {
         let old = std::mem::replace(&mut self.facts.me, leader);
-        // The old leader was evidently alive.
+        // `members` omits the local node, so add the old leader as alive.
         let since = Instant::ZERO;
         let alive = Liveliness { alive: true, since };
         self.facts.members.insert(old.node(), alive);

@@ -164,7 +164,7 @@ fn removed_and_draining_nodes_are_replaced() {
 fn a_draining_leader_transfers_leadership_to_a_responsive_voter() {
     let leaves = |facts: &mut Facts| facts.nodes[2].state = NodeState::Draining;
     check(Scene::new(3, 3, 3).with(leaves), expect!["-, transfer 2"]);
-    // Gossip still sees node 2.
+    // Node 2 is alive in gossip but does not respond to Raft, so node 1 gets leadership.
     let mut silent = Scene::new(3, 3, 3).with(leaves);
     silent.hear(2, SILENT);
     check(silent, expect!["-, transfer 1"]);

@@ -22,9 +22,7 @@ pub(super) struct WorldState {
     pub(super) cut: Mutex<BTreeSet<(u16, u16)>>,
     pub(super) latency: Mutex<Duration>,
     pub(super) members: Mutex<BTreeMap<NodeId, Liveliness>>,
-    /// The seed for the next [`Entropy`] draw.
     drawn: AtomicU64,
-    /// The number of messages delivered to each node.
     pub(super) arrived: Mutex<BTreeMap<u16, u64>>,
     /// The number of delivered messages, and a hash of their contents, routes and times.
     pub(super) heard: Mutex<(u64, u64)>,

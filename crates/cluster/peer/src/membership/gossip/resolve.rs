@@ -56,7 +56,6 @@ pub(super) async fn run<F>(
     }
 }
 
-/// Resolves a name with the system resolver. Returns `None` on failure or timeout.
 pub(super) async fn look_up(host: String) -> Option<SocketAddr> {
     let found = timeout(LOOKUP_TIMEOUT, names::look_up(&host)).await;
     let mut addresses = found.ok()?.ok()?;

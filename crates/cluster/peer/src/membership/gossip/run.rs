@@ -111,7 +111,7 @@ impl GossipTask {
             },
             received = self.socket.recv_from(buffer) => match received {
                 Ok((length, from)) => Event::Datagram(length, from),
-                // The error concerns an earlier datagram, and the protocol tolerates loss.
+                // A UDP receive error reports that an earlier datagram was not delivered, which SWIM tolerates.
                 Err(_) => Event::Time,
             },
             () = tokio::time::sleep(wait) => Event::Time,
@@ -135,7 +135,7 @@ impl GossipTask {
         let is_heard = !self.is_keyless || from.ip().to_canonical().is_loopback();
         self.counters.not_from_here += u64::from(!is_heard);
         let opened = is_heard.then(|| self.sealer.open(datagram)).flatten();
-        // An invalid datagram still ticks the machine, so that a flood cannot starve the timers.
+        // An invalid datagram becomes a tick, so that a flood of them cannot starve the timers.
         self.input(opened.map_or(Input::Tick, |opened| {
             Input::Message(Bytes::from(opened.message))
         }));

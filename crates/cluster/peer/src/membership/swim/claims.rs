@@ -63,8 +63,8 @@ impl Swim {
         self.filter_down_claim(now, claim)
     }
 
-    /// Filters a claim about this node. A *down* claim makes this process rejoin only if it came in a SWIM message,
-    /// because a working state exchange does not show that probes get through.
+    /// Filters a claim about this node. Drops a *down* claim from a full state exchange: it would make this process
+    /// rejoin although its probes may still fail.
     fn filter_own_claim(
         &mut self,
         now: Instant,

@@ -11,7 +11,6 @@ use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
 use crate::membership::codec::{self, Received};
 
-/// The sends and timers requested during one engine operation.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
     messages: Vec<(MemberId, Vec<u8>)>,
@@ -19,7 +18,7 @@ pub(super) struct Effects {
 }
 
 impl Runtime<MemberId> for Effects {
-    /// Ignores notifications. Changes are read from the engine's table, which also includes suspicions.
+    /// Ignores foca's notifications, which omit suspicions. Changes are read from its member table instead.
     fn notify(&mut self, _: Notification<'_, MemberId>) {}
 
     fn send_to(&mut self, to: MemberId, message: &[u8]) {
@@ -82,7 +81,7 @@ impl Swim {
         }
     }
 
-    /// Sends a SWIM message without going through the engine.
+    /// Sends a SWIM message directly, bypassing foca.
     pub(super) fn send_message(
         &mut self,
         to: MemberId,

@@ -33,7 +33,7 @@ const SAME: u8 = 3;
 const FULL_STATE: u8 = 4;
 const MESSAGE: u8 = 5;
 const MESSAGES: u8 = 6;
-/// Divides the interval after the first exchange. The divisor halves with each further exchange.
+/// The first exchange interval is divided by this. The divisor halves with each further exchange.
 const INITIAL_SPEEDUP: u32 = 16;
 /// The size of the shortest claim: a member with an IPv4 address, its counter and its state.
 const CLAIM_BYTES_MIN: usize = 37 + 2 + 1;
@@ -49,7 +49,6 @@ pub(super) enum Body {
     FullState(Vec<Member<MemberId>>),
     /// A SWIM message sent over TCP.
     Message(Bytes),
-    /// The replies to a [`Self::Message`].
     Messages(Vec<Bytes>),
 }
 
@@ -83,7 +82,6 @@ impl Swim {
         }
     }
 
-    /// Restarts the fast initial exchange schedule after a rejoin.
     pub(super) fn hurry_exchanges(&mut self, now: Instant) {
         self.exchanges = 0;
         self.timers.remove(&TimerKind::Exchange);
@@ -95,7 +93,7 @@ impl Swim {
 
     pub(super) fn on_sync_request(&mut self, now: Instant, ticket: u64, body: &[u8]) {
         let answer = match read(body) {
-            // State built in isolation is about to be discarded, so neither send it nor merge into it.
+            // This node was isolated and will discard its state on rejoining, so it neither sends nor merges any.
             Some(Body::Compare { .. } | Body::Push(_)) if self.health.must_rejoin() => {
                 Some(Body::Same)
             }

@@ -59,7 +59,7 @@ impl Swim {
         touched.push(from.node);
         let mut message = codec::write(&header, &claims);
         if message.len() > MESSAGE_BYTES_MAX {
-            // Earlier releases may send longer messages than the engine accepts, so apply the claims separately.
+            // Earlier releases may send longer messages than foca accepts, so apply the claims separately.
             message = codec::write(&header, &[]);
             self.drive(now, |engine, effects| {
                 engine.apply_many(claims.into_iter(), true, effects)

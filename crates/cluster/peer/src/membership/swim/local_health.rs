@@ -29,7 +29,6 @@ pub(super) struct LocalHealth {
     declared_down_alone: bool,
 }
 
-/// The most recent direct ping.
 #[derive(Debug)]
 struct Probe {
     to: MemberId,
@@ -81,7 +80,6 @@ impl LocalHealth {
         self.declared_down_alone
     }
 
-    /// Scales the suspicion timeout by the current health score.
     pub(super) fn stretch(&self, suspicion: Duration) -> Duration {
         suspicion + suspicion * self.steps / 2
     }
@@ -186,8 +184,8 @@ impl Swim {
         }
     }
 
-    /// Returns the target of the probe that has just failed, if any. If this node is isolated, inserts the suspicion
-    /// into the engine's table first, so that the engine sees no change to gossip.
+    /// Returns the target of the probe that has just failed, if any. If this node is isolated, marks the target as
+    /// suspected before foca does, so that foca sees no change and gossips nothing.
     fn close_probe(&mut self, now: Instant) -> Option<model::NodeId> {
         let (silent, is_isolated) = self.health.unanswered()?;
         let others = self.engine.num_members().saturating_sub(1);
@@ -211,8 +209,8 @@ impl Swim {
         Some(silent.node)
     }
 
-    /// Restarts the engine under a new identity, discarding all *down* verdicts. Other members are kept: one may have
-    /// died during the isolation, and no other node may be tracking it.
+    /// Restarts foca under a new identity, and forgets the members that it marked down. Keeps the other members: one
+    /// may have died during the isolation, and no other node may be tracking it.
     pub(super) fn rejoin(&mut self, now: Instant, heard: MemberId) {
         let renewed = foca::Identity::renew(&self.me).unwrap_or(self.me);
         let config = self.profile.config(self.member_list.len() + 1);

@@ -10,16 +10,15 @@ use super::Swim;
 use crate::membership::MemberId;
 use crate::membership::view::{Liveness, MemberRow};
 
-/// The state of a member that the engine knows.
+/// The state of a member that foca knows.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row {
     pub(super) id: MemberId,
     pub(super) state: State,
     /// The member's refutation counter (SWIM's incarnation number).
     pub(super) counter: u16,
-    /// The time of the last state change.
     pub(super) since: Instant,
-    /// The time at which the current suspicion was gossiped; `None` while it is withheld.
+    /// The time at which the current suspicion was gossiped; `None` while this node is isolated and withholds it.
     pub(super) gossiped_at: Option<Instant>,
     pub(super) round_trip: Option<Duration>,
 }
@@ -42,7 +41,7 @@ impl Swim {
             .is_some_and(|row| row.id == *id && row.state != State::Down)
     }
 
-    /// Copies the state of `nodes` from the engine into the table.
+    /// Copies the state of `nodes` from foca into the table.
     pub(super) fn refresh(&mut self, now: Instant, nodes: &[NodeId]) {
         if nodes.is_empty() {
             return;

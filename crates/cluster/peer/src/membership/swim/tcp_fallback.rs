@@ -74,7 +74,7 @@ impl Swim {
         });
     }
 
-    /// Also sends an announce over TCP if the previous one got no reply.
+    /// Also sends an announce (SWIM's join message) over TCP if the previous one got no reply.
     pub(super) fn repeat_announce_by_call(&mut self, node: NodeId, greeting: &[u8]) {
         let Some(known) = self.member_list.get_mut(&node) else {
             return;
@@ -123,7 +123,6 @@ impl Swim {
         self.is_by_call = false;
     }
 
-    /// Records the transport over which a message arrived.
     pub(super) fn record_transport(&mut self, header: &Header<MemberId>) {
         let Some(known) = self.member_list.get_mut(&header.src.node) else {
             return;

@@ -179,7 +179,6 @@ fn a_claim_of_down_is_first_a_suspicion() {
     let me = swim.me();
     let down = Member::new(id(2, 1), 0, State::Down);
     let claim = message(id(1, 1), me, Message::Gossip, &[down]);
-    // The suspect is notified.
     let notified = sent_to(&mut swim, at(10), 2, claim.clone());
     let suspected = Member::new(id(2, 1), 0, State::Suspect);
     let warning = message(me, id(2, 1), Message::Gossip, &[suspected]);
@@ -257,7 +256,7 @@ fn messages_for_an_earlier_identity_are_accepted() {
     assert_eq!(swim.me().renewals, 1, "the stale notice is ignored");
 }
 
-/// Anyone who ever had the cluster key can forge this claim.
+/// Anyone who ever had the cluster key can forge a claim that a later process has replaced this one.
 #[test]
 fn a_node_verifies_a_claim_that_it_was_replaced_and_keeps_running() {
     let ways: [fn(MemberId, MemberId) -> Bytes; 3] = [

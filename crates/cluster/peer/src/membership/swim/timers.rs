@@ -16,7 +16,6 @@ pub(super) enum TimerKind {
     /// Contact listed nodes that are not known to be alive.
     Seek,
     Exchange,
-    /// The suspicion of a link expires.
     LinkCleared(NodeId),
 }
 
@@ -37,7 +36,7 @@ impl Timers {
         self.due.retain(|_, due| due != unwanted);
     }
 
-    /// Cancels the timers of an engine that was replaced.
+    /// Cancels foca's timers, after its instance was replaced by a rejoin.
     pub(super) fn forget_engine(&mut self) {
         self.due
             .retain(|_, due| !matches!(due, TimerKind::Engine(_) | TimerKind::SuspicionTimeout(_)));

@@ -88,7 +88,6 @@ impl Pending {
             .get_or_insert_with(|| "the other node takes no new calls".to_owned());
     }
 
-    /// Closes if no call is pending, and returns whether it did.
     pub(super) fn close_if_empty(&self, reason: &str) -> bool {
         let mut state = self.0.lock();
         if state.waiting.is_empty() {
@@ -97,7 +96,6 @@ impl Pending {
         state.waiting.is_empty()
     }
 
-    /// Fails all pending calls because the connection has closed.
     pub(super) fn end(&self, reason: &str) {
         let waiting = {
             let mut state = self.0.lock();

@@ -23,7 +23,6 @@ impl RoundTrip {
         self.0.lock().smoothed
     }
 
-    /// Returns the minimum of the recent samples.
     pub(super) fn least(&self) -> Option<Duration> {
         self.0.lock().recent.iter().min().copied()
     }

@@ -39,7 +39,6 @@ pub(super) struct State {
     pub ended: BTreeSet<u16>,
     /// Nodes of a release that cannot relay.
     pub old: BTreeSet<u16>,
-    /// The open connections, and when each last received something.
     connections: BTreeMap<(u16, u16), Instant>,
     arrived: Vec<Service>,
 }
@@ -53,7 +52,7 @@ pub(super) struct Port {
 /// Waits for as many milliseconds as the request says, and answers with the caller's id.
 pub(super) struct Echo;
 
-/// Admits all but node 66.
+/// An admission policy that rejects only node 66.
 pub(super) struct Gate;
 
 impl Net {
@@ -76,7 +75,6 @@ impl Net {
         Port { net, me }
     }
 
-    /// Returns how many calls of a service have arrived.
     pub(super) fn count(&self, service: Service) -> usize {
         let state = self.state();
         state.arrived.iter().filter(|it| **it == service).count()
@@ -174,7 +172,7 @@ impl Direct for Port {
 
     fn round_trip(&self, to: NodeId) -> Duration {
         let (state, link) = (self.net.state(), (self.me, to.0));
-        // The minimum round-trip time does not reflect queueing delay.
+        // The delay on a busy link is queueing, which a minimum round-trip time would not include.
         let delay = state.delays.get(&link);
         *delay
             .filter(|_| !state.busy.contains(&link))

@@ -113,7 +113,6 @@ fn keys(of: &[u8]) -> Option<ClusterKeys> {
     Some(ClusterKeys::new(keys.collect()).unwrap())
 }
 
-/// Waits until all `gossips` see `node` with the given liveness.
 async fn all_see(gossips: &[&Arc<Gossip>], node: u16, liveness: Liveness) {
     let gossips: Vec<Arc<Gossip>> = gossips.iter().map(|gossip| Arc::clone(gossip)).collect();
     let what = format!("node {node} {}", liveness.as_str());
@@ -192,7 +191,7 @@ async fn keys_shut_others_out_and_can_be_changed() {
     }
 }
 
-/// A removed node still has the cluster key.
+/// A removed node could forge such a claim, because it still has the cluster key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forged_claim_of_a_later_boot_has_no_effect() {
     let mut cluster = Cluster::default();

@@ -13,7 +13,6 @@ use peer::membership::{Input, Listed, Liveness, MemberId, Profile, Swim, SwimCou
 
 use self::wire::{Event, address};
 
-/// The index of a simulated process.
 pub(crate) type Process = usize;
 
 /// A liveness change of node `of`, observed by process `by`.
@@ -45,7 +44,6 @@ pub(crate) struct Net {
     latency: (Duration, Duration),
     loss_permille: u64,
     cut: BTreeSet<(Process, Process)>,
-    /// Processes whose datagrams are lost, both ways.
     datagrams_lost: BTreeSet<Process>,
     calls: BTreeMap<u64, (Process, NodeId)>,
     /// Overrides the address that new processes advertise.
@@ -167,12 +165,10 @@ impl Net {
         self.input(process, Input::Tick);
     }
 
-    /// Drops all traffic from `from` to `to`.
     pub(crate) fn cut(&mut self, from: Process, to: Process) {
         self.cut.insert((from, to));
     }
 
-    /// Drops all traffic between different groups.
     pub(crate) fn partition(&mut self, groups: &[&[Process]]) {
         let all = groups.iter().flat_map(|group| group.iter());
         for (a, b) in all.clone().flat_map(|a| all.clone().map(move |b| (*a, *b))) {
@@ -239,7 +235,6 @@ impl Net {
         (0..self.processes.len()).filter(is_running).collect()
     }
 
-    /// Returns whether every running process sees every running node as alive.
     pub(crate) fn all_see_all(&self) -> bool {
         let running = self.running();
         running.iter().all(|by| {
@@ -249,7 +244,6 @@ impl Net {
         })
     }
 
-    /// Returns whether every running process sees node `of` with the given liveness.
     pub(crate) fn all_see(&self, of: NodeId, liveness: Liveness) -> bool {
         self.running()
             .iter()
@@ -320,7 +314,6 @@ impl Net {
         rows.collect()
     }
 
-    /// Returns the member list, with the latest process of each node.
     fn member_list(&self) -> Vec<Listed> {
         let listed = |node: &NodeId| {
             // List a node that has not started yet under the identity that it will get.

@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// C1: each partition has one owner per group and generation. All processes of a static member count as one owner.
+    /// Checks that each partition has one owner per group and generation. A static member's processes count as one.
     pub(super) fn check_owner(
         &mut self,
         pending: &PendingRequest,
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// C2: an acknowledged commit is on disk, and is not from an old generation.
+    /// Checks that an acknowledged commit is on disk, and is not from an old generation.
     pub(super) fn check_commit(
         &mut self,
         pending: &PendingRequest,
@@ -140,13 +140,13 @@ impl World {
         self.note(&format!("commit {}", error_name(error)));
     }
 
-    /// C3: fetched offsets equal a replay of the completed writes.
+    /// Checks that fetched offsets equal a replay of the completed writes.
     pub(super) fn check_commits(
         &self,
         pending: &PendingRequest,
         rows: &[(PartitionId, Option<Commit>)],
     ) {
-        // A write that completed before an earlier ticket has not taken effect yet.
+        // Writes take effect in order, so a completed write does not count while an earlier one is in flight.
         let open = self
             .writes
             .keys()

@@ -142,7 +142,6 @@ impl World {
         }
     }
 
-    /// Sends a sync. A leader includes an assignment for every member.
     pub(super) fn sync(&mut self, client: usize) {
         let Some(fence) = self.fence(client, 0) else {
             return;
@@ -251,7 +250,7 @@ impl World {
         }
     }
 
-    /// Returns the client's fence as of `memory` joins ago.
+    /// Returns the client's member id and generation as of `memory` joins ago.
     pub(super) fn fence(&self, client: usize, memory: usize) -> Option<Fence> {
         let (member, generation) = self.clients[client]
             .past_joins

@@ -21,7 +21,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum Event {
     Wake(Process),
     Deliver(Process, Input),
-    /// A call times out.
     GiveUp(u64),
 }
 
