@@ -54,7 +54,6 @@ impl AccessPlan {
     }
 }
 
-/// Reloads the TLS files whenever they change on disk.
 async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     loop {
         sleep(POLL_INTERVAL).await;

@@ -26,8 +26,8 @@ use crate::join::JoinProgress;
 use crate::majority::{self, Majority};
 use crate::transport::Links;
 
-/// Time that a request waits for a missing majority to return. Shorter than the broker's timeout for a fresh catalog,
-/// so that the broker gets this cause instead of a plain timeout.
+/// Time that a request waits for a lost Raft majority to return. Shorter than the broker's timeout for a fresh catalog,
+/// so that the broker reports the lost majority instead of a plain timeout.
 const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Timeout for the TCP connection that tests whether a node's process has exited.
@@ -75,7 +75,7 @@ impl Cluster for NodeCluster {
         let catalog = self.control.view();
         let fenced = catalog.node(node).is_some_and(|node| node.fenced);
         match self.seen().liveness(node) {
-            // Defer to the controller: a node that loses only its gossip datagrams still answers Raft requests.
+            // If a controller could fence the node, wait for its verdict: the node may be losing only gossip datagrams.
             Liveness::Down => fenced || !self.can_be_fenced(node),
             Liveness::Alive | Liveness::Suspected => false,
             // Just after startup gossip has seen no peers, so rely on the catalog.

@@ -39,7 +39,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Completes `http` with a timeout and the node's DNS resolver.
+    /// Builds the client from `http`, adding a timeout and the node's DNS resolver.
     pub fn new(url: Url, http: ClientBuilder) -> reqwest::Result<Self> {
         let http = http.timeout(TIMEOUT).dns_resolver(Arc::new(NodeResolver));
         let http = http.redirect(reqwest::redirect::Policy::none()).build()?;
@@ -137,7 +137,7 @@ async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {
     Ok(body)
 }
 
-/// The outer errors only repeat the URL.
+/// Returns the innermost error's text, because the outer errors only repeat the URL.
 fn root_cause(error: &reqwest::Error) -> String {
     let mut reason: &dyn std::error::Error = error;
     while let Some(source) = reason.source() {

@@ -48,7 +48,6 @@ pub enum StartError {
         id: NodeId,
     },
 
-    /// The data directory cannot be created or opened.
     #[error("{0}; choose another with --data DIR")]
     DataDirectory(StoreError),
     #[error(transparent)]
@@ -65,7 +64,6 @@ pub enum StartError {
     BrokerDatabase(OpenError),
     #[error(transparent)]
     Broker(OpenError),
-    /// `control.db` or Raft failed, with this message.
     #[error("{0}")]
     Control(String),
 
@@ -96,7 +94,6 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Returns a function for `map_err` that creates [`Self::System`].
     pub(crate) fn during<E: Into<io::Error>>(action: impl fmt::Display) -> impl FnOnce(E) -> Self {
         move |source| Self::System {
             action: action.to_string(),

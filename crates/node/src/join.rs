@@ -65,7 +65,6 @@ pub(crate) struct Join {
     pub progress: JoinProgress,
     pub sources: PeerSources,
     introduction: Introduction,
-    /// This node's advertised peer address.
     address: PeerAddress,
     /// The time at which a majority of the voters first responded during this boot.
     majority_since: OnceLock<Instant>,
@@ -246,7 +245,7 @@ impl Join {
             self.announce().await
         };
         tokio::select! {
-            // This fails only when Raft has shut down, which the next call reports.
+            // Ignore errors: the wait fails only if Raft has shut down, which the next call to Raft reports.
             _ = seen => Ok(()),
             failure = probing => Err(failure),
         }
@@ -317,7 +316,6 @@ impl Join {
         }
     }
 
-    /// Probes the addresses in `more` and in the address book, concurrently.
     async fn probe_all(
         &self,
         more: impl Iterator<Item = PeerAddress>,
@@ -333,8 +331,8 @@ impl Join {
         futures_util::future::join_all(probes).await
     }
 
-    /// Keeps announcing this node's address while any node is fenced. A fenced node may have restarted at a new
-    /// address, know only this node's old address, and need its vote.
+    /// Keeps announcing this node's address while any node is fenced. If both nodes have changed addresses, the fenced
+    /// one cannot otherwise find this one, whose vote it may need to register.
     pub(crate) async fn announce_to_fenced(&self) {
         let mut catalogs = self.control.watch();
         let is_any_down = |catalog: &Arc<Catalog>| catalog.nodes().any(|node| node.fenced);
@@ -400,7 +398,6 @@ impl Join {
         }
     }
 
-    /// Returns the peer addresses from the configuration and the discovery service.
     async fn configured_peers(&self) -> BTreeSet<PeerAddress> {
         let entries = self.sources.lookup().await;
         let listed = entries.into_iter().filter_map(|entry| entry.addresses.ok());

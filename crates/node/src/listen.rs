@@ -41,7 +41,6 @@ pub struct BoundPort {
     option: &'static str,
     configured: ListenAddress,
     sockets: Vec<TcpSocket>,
-    /// The address of the first socket.
     pub local: SocketAddr,
 }
 
@@ -180,7 +179,6 @@ impl fmt::Display for ListenAddress {
     }
 }
 
-/// Returns the URL at which a program on this machine reaches a listener.
 pub fn local_url(address: SocketAddr, has_tls: bool) -> String {
     let ip = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),

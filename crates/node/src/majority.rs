@@ -8,7 +8,6 @@ use model::NodeId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Majority {
     pub silent: Vec<NodeId>,
-    /// True if a majority of the voters is reachable.
     pub answers: bool,
 }
 
@@ -19,7 +18,7 @@ impl Majority {
         let voters: BTreeSet<NodeId> = status.voters.iter().map(|voter| voter.node()).collect();
         let all = voters.len();
         let silent: Vec<NodeId> = voters.into_iter().filter(|id| is_silent(*id)).collect();
-        // A controller has a majority: the voters acknowledge it directly.
+        // If this node is the controller, the voters' Raft acknowledgements already prove a majority.
         let decides = status.controller.is_some() && status.controller == status.me;
         Self {
             answers: decides || all == 0 || (is_led && 2 * silent.len() < all),

@@ -28,7 +28,6 @@ const STARTUP_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of later lookups of the advertised name, and the delay between them.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The resources that gossip needs once the node is registered.
 #[derive(Debug)]
 pub(crate) struct Membership {
     pub inbox: GossipInbox,

@@ -44,7 +44,6 @@ pub enum Event {
     /// The cluster has registered this boot. This is the last event.
     Registered {
         entry: JoinOutcome,
-        /// The number of nodes in the local catalog.
         nodes: usize,
         /// `off`, `optional` or `required`.
         login: String,
@@ -61,7 +60,6 @@ struct Registration {
     entry: Option<JoinOutcome>,
 }
 
-/// A node that is ready to serve clients.
 pub struct Node {
     pub own: NodeAddresses,
     pub member: Member,
@@ -91,7 +89,7 @@ impl Node {
         let disk = storage::lock(&plan.data)?;
         let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
 
-        // Identity, outgoing connections and Raft.
+        // Load the node's identity, then start outgoing connections and Raft.
         let loaded = storage::load_control(&plan.data).await?;
         let state = loaded.observer();
         let id = state.member().map(|member| member.raft_id.node());
@@ -132,7 +130,6 @@ impl Node {
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send(broker.rpc()));
 
-        // The doors and the background tasks.
         let door = door(plan, own.http, &broker).with_node_certificates(security.report());
         let on_map = map_listener(&control, &links);
         let listeners = http.listen()?;
@@ -307,7 +304,6 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
     Door::behind(proxies, plan.name.clone(), address, client, listener)
 }
 
-/// Returns the request handler: gRPC, with HTTP as the fallback.
 fn handler(
     plan: &NodePlan,
     door: &Door,
@@ -423,7 +419,7 @@ mod tests {
             .await
             .unwrap();
         eventually("the links are unused", deadline, || links.is_last());
-        // `Control` owns the sender of this channel.
+        // The channel closes when `Control`, which owns its sender, is dropped.
         eventually("control is gone", deadline, || {
             catalogs.has_changed().is_err()
         });

@@ -19,13 +19,11 @@ use crate::{ListenAddress, PeerAddress, discovery};
 #[derive(Debug)]
 pub struct NodePlan {
     pub data: PathBuf,
-    /// The listen address for clients.
     pub http: ListenAddress,
     /// The client address to advertise. By default it is derived from `http`.
     pub advertised_http: Option<PeerAddress>,
     /// The host names that clients may use in requests.
     pub hosts: Vec<HostName>,
-    /// The web origins that may make cross-origin requests.
     pub origins: Vec<Origin>,
     pub trusted_proxies: Vec<TrustedProxy>,
     pub access: AccessPlan,
@@ -36,7 +34,6 @@ pub struct NodePlan {
     pub broker: BrokerOptions,
 }
 
-/// TLS and login settings of the client port.
 #[derive(Debug, Clone, Default)]
 pub struct AccessPlan {
     pub tls: Option<Tls>,
@@ -50,7 +47,6 @@ pub struct AccessPlan {
 /// The node's identity in the cluster, and the ways in which it finds its peers.
 #[derive(Debug)]
 pub struct ClusterPlan {
-    /// The configured node id.
     pub wanted: Option<NodeId>,
     /// The range from which the cluster may assign an id.
     pub site: Site,
@@ -58,7 +54,6 @@ pub struct ClusterPlan {
     pub peers: Vec<PeerAddress>,
     pub discovery: Option<discovery::Service>,
     pub bootstrap: bool,
-    /// The listen address for peers.
     pub bind: ListenAddress,
     /// True if `bind` is only the default, so that a free port may replace it when it is in use.
     pub may_change_port: bool,

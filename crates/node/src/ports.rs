@@ -14,7 +14,8 @@ use crate::error::{Result, StartError};
 use crate::listen::{BoundPort, is_not_local};
 use crate::plan::{ClusterPlan, NodePlan};
 
-/// Time for which a starting node refuses client connections. After that, it responds with what it is waiting for.
+/// Time for which a starting node refuses client connections. After that, it accepts them and reports why it is not
+/// ready.
 const LISTEN_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -34,11 +35,8 @@ pub(crate) enum HttpPort {
 
 #[derive(Debug, Clone)]
 pub struct NodeAddresses {
-    /// The bound address of the client port.
     pub http: SocketAddr,
-    /// The advertised address of the peer port.
     pub peer: PeerAddress,
-    /// The bound address of the peer port.
     pub peer_bind: SocketAddr,
     /// Both advertised addresses, as they are registered in the catalog.
     pub addresses: Addresses,

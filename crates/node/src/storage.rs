@@ -27,7 +27,6 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// Returns the name used in `--store` and in the marker file.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Log => "log",
@@ -157,7 +156,6 @@ fn open(
     Ok(store)
 }
 
-/// Fails if the data directory was written by another storage engine.
 pub fn check_marker(engine: Engine, data: &Path) -> Result {
     match read_marker(data)?.as_deref().map(str::trim) {
         // A missing marker is safe: each engine also rejects the files of the other.

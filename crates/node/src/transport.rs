@@ -28,7 +28,6 @@ use self::address_book::AddressBook;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum reconnect delay. It is short because Raft may need a returning node for its majority.
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
-/// Time allowed at shutdown for calls in progress to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The connections to other nodes. Clones share them.
@@ -116,7 +115,6 @@ impl Links {
         Arc::strong_count(&self.0) == 1
     }
 
-    /// Leaves the gossip, and closes all connections.
     pub(crate) async fn close(&self) {
         self.0.gossip.close().await;
         self.0.peers.close(CLOSE_TIMEOUT).await;
@@ -133,7 +131,6 @@ impl Links {
         measured.or_else(|| self.0.gossip.view().get(to)?.row.round_trip)
     }
 
-    /// Calls a node without a relay, trying each of its known addresses.
     async fn call_directly(
         &self,
         to: NodeId,
@@ -201,7 +198,8 @@ impl Links {
                 ..*rejection
             });
         }
-        // Keep running: the recovery may have been a mistake, and the remaining nodes may still have a majority.
+        // The peer belongs to a cluster that was recovered without this node. Keep running: the recovery may have been
+        // a mistake, and the old cluster may still have a majority.
         if rejection.code == RejectionCode::Recovered && rejection.by == Side::Us {
             let log = || tracing::error!(reason = %rejection.reason, "a node was recovered without this one");
             self.0.missed_recovery.call_once(log);

@@ -10,14 +10,13 @@ use wire::Compression;
 
 use crate::{DecompressError, decompress};
 
-/// The compression ratio that most batches stay below.
+/// A compression ratio that few batches exceed.
 const USUAL_RATIO: usize = 16;
-/// Bounds for the output limit derived from that ratio. Batches that exceed the limit count as large, and are
+/// Bounds for the output limit derived from [`USUAL_RATIO`]. Batches that exceed the limit count as large, and are
 /// decompressed one at a time.
 const USUAL_BYTES_MIN: usize = 256 * 1024;
 const USUAL_BYTES_MAX: usize = 16 << 20;
 
-/// Held while a large batch is decompressed.
 static DECOMPRESS_LOCK: Mutex<()> = Mutex::new(());
 /// The decompressed large batches that readers still reference.
 static LARGE: Mutex<Vec<Weak<LargeBatch>>> = Mutex::new(Vec::new());

@@ -80,10 +80,9 @@ impl Output {
     }
 }
 
-/// Creates a mapping of `size` bytes that starts with a copy of `first`.
 fn mapped(first: &[u8], size: usize) -> Option<MmapMut> {
     let mut pages = MmapMut::map_anon(size).ok()?;
-    // Fewer page faults.
+    // Huge pages reduce the number of page faults.
     NATIVE.prefer_huge_pages(&pages);
     pages.get_mut(..first.len())?.copy_from_slice(first);
     Some(pages)
@@ -95,7 +94,7 @@ mod tests {
 
     #[test]
     fn allocated_and_mapped_buffers_hold_the_same_bytes() {
-        // The last limit is too large to map.
+        // The last row's limit is too large for `mmap`, which tests the fallback to the heap.
         let rows = [
             (1000, 1000, false),
             (LARGE_BYTES, 2 * LARGE_BYTES, false),

@@ -21,7 +21,6 @@ use crate::output::Output;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
-/// Uncompressed bytes per block.
 const BLOCK_BYTES: usize = 32 * 1024;
 /// The highest possible compression ratio: the densest snappy element encodes 64 bytes in 3.
 const EXPANSION_MAX: usize = 22;

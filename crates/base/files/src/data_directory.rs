@@ -9,7 +9,6 @@ pub const ENGINE_MARKER: &str = "ENGINE";
 /// Locked for the lifetime of the process that uses the directory.
 pub const NODE_LOCK: &str = "NODE.LOCK";
 
-/// Returns true if a node has ever started in this directory.
 pub fn is_data_directory(path: &Path) -> bool {
     [ENGINE_MARKER, NODE_LOCK]
         .iter()

@@ -39,7 +39,6 @@ pub fn read_secret(path: &Path, bytes_max: usize) -> Result<Zeroizing<String>, T
     text(file, bytes_max)
 }
 
-/// Reads a file of at most `bytes_max` bytes without decoding it.
 pub fn read_bytes(path: &Path, bytes_max: usize) -> Result<RawFile, TextFileError> {
     let file = File::open(path)?;
     Ok(RawFile {
@@ -48,7 +47,7 @@ pub fn read_bytes(path: &Path, bytes_max: usize) -> Result<RawFile, TextFileErro
     })
 }
 
-/// Omits the contents.
+/// Omits the contents, which may be secret.
 impl fmt::Debug for RawFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RawFile").finish_non_exhaustive()
@@ -87,7 +86,6 @@ fn bytes(file: File, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, TextFileErr
 pub enum TextFileError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A directory, a pipe or a device.
     #[error("this is not a regular file")]
     NotAFile,
     #[error("the file is too long: at most {max} bytes are expected here")]

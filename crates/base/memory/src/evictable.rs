@@ -13,11 +13,10 @@ pub struct Evictable<T> {
     entry: Option<Entry>,
 }
 
-/// The registration of an evictable value with its pool, removed on drop.
 #[derive(Debug)]
 struct Entry {
     pool: Pool,
-    /// The holder id; `None` if the value got no memory.
+    /// The value's id among the pool's holders; `None` if no memory could be reserved for it.
     number: Option<u64>,
 }
 
@@ -70,7 +69,6 @@ impl Pool {
 }
 
 impl<T> Evictable<T> {
-    /// Creates an already evicted value.
     pub fn gone() -> Self {
         Self {
             value: Arc::default(),

@@ -10,7 +10,7 @@ use crate::Plan;
 use crate::pool::{Hold, Pool, PoolRegistry};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// After this wait the pool's limit is exceeded, so that readers make progress.
+/// The maximum wait for memory. A reader then exceeds the pool's limit instead of stalling.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 static POOL: OnceLock<Pool> = OnceLock::new();

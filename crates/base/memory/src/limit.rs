@@ -35,7 +35,6 @@ impl fmt::Display for Source {
 }
 
 impl Limit {
-    /// No limit.
     pub const ALL: Self = Self {
         bytes: u64::MAX,
         source: Source::Machine,

@@ -48,7 +48,6 @@ impl Plan {
         Self::of(Limit::now())
     }
 
-    /// Scales all budgets to `limit`.
     pub fn of(limit: Limit) -> Self {
         let bytes = usable(limit).min(ALL);
         let part = |all: usize, least: usize| {
@@ -71,7 +70,6 @@ impl Plan {
         }
     }
 
-    /// Returns a warning for the operator if the limit is too low.
     pub fn shortage(&self) -> Option<String> {
         let Limit { bytes, source } = self.limit;
         let needed = match source {
@@ -98,7 +96,6 @@ pub(crate) const fn usable(limit: Limit) -> u64 {
 }
 
 impl Default for Plan {
-    /// Returns the plan for unlimited memory.
     fn default() -> Self {
         Self::of(Limit::ALL)
     }
@@ -150,7 +147,7 @@ mod tests {
         for mib in [1, 512, 1024, 3000, 1 << 30] {
             let plan = plan(mib, Source::Machine);
             assert!(plan.requests >= 2 * HTTP_BODY_BYTES_MAX, "{plan:?}");
-            // A quarter of the pool may be pinned by other batches.
+            // The largest batch must fit while other batches pin a quarter of the pool.
             assert!(
                 plan.expanded * 3 / 4 >= BATCH_DECOMPRESSED_BYTES_MAX,
                 "{plan:?}"

@@ -1,4 +1,5 @@
-//! A memory budget that counts reservations, and reclaims memory from its oldest holders when it runs out.
+//! A memory budget that counts reservations. When it runs out, it evicts its oldest *holders*: the cached values and
+//! uploads whose memory can be reclaimed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +21,6 @@ const PRESSURE_DIVISOR: usize = 4;
 /// The interval at which the first waiter checks whether a holder has become evictable.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The memory budget of one subsystem. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Pool(Arc<PoolState>);
 
@@ -29,9 +29,7 @@ struct PoolState {
     bytes_max: usize,
     bytes: AtomicUsize,
     holders: Mutex<Holders>,
-    /// The number of live [`Evictable`](crate::Evictable) values, evicted or not.
     keepers: AtomicUsize,
-    /// The number of evictions so far.
     taken_back: AtomicU64,
     /// The FIFO queue of waiters. The first waiter holds the lock.
     queue: tokio::sync::Mutex<()>,
@@ -40,7 +38,6 @@ struct PoolState {
     is_waited_for: AtomicBool,
 }
 
-/// A process-wide list of weak references to pools.
 pub(crate) struct PoolRegistry(Mutex<Vec<Weak<PoolState>>>);
 
 /// The holders whose memory can be reclaimed, oldest first.
@@ -124,7 +121,7 @@ impl Pool {
         self.0.taken_back.load(Ordering::Relaxed)
     }
 
-    /// Counts an eviction. A value that got no memory counts as one too.
+    /// Counts an eviction, or a value that was dropped at once because no memory could be reserved for it.
     pub(crate) fn count_taken_back(&self) {
         self.0.taken_back.fetch_add(1, Ordering::Relaxed);
     }
@@ -199,7 +196,7 @@ impl Pool {
         }
     }
 
-    /// Adds `bytes` to the total if they fit. Any reservation fits into an empty pool.
+    /// Adds `bytes` to the total if they fit. An empty pool accepts any size.
     fn count(&self, bytes: usize) -> bool {
         let max = match bytes {
             ..=SMALL_BYTES => self.0.bytes_max + self.0.bytes_max / SMALL_DIVISOR,
@@ -211,7 +208,7 @@ impl Pool {
             .is_ok()
     }
 
-    /// Evicts the oldest holder whose tenure has passed, if any.
+    /// Evicts the oldest holder that has had its memory for its minimum time (`tenure`), if any.
     pub fn take_back_oldest(&self) {
         let oldest = self.0.holders.lock().select_victim(usize::MAX, self, None);
         if let Some((number, oldest)) = oldest {
@@ -317,7 +314,6 @@ impl Hold {
         self.bytes
     }
 
-    /// Merges another reservation from the same pool into this one.
     pub fn add(&mut self, mut more: Self) {
         if self.pool.is_none() {
             self.pool.clone_from(&more.pool);
@@ -325,7 +321,6 @@ impl Hold {
         self.bytes += std::mem::take(&mut more.bytes);
     }
 
-    /// Splits off a reservation of up to `bytes` bytes.
     #[must_use]
     pub fn split(&mut self, bytes: usize) -> Self {
         let bytes = bytes.min(self.bytes);
@@ -336,7 +331,6 @@ impl Hold {
         }
     }
 
-    /// Releases everything above `bytes`.
     pub fn shrink_to(&mut self, bytes: usize) {
         drop(self.split(self.bytes.saturating_sub(bytes)));
     }

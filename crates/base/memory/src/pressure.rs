@@ -22,7 +22,6 @@ const SLOW_INTERVAL: Duration = Duration::from_millis(500);
 const FAST_INTERVAL: Duration = Duration::from_millis(25);
 
 static UNDER_PRESSURE: AtomicBool = AtomicBool::new(false);
-/// The pools that shrink under pressure.
 static POOLS: PoolRegistry = PoolRegistry::new();
 
 pub(crate) fn is_under_pressure() -> bool {

@@ -14,7 +14,7 @@ pub struct Upload {
     pool: Pool,
     tenure: Duration,
     memory: Hold,
-    /// The registration as a holder. Small uploads have none, and are never evicted.
+    /// The entry through which the pool can evict the upload. Small uploads have none.
     entry: Option<Entry>,
 }
 
@@ -92,7 +92,7 @@ impl Upload {
         }
     }
 
-    /// Splits off the reservation of a completely received message, and restarts the tenure for the rest.
+    /// Splits off the reservation of a completely received message. The rest is again safe from eviction for `tenure`.
     #[must_use]
     pub fn serve(&mut self, bytes: usize) -> Hold {
         let served = self.memory.split(bytes);
@@ -103,7 +103,6 @@ impl Upload {
         served
     }
 
-    /// Ends the upload, and returns its reservation.
     #[must_use]
     pub fn finish(mut self) -> Hold {
         std::mem::take(&mut self.memory)

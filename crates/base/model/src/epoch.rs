@@ -68,7 +68,7 @@ mod tests {
         let cases = [
             (0, 0, 0),
             (0, 100, 100),
-            // Epoch 99 has no records.
+            // The log ends exactly where epoch 99 begins.
             (99 * full, 100, 100),
             (99 * full + 1, 100, 100),
             // A restart within the same second, and a clock that went back.

@@ -14,7 +14,6 @@ macro_rules! error_codes {
             /// All codes, in alphabetical order.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// Returns the code as it appears in responses.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)*

@@ -135,9 +135,9 @@ pub const PEER_FETCH_WAIT_MAX: Duration = Duration::from_secs(30);
 pub const PEER_ANSWER_BYTES_MAX: usize = 60 * MIB;
 /// Maximum bytes of responses to other brokers that are being read or wait to be sent. Further responses wait.
 pub const PEER_ANSWER_BYTES_IN_FLIGHT_MAX: usize = 128 * MIB;
-/// Maximum bytes of such pending responses to one node.
+/// The share of [`PEER_ANSWER_BYTES_IN_FLIGHT_MAX`] that responses to one node may use.
 pub const PEER_ANSWER_BYTES_PER_NODE_MAX: usize = 32 * MIB;
-/// Responses up to this size bypass the budget. The limit on concurrent calls bounds them.
+/// Responses to other brokers up to this size bypass both byte limits. The limit on concurrent calls bounds them.
 pub const PEER_ANSWER_BYTES_FREE: usize = 4 * KIB;
 /// Partitions of the internal topic whose leaders are the group coordinators.
 pub const GROUPS_PARTITIONS: u32 = 32;
@@ -163,8 +163,8 @@ pub const fn http_readers_among(connections: usize) -> usize {
 pub const HTTP_BYTES_IN_FLIGHT_MAX: usize = 256 * MIB;
 /// Maximum bytes of buffered responses that clients have not read yet. Evicted data is read from the log again.
 pub const HTTP_ANSWER_BYTES_MAX: usize = 128 * MIB;
-/// The minimum share of that budget per response, however many clients are slow. Reads of this size use the page cache,
-/// so many clients that read the same data do not compete with publishers for the disk.
+/// The minimum share of [`HTTP_ANSWER_BYTES_MAX`] per response, however many clients are slow. Reads of this size use
+/// the page cache, so many clients that read the same data do not compete with publishers for the disk.
 pub const HTTP_ANSWER_SHARE_MIN: usize = 512 * KIB;
 /// Maximum unsent bytes in the kernel's socket buffer of a connection.
 pub const HTTP_SOCKET_UNSENT_BYTES_MAX: usize = 256 * KIB;
@@ -237,7 +237,7 @@ pub const PEER_CALLS_IN_FLIGHT_MAX: usize = 16_384;
 pub const PEER_RELAYED_CALLS_MAX: usize = 1_024;
 /// Maximum bytes of outstanding requests on one connection, enforced at both ends.
 pub const PEER_REQUEST_BYTES_PER_CONNECTION_MAX: usize = PEER_FRAME_BYTES_MAX;
-/// Maximum bytes of outstanding requests received on one lane from all nodes.
+/// Maximum bytes of outstanding requests from all nodes, per lane (traffic class).
 pub const PEER_REQUEST_BYTES_MAX: usize = 4 * PEER_FRAME_BYTES_MAX;
 /// Maximum frame size for a process that has no node id yet.
 pub const PEER_GUEST_FRAME_BYTES_MAX: usize = 64 * KIB;

@@ -16,7 +16,6 @@ pub enum Lineage {
     Earlier,
     /// Both clusters were recovered from the same cluster, from different survivors.
     Split,
-    /// The clusters were founded independently.
     Unrelated,
 }
 
@@ -35,7 +34,6 @@ impl ClusterId {
         Self::from_bytes(bytes)
     }
 
-    /// Returns the relation of `other` to this cluster.
     pub fn lineage(self, other: Self) -> Lineage {
         let ((ours, our_count, _), (theirs, their_count, _)) = (parts(self), parts(other));
         if self == other {

@@ -10,7 +10,6 @@ use thiserror::Error;
 pub struct NodeId(pub u16);
 
 impl NodeId {
-    /// Formats the id in binary, at least `width` digits wide.
     pub const fn binary(self, width: usize) -> Binary {
         Binary { id: self, width }
     }

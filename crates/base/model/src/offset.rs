@@ -12,7 +12,6 @@ impl Offset {
     /// The largest offset: the wire carries offsets as signed 64-bit integers.
     pub const MAX: Self = Self(i64::MAX as u64);
 
-    /// Returns `None` above [`Offset::MAX`].
     pub const fn new(value: u64) -> Option<Self> {
         if value <= Self::MAX.0 {
             Some(Self(value))

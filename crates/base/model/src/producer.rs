@@ -23,11 +23,9 @@ pub struct ProducerEpoch(pub u16);
 pub struct Sequence(u32);
 
 impl Sequence {
-    /// The sequence number of the first record in a producer epoch.
     pub const ZERO: Self = Self(0);
     const MODULUS: u64 = 1 << 31;
 
-    /// Converts from the signed wire format. Returns `None` if the value is negative.
     pub const fn from_wire(value: i32) -> Option<Self> {
         if value < 0 {
             None
@@ -47,7 +45,6 @@ impl Sequence {
         distance != 0 && distance < 1 << 30
     }
 
-    /// Adds `count`, wrapping past 2³¹ − 1.
     #[must_use]
     pub const fn wrapping_add(self, count: u32) -> Self {
         let sum = (self.0 as u64 + count as u64) % Self::MODULUS;

@@ -13,7 +13,6 @@ pub trait Entropy: fmt::Debug + Send + Sync + 'static {
         u64::from_be_bytes(bytes)
     }
 
-    /// Returns random bytes for a new id.
     fn id(&self) -> [u8; 16] {
         let mut bytes = [0; 16];
         self.fill(&mut bytes);
@@ -38,7 +37,6 @@ impl Rng {
         mix(self.state)
     }
 
-    /// Returns a new generator seeded from this one.
     #[must_use]
     pub const fn fork(&mut self) -> Self {
         Self::new(self.next())
@@ -57,7 +55,6 @@ impl Rng {
         (self.next() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// Returns an index in `0..len`, or 0 if `len` is 0.
     pub const fn index(&mut self, len: usize) -> usize {
         ((self.next() as u128 * len as u128) >> 64) as usize
     }
@@ -78,7 +75,6 @@ impl Rng {
         }
     }
 
-    /// Returns true with a probability of `percent` %.
     pub const fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }

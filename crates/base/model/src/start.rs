@@ -20,7 +20,6 @@ pub enum StartAt {
 pub const STARTS: &str = "earliest, latest, an offset, how long ago (30m, 1h, 7d), a date (2026-01-31, from midnight \
                           UTC), a time (2026-01-31T12:00:00Z) or @milliseconds since 1970";
 
-/// Duration suffixes and their lengths in milliseconds.
 const UNITS: [(&str, i64); 5] = [
     ("ms", 1),
     ("s", 1_000),
@@ -52,7 +51,6 @@ pub fn parse_start(text: &str, now: Timestamp) -> Option<StartAt> {
     }
 }
 
-/// Parses a duration such as `90s` into milliseconds.
 fn ago(text: &str) -> Option<i64> {
     let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
     let number = digits(text.strip_suffix(unit)?)?;
@@ -98,7 +96,6 @@ fn split_in_three(text: &str, separator: char) -> Option<[&str; 3]> {
     Some([parts.next()?, parts.next()?, parts.next()?])
 }
 
-/// Parses exactly `width` digits with a value of at most `max`.
 fn field(text: &str, width: usize, max: i64) -> Option<i64> {
     let value = (text.len() == width).then(|| digits(text)).flatten()?;
     i64::try_from(value).ok().filter(|value| *value <= max)

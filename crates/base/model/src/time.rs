@@ -5,11 +5,8 @@ use core::time::Duration;
 
 /// The source of time, which tests and the simulator replace.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
-    /// Returns the monotonic time, for deadlines.
     fn now(&self) -> Instant;
-    /// Returns the wall-clock time, for timestamps.
     fn wall(&self) -> Timestamp;
-    /// Returns the machine's uptime, if known.
     fn uptime(&self) -> Option<Uptime> {
         None
     }
@@ -55,7 +52,6 @@ impl Instant {
 pub struct Timestamp(i64);
 
 impl Timestamp {
-    /// Returns `None` if `millis` is negative.
     pub const fn from_millis(millis: i64) -> Option<Self> {
         if millis < 0 { None } else { Some(Self(millis)) }
     }

@@ -44,7 +44,6 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Returns the name used in all APIs.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -57,7 +56,7 @@ impl Mode {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicName(String);
 
-/// The name prefix of a predecessor: a topic that a successor has replaced.
+/// The name prefix given to a topic when a successor topic takes over its name.
 pub const PREDECESSOR_PREFIX: &str = "__was.";
 
 impl TopicName {

@@ -42,7 +42,6 @@ pub fn excerpt(message: &str, chars_max: usize) -> String {
     masked.chars().take(chars_max).collect()
 }
 
-/// Replaces these ranges, which may overlap.
 fn mask(text: &str, mut secrets: Vec<std::ops::Range<usize>>) -> String {
     secrets.sort_by_key(|secret| secret.start);
     let (mut masked, mut end) = (String::new(), None);

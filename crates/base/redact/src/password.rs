@@ -84,7 +84,7 @@ fn in_login(text: &str) -> Option<&str> {
     if let Some((_, rest)) = text.split_once("://") {
         return match rest.rsplit_once('@') {
             Some((login, _)) => Some(login.split_once(':')?.1),
-            // The host may have been forgotten.
+            // Without an `@`, the URL may be a login whose host was left out: `http://NAME:PASSWORD`.
             None => in_login(rest.split(['/', ',']).next()?),
         };
     }

@@ -7,9 +7,10 @@ use std::sync::{PoisonError, RwLock};
 use crate::password::{in_argument, is_secret_name};
 use crate::{mask, shape, without_secrets};
 
-/// Shorter secrets occur in messages by chance.
+/// The minimum length of a masked secret. Shorter ones would match unrelated text.
 const SECRET_MIN: usize = 6;
-/// Lower-case letters alone may be a word of a message. Masking that word would reveal the password.
+/// A lower-case password up to this length is not masked: it may be an ordinary word, and masking that word in a
+/// message would reveal it.
 const WORD_MAX: usize = 11;
 
 /// The registry is process-wide, like the arguments and the environment that fill it.
@@ -39,7 +40,7 @@ pub fn redacted(text: &str) -> Cow<'_, str> {
 impl Registry {
     /// Adds the value of a variable, option or setting if its name says that it is a secret, or else the secrets in it.
     pub fn add(&mut self, name: &str, value: &str) {
-        // A message may repeat a token in lower case, which has lost its shape.
+        // Register tokens too: a message may repeat one in lower case, where `shape::find` no longer recognises it.
         for secret in shape::find(value) {
             self.add_secret(value.get(secret).unwrap_or_default());
         }
@@ -54,7 +55,7 @@ impl Registry {
         }
     }
 
-    /// Adds a secret, unless messages may contain it by chance.
+    /// Adds a secret, unless it is so short or word-like that it would match unrelated text.
     pub fn add_secret(&mut self, secret: &str) {
         let secret = secret.trim();
         if is_distinctive(secret) {

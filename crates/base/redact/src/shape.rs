@@ -8,7 +8,8 @@ const PUBLIC_KEY_PREFIX: &str = "hark-public-";
 const PEM_MARKER: &str = "PRIVATE KEY-----";
 /// Shorter fragments of a secret are too short to recognise, and of little use.
 const FRAGMENT_MIN: usize = 8;
-/// Base64 without a known prefix. Ids that applications generate, such as UUIDs in base64, have up to 22 characters.
+/// The minimum length of a base64 secret without a known prefix. Application ids, such as UUIDs in base64, have up to
+/// 22 characters.
 const BASE64_MIN: usize = 24;
 /// Ids of topics and clusters have this many hexadecimal digits; keys have 64.
 const ID_DIGITS: usize = 32;
@@ -86,13 +87,13 @@ fn private_keys(text: &str) -> impl Iterator<Item = Range<usize>> {
 }
 
 fn base64(text: &str) -> impl Iterator<Item = Range<usize>> {
-    // In the standard alphabet a path is one run, so it takes more to count as a secret.
+    // Standard base64 includes `/`, so a file path can look like it. Require a greater length than for base64url.
     let standard = runs(text, is_base64).filter(|(_, run)| run.len() >= CREDENTIAL_MIN);
     let url_safe = runs(text, is_base64url).filter(|(_, run)| run.len() >= BASE64_MIN);
     let random = standard
         .chain(url_safe)
         .filter(|(_, run)| 5 * readable(run) < 3 * run.len());
-    // OpenSSH writes the fingerprints of host keys like this.
+    // An OpenSSH host key fingerprint is random base64 too, but not a secret.
     let secret = random.filter(|(at, _)| !is_fingerprint(before(text, *at)));
     secret.map(|(at, run)| at..at + run.len())
 }
@@ -108,7 +109,7 @@ fn is_fingerprint(before: &str) -> bool {
         .is_some_and(|it| it.ends_with("SHA256:"))
 }
 
-/// Returns the end of the fragments that follow `end`, each after a single character.
+/// Extends a secret that ends at `end` over following fragments that a single stray character separates from it.
 fn with_fragments(text: &str, mut end: usize) -> usize {
     while let Some(rest) = text.get(end + 1..) {
         let length = rest.bytes().take_while(|byte| is_base64url(*byte)).count();
@@ -141,7 +142,7 @@ fn has_key_prefix(before: &str) -> bool {
     ends_with(before, SEALING_KEY_PREFIX) || before.strip_suffix(':').is_some_and(is_key_id)
 }
 
-/// Allows one typo in 16 characters. A decimal number is no key.
+/// Returns true for hexadecimal text with at most one typo in 16 characters, but not for a decimal number.
 fn is_hexadecimal(run: &str) -> bool {
     let typos = run.bytes().filter(|byte| !byte.is_ascii_hexdigit()).count();
     let has = |class: fn(&u8) -> bool| run.as_bytes().iter().any(class);
@@ -190,7 +191,7 @@ fn before(text: &str, at: usize) -> &str {
     text.get(..at).unwrap_or_default()
 }
 
-/// Ignores case.
+/// Like `str::ends_with`, but ignores case.
 pub(crate) fn ends_with(text: &str, suffix: &str) -> bool {
     let end = text.get(text.len().saturating_sub(suffix.len())..);
     end.is_some_and(|end| end.eq_ignore_ascii_case(suffix))

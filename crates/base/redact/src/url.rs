@@ -46,11 +46,11 @@ fn masked_one(url: &str) -> String {
     match rest.rsplit_once('@') {
         Some((login, place)) => match login.split_once(':') {
             Some((name, _)) => format!("{scheme}{name}:{MASK}@{place}"),
-            // A login of one word is a token, or the end of a password with a comma.
+            // A login without a colon is a token, or the tail of a password that was split at a comma.
             None => format!("{scheme}{MASK}@{place}"),
         },
         None => match rest.split_once(':') {
-            // The beginning of a password with a comma.
+            // Not a port, so this is the head of a password that was split at a comma.
             Some((name, port)) if !is_port(port) => format!("{scheme}{name}:{MASK}"),
             _ => url.to_owned(),
         },

@@ -20,13 +20,11 @@ pub struct DiskSpace {
 }
 
 pub trait Disk: fmt::Debug + Send + Sync + 'static {
-    /// Opens an existing file for reading and writing.
     fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>>;
     /// Creates an empty file. Fails if the file exists.
     fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>>;
     /// Returns the sorted names in a directory. A missing directory counts as empty.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
-    /// Creates a directory and its parents, unless they exist.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
     /// Removes a file, if it exists.
     fn remove(&self, path: &str) -> io::Result<()>;
@@ -52,7 +50,6 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     fn space(&self) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
-    /// Returns the directory's name for use in messages.
     fn name(&self) -> String {
         "the data directory".to_owned()
     }
@@ -70,7 +67,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     }
     /// Fills `buf` from `position`. Fails with `UnexpectedEof` if the file is too short.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
-    /// Writes all parts back to back from `position`.
     fn write_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()>;
     /// Like [`DiskFile::write_at`], for bulk data that will not be read soon. May bypass the page cache or start
     /// writeback.
@@ -101,9 +97,7 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Hints that the file will be overwritten repeatedly, so copy-on-write should be disabled for it. Only effective
     /// while the file is empty.
     fn expect_rewrites(&self) {}
-    /// Truncates or zero-extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Returns the file's modification time.
     fn written_at(&self) -> io::Result<Timestamp>;
     /// Makes all written data durable. After an error the file's contents are unknown, and the sync must not be
     /// retried.

@@ -22,10 +22,9 @@ use model::Uptime;
 pub const NATIVE: &dyn Platform = &linux::Linux;
 #[cfg(not(target_os = "linux"))]
 pub const NATIVE: &dyn Platform = PORTABLE;
-/// The implementation that needs nothing specific to Linux.
 pub const PORTABLE: &dyn Platform = &portable::Portable;
 
-/// Operations that Linux has special interfaces for. A platform may leave out the provided methods.
+/// Operations that Linux has special interfaces for. Methods with a default body are optional.
 pub trait Platform: fmt::Debug + Send + Sync {
     /// Flushes a file's data to stable storage, through the drive's cache. Never retries, not even after `EINTR`.
     fn sync_data(&self, file: &File) -> io::Result<()>;
@@ -61,7 +60,6 @@ pub trait Platform: fmt::Debug + Send + Sync {
         false
     }
 
-    /// Returns the physical memory in bytes.
     fn machine_memory(&self) -> Option<u64>;
 
     /// Returns the memory limit of this process's control group in bytes.
@@ -105,9 +103,7 @@ pub trait Platform: fmt::Debug + Send + Sync {
 /// The memory of a process, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// The size of its address space.
     pub mapped: u64,
-    /// The part that is in physical memory.
     pub resident: u64,
     /// The resident part that can be read again from files; 0 if unknown.
     pub file_backed: u64,

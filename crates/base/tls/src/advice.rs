@@ -11,7 +11,6 @@ const SUPPORTED_KEYS: &str = "RSA with 2048, 3072 or 4096 bits, P-256, P-384 or 
 const NEW_KEY: &str = "create a key with `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out new.key`, \
                        and get a certificate for it";
 
-/// The kind of object that a file is expected to contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExpectedObject {
     Certificate,
@@ -19,7 +18,6 @@ pub(crate) enum ExpectedObject {
     Key,
 }
 
-/// Explains why a file does not contain the expected object.
 pub(crate) fn missing(path: &Path, contents: &Contents, wanted: ExpectedObject) -> String {
     let (file, has) = (quoted(path), |other| contents.others.contains(&other));
     let noun = match wanted {
@@ -51,7 +49,8 @@ pub(crate) fn missing(path: &Path, contents: &Contents, wanted: ExpectedObject) 
     }
 }
 
-/// Explains why `key` belongs to none of the `certificates`. Returns `None` if it is simply another key.
+/// Explains why `key` matches none of the `certificates`. Returns `None` if the key is usable but belongs to another
+/// certificate.
 pub(crate) fn unusable_pair(
     files: &Identity,
     certificates: &[Certificate],
@@ -132,7 +131,6 @@ fn java_key_store(file: &str, wanted: ExpectedObject) -> String {
     }
 }
 
-/// Quotes a path for a POSIX shell.
 fn quoted(path: &Path) -> String {
     let path = path.to_string_lossy();
     match path

@@ -23,7 +23,6 @@ pub struct Subject {
     pub expires: Timestamp,
 }
 
-/// The side of a connection that presents a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     Server,
@@ -153,7 +152,6 @@ impl Certificate {
         usage.is_none_or(|usage| usage.0.contains(&purpose.oid()))
     }
 
-    /// Returns the common name for use in a message.
     pub(crate) fn label(&self) -> String {
         let name = self.subject.name.as_ref();
         name.map_or_else(
@@ -174,7 +172,7 @@ pub(crate) fn elements(mut contents: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
     Ok(found)
 }
 
-/// Dates before 1970 become 1970.
+/// Converts an X.509 time, clamping dates before 1970.
 fn timestamp(time: AnyRef<'_>) -> Timestamp {
     let time = der::Encode::to_der(&time).and_then(|der| Time::from_der(&der));
     let millis = time.map_or(0, |time| time.to_unix_duration().as_millis());
@@ -265,7 +263,7 @@ mod tests {
         for at in 0..bytes.len() - huge.len() {
             let mut damaged = bytes.clone();
             damaged[at..at + huge.len()].copy_from_slice(&huge);
-            // Inside a value, such as the key, the bytes are not parsed as a length.
+            // Not every position is rejected: inside a value, such as the key, the bytes are not parsed as a length.
             refused += usize::from(Subject::of(&damaged).is_none());
         }
         assert!(refused > 50, "{refused}");

@@ -48,11 +48,12 @@ impl Chain {
 }
 
 impl Subject {
-    /// Returns the subject of a chain that a handshake has just verified. It expires with its first intermediate to expire.
+    /// Returns the subject of a chain that a handshake has just verified, with the earliest expiry of the leaf and its
+    /// intermediates.
     pub fn of_chain(presented: &[CertificateDer<'_>]) -> Option<Self> {
         let (leaf, others) = presented.split_first()?;
         let now = Timestamp::default().after(Duration::from_secs(UnixTime::now().as_secs()));
-        // The verified path has no expired certificate, and the dates of its root do not count.
+        // Skip expired certificates, which verification cannot have used, and roots, whose dates it ignores.
         let others = others.iter().filter_map(|it| Certificate::parse(it));
         let others = others.filter(|it| it.subject.expires >= now && !it.is_self_issued());
         let chain = Chain::new(Certificate::parse(leaf)?, others.collect());

@@ -13,7 +13,6 @@ use crate::files::about;
 use crate::verifier::{AnyCertificate, Verifier};
 use crate::{Authorities, Identity, Purpose, Report, TlsError, provider};
 
-/// The server certificates that a client accepts.
 #[derive(Debug, Clone, Copy)]
 pub enum Trust<'a> {
     /// No certificates: the client uses plain HTTP only.

@@ -13,7 +13,6 @@ use crate::certificate::{Certificate, Purpose, elements};
 use crate::key::PrivateKey;
 use crate::pem::{self, Block};
 
-/// The ASN.1 tag `[0]`.
 const FIELD_0: Tag = Tag::ContextSpecific {
     constructed: true,
     number: TagNumber(0),
@@ -21,9 +20,7 @@ const FIELD_0: Tag = Tag::ContextSpecific {
 
 #[derive(Default)]
 pub struct Contents {
-    /// The certificates, in the order of the file.
     pub certificates: Vec<Certificate>,
-    /// The first private key.
     pub(crate) key: Option<PrivateKey>,
     /// Recognized objects that cannot be used.
     pub(crate) others: Vec<Other>,
@@ -74,7 +71,7 @@ impl Contents {
             _ if block.body.contains("Proc-Type: 4,ENCRYPTED") => {
                 self.others.push(Other::EncryptedKey);
             }
-            // Such as the parameters of a curve, or for Diffie-Hellman.
+            // Ignore unrelated blocks, such as curve or Diffie-Hellman parameters.
             _ if !is_needed => {}
             _ => {
                 let added = pem::decode(block.body).and_then(|der| self.add_der(&der));
@@ -139,7 +136,7 @@ impl fmt::Debug for Contents {
 fn key_store(bytes: &[u8]) -> Option<Other> {
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Some(Other::JavaKeyStore),
-        // A sequence that begins with the version 3.
+        // A PKCS#12 store is an ASN.1 sequence that begins with the version 3.
         _ => after_header(bytes)?
             .starts_with(&[2, 1, 3])
             .then_some(Other::Pkcs12),

@@ -43,7 +43,7 @@ pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
              RSA, P-256, P-384 or Ed25519"
                 .to_owned()
         }
-        // For example the plaintext response of a node at its connection limit, which is temporary.
+        // Other errors may be temporary. For example, a node at its connection limit responds in plaintext.
         _ => return None,
     })
 }

@@ -43,7 +43,8 @@ pub struct Authorities {
     path: PathBuf,
 }
 
-/// A hash of the contents and permissions of files. Modification times miss a swap of symbolic links.
+/// A hash of the contents and permissions of files, to detect changes. Modification times would miss a swapped symbolic
+/// link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fingerprint(Vec<u8>);
 
@@ -94,7 +95,6 @@ impl KeyedChain {
 }
 
 impl Authorities {
-    /// Reads the authorities for certificates with this `purpose`.
     pub fn read(path: &Path, purpose: Purpose) -> Result<Self, TlsError> {
         let mut certificates = certificates(path, ExpectedObject::Authority)?;
         certificates.retain(|it| !it.distrusted_for.contains(&purpose));
@@ -110,7 +110,6 @@ impl Authorities {
         })
     }
 
-    /// Returns the certificates in the order of the file.
     pub fn certificates(&self) -> &[Certificate] {
         &self.certificates
     }
@@ -136,7 +135,7 @@ impl Authorities {
 }
 
 impl Fingerprint {
-    /// Hashes the regular files among `paths`. A pipe can be read only once.
+    /// Hashes the regular files among `paths`. Pipes are skipped, because they can be read only once.
     pub fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Self {
         let mut hash = Context::new(&SHA256);
         for path in paths.into_iter().filter(|path| path.is_file()) {
@@ -181,7 +180,6 @@ fn intact(path: &Path, bytes: &[u8]) -> Result<Contents, TlsError> {
     }
 }
 
-/// Returns a function that puts the name of the file before an error.
 pub(crate) fn about<E: Display>(path: &Path) -> impl FnOnce(E) -> TlsError {
     move |error| {
         let name = path.to_string_lossy();

@@ -43,7 +43,6 @@ pub(crate) enum PrivateKey {
     Pkcs8(Zeroizing<Vec<u8>>),
 }
 
-/// The reason why a certificate's public key cannot be used.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Unsupported {
     /// The name of its algorithm, curve or size.
@@ -136,7 +135,6 @@ impl Certificate {
         self.check_key(|bits| RSA_SIGNING_BITS.contains(&bits))
     }
 
-    /// Returns whether the signature on this certificate has a supported algorithm.
     pub(crate) fn has_supported_signature(&self) -> bool {
         let mut supported = provider().signature_verification_algorithms.all.iter();
         supported.any(|it| *it.signature_alg_id() == *self.signature_algorithm)

@@ -13,9 +13,7 @@ const DASHES: &str = "-----";
 
 pub(crate) struct Block<'a> {
     pub(crate) label: &'a str,
-    /// The line on which it begins, from 1.
     pub(crate) line: usize,
-    /// The text between the markers.
     pub(crate) body: &'a str,
 }
 

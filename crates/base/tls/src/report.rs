@@ -22,7 +22,7 @@ pub struct Report {
 
 #[derive(Debug, Clone)]
 struct Period {
-    /// The certificate and its option, as the subject of a sentence.
+    /// The name of the certificate and its command-line option, as the beginning of a warning.
     certificate: String,
     begins: Timestamp,
     expires: Timestamp,
@@ -68,7 +68,6 @@ impl Report {
         }
     }
 
-    /// Adds a warning that does not depend on the time.
     pub fn add_defect(&mut self, warning: String) {
         self.defects.push(warning);
     }
@@ -132,7 +131,6 @@ impl Period {
     }
 }
 
-/// Formats seconds since 1970 as in RFC 3339.
 pub(crate) fn date(seconds: u64) -> String {
     let time = DateTime::from_unix_duration(Duration::from_secs(seconds));
     time.unwrap_or(DateTime::INFINITY).to_string()

@@ -37,8 +37,8 @@ struct Reloadable {
 #[derive(Debug)]
 struct LastRead {
     fingerprint: Fingerprint,
-    /// A loaded configuration that is less usable than the current one. It is applied once it becomes valid or the
-    /// current one expires.
+    /// New files that were not applied because fewer clients would accept them, such as a certificate that is not valid
+    /// yet. They are applied once they become valid or the current ones expire.
     pending: Option<LoadedConfig>,
 }
 
@@ -98,7 +98,6 @@ impl ServerTls {
         Arc::clone(&self.0.current.read().config)
     }
 
-    /// Returns the report on the node's chain and on the authorities of clients.
     pub fn report(&self) -> Arc<Report> {
         Arc::clone(&self.0.current.read().report)
     }

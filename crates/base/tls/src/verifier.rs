@@ -43,7 +43,8 @@ impl ServerCertVerifier for Verifier {
             .usual
             .verify_server_cert(shown, intermediates, name, ocsp, now)
         {
-            // webpki checks the validity period before it reports this error.
+            // Accept a trusted authority as the server's own certificate. webpki has already checked its validity
+            // period.
             Err(Error::InvalidCertificate(why))
                 if reason(&why) == Some(&webpki::Error::CaUsedAsEndEntity)
                     && self.trusted.contains(shown) =>

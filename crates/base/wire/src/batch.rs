@@ -69,7 +69,8 @@ impl Batch {
             fields.attributes |= APPEND_TIME_BIT;
         };
         let set_free = |fields: &mut Fields| fields.producer_id = -1;
-        // Each error is repaired once. `parse` verified the checksum before it reported the error.
+        // Each repair removes the error that triggered it. `parse` verifies the checksum first, so recomputing it hides
+        // no corruption.
         match Self::parse(bytes.clone()) {
             Err(BatchError::Timestamp(-1)) => {
                 Self::parse_of_client(with_checksum(rewritten(bytes, stamp)), now)

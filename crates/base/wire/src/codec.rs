@@ -29,7 +29,6 @@ pub use writer::Writer;
 /// A family of messages or records. The crate that declares it may implement [`Coded`] for any type, also for those of
 /// other crates.
 pub trait Format {
-    /// The name of the format in error messages.
     const NAME: &str;
     /// If true, unsigned integers wider than a byte are LEB128 varints. Only the shortest encoding is valid.
     const VARINTS: bool = false;

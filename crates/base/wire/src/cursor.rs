@@ -34,7 +34,6 @@ use crate::reader::{ReadFault, Reader};
 use crate::varint;
 
 const VERSION: u8 = 1;
-/// The version for cursors with very many partitions.
 const VERSION_DENSE: u8 = 2;
 const CHECKSUM_BYTES: usize = 4;
 /// The size of the version, topic id and count.

@@ -19,10 +19,8 @@ const KEY: [u8; 4] = [0, 0, 0, 100];
 const VERSION: u8 = 1;
 const VALUE_BYTES: usize = 9;
 
-/// The contents of the first batch of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochStart {
-    /// The log end offset before this epoch.
     pub previous_end: Offset,
 }
 

@@ -21,7 +21,6 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// The maximum number of offsets that one batch can span.
     pub const OFFSETS_MAX: u64 = 1 << 31;
 
     /// Encodes the gap as a control batch. Returns `None` if the range is empty or too long.

@@ -30,7 +30,6 @@ pub struct IndexEntry {
     /// at the last entry below that time.
     pub timestamp: Timestamp,
     pub offset: Offset,
-    /// The byte position of the batch in the segment file.
     pub position: u32,
 }
 

@@ -2,7 +2,6 @@
 
 use core::ops::Range;
 
-/// A bounds-checked read position in a byte slice.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
@@ -12,19 +11,16 @@ pub(crate) struct Reader<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadFault {
     Short,
-    /// A varint overflows its type.
     Varint,
     /// A length is negative or exceeds the remaining bytes.
     Length,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads from `at` to the end of `bytes`.
     pub(crate) const fn new(bytes: &'a [u8], at: usize) -> Self {
         Self { bytes, at }
     }
 
-    /// Returns the index of the next byte in the slice given to [`Reader::new`].
     pub(crate) const fn position(&self) -> usize {
         self.at
     }
@@ -57,7 +53,6 @@ impl<'a> Reader<'a> {
         self.base128(u64::BITS).map(unzigzag)
     }
 
-    /// Reads an unsigned varint of at most ten bytes.
     pub(crate) fn unsigned(&mut self) -> Result<u64, ReadFault> {
         self.base128(u64::BITS)
     }
@@ -80,7 +75,6 @@ impl<'a> Reader<'a> {
         Err(ReadFault::Varint)
     }
 
-    /// Consumes `length` bytes and returns their range.
     pub(crate) fn take(&mut self, length: usize) -> Result<Range<usize>, ReadFault> {
         if length > self.remaining() {
             return Err(ReadFault::Length);

@@ -29,7 +29,6 @@ const CHECKSUM_BYTES: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentHeader {
     pub partition: PartitionId,
-    /// Offset of the first record that the segment may hold.
     pub base_offset: Offset,
     pub seal: Seal,
 }
@@ -39,7 +38,6 @@ pub enum Seal {
     Plain,
     /// Encrypted. Each batch's envelope names its own key.
     Sealed {
-        /// The newest key when the segment was created.
         key_id: u32,
     },
 }

@@ -2,7 +2,7 @@
 
 use model::PartitionIndex;
 
-/// A run is limited to the average bytes per partition so far, divided by this.
+/// The bytes sent to one partition in a row are limited to 1/n of the average bytes per partition so far.
 const RUNS: usize = 8;
 const RUN_BYTES_MAX: usize = 512 * 1024;
 
@@ -35,7 +35,7 @@ impl Spread {
         if self.run_bytes > 0 && self.run_bytes >= longest {
             self.skip();
         }
-        // An empty record counts, too.
+        // Count an empty record as one byte, so that empty records also rotate.
         let bytes = bytes.max(1);
         self.run_bytes = self.run_bytes.saturating_add(bytes);
         self.total_bytes = self.total_bytes.saturating_add(bytes);

@@ -12,7 +12,6 @@ pub(crate) const fn size(value: u64) -> usize {
     bits.div_ceil(7)
 }
 
-/// Appends `value` as unsigned LEB128.
 pub(crate) fn put(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push((value & 0x7f) as u8 | 0x80);

@@ -18,7 +18,7 @@ const DEBOUNCE: Duration = Duration::from_secs(2);
 pub(super) struct ClusterHealth {
     pub nodes: BTreeSet<NodeId>,
     pub down: BTreeSet<NodeId>,
-    /// The silent voters, if there is no majority.
+    /// The unreachable voters, if there is no Raft majority.
     pub majority_lost: Option<Vec<NodeId>>,
 }
 
@@ -30,7 +30,6 @@ enum Notice {
     MajorityBack,
 }
 
-/// The state that was last logged.
 #[derive(Debug, Default)]
 struct HealthLog {
     down: BTreeSet<NodeId>,

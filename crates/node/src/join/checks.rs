@@ -32,8 +32,7 @@ impl Duplicate {
             return Self::Myself;
         }
         match known {
-            // A higher incarnation means that the cluster registered that process after the local catalog was last
-            // updated.
+            // A higher incarnation means that the process registered after the last update of the local catalog.
             Some(node) if claim.boot == node.boot || claim.incarnation > node.incarnation => {
                 Self::Registered(node.id)
             }

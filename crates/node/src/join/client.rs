@@ -27,7 +27,6 @@ pub(crate) struct JoinClient {
 pub(crate) struct ProbeError {
     /// The cause, without the peer's address: callers print that in front.
     pub why: String,
-    /// Set if either side rejected the handshake.
     pub rejection: Option<Rejection>,
 }
 
@@ -76,7 +75,6 @@ impl From<ProbeError> for ProbeFailure {
     }
 }
 
-/// Asks the node at an address for its identity and cluster.
 pub(crate) fn probe(
     peers: &Peers,
     peer: &PeerAddress,

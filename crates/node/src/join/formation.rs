@@ -84,7 +84,6 @@ pub(crate) struct FormationRules {
     pub may_stand_alone: bool,
 }
 
-/// The formation state of a node that has no cluster yet.
 #[derive(Debug)]
 pub(crate) struct Formation {
     me: Candidate,
@@ -104,7 +103,6 @@ struct Peer {
     state: PeerState,
     /// The peer's identity, if it has ever probed this node. Such a peer is kept even if no list names it.
     probed_us: Option<Candidate>,
-    /// The addresses that the peer reported.
     knows: Vec<PeerAddress>,
     /// The time of the next probe. `None` while a probe is in flight, or if the address is this node's own.
     next_probe_at: Option<Instant>,
@@ -124,7 +122,7 @@ impl Peer {
 enum PeerState {
     Nothing,
     Silence(String),
-    /// Not overwritten by later silence, because the peer may only be restarting.
+    /// The peer rejected the handshake. A later timeout does not clear this, because the peer may only be restarting.
     Refusal(String),
     Ourselves,
     Unjoined(Candidate),
@@ -264,7 +262,7 @@ impl Formation {
         self.prune_peers();
     }
 
-    /// Schedules another probe, and withdraws a decision to join.
+    /// Handles a failed request to a peer: schedules another probe, and withdraws a decision to join.
     fn on_silence(&mut self, from: &PeerAddress, state: PeerState) {
         self.decided = false;
         if let Some(peer) = self.peers.get_mut(from) {
@@ -316,7 +314,7 @@ impl Formation {
         self.peers.insert(address, peer);
     }
 
-    /// Stops pinning the old addresses of a node that now appears at `to`.
+    /// Lets `prune_peers` drop the old addresses of a node that now appears at `to`.
     fn forget_moved(&mut self, to: &PeerAddress, who: Candidate) {
         let is_there = |peer: &Peer| matches!(&peer.state, PeerState::Unjoined(it) if *it == who);
         for (address, peer) in &mut self.peers {

@@ -13,7 +13,6 @@ use wire::codec::{self, Coded, DecodeError, Fault, Format};
 
 use crate::PeerAddress;
 
-/// The protocol version of both services.
 const VERSION: u8 = 1;
 
 /// A node that may found the cluster. The lowest candidate does so; candidates without a configured id sort last.
@@ -28,7 +27,6 @@ pub(crate) struct Candidate {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProbeRequest {
     pub who: Candidate,
-    /// The sender's advertised peer address.
     pub address: PeerAddress,
 }
 
@@ -39,14 +37,12 @@ pub(crate) struct ProbeResponse {
     /// The responder. A member puts its actual id in `wanted`.
     pub who: Candidate,
     pub stage: Stage,
-    /// The peer addresses that the responder knows.
     pub known: Vec<PeerAddress>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     Unjoined,
-    /// The node has decided to found a cluster.
     Founding,
     Member(ClusterId),
 }

@@ -23,10 +23,8 @@ struct Inner {
     round: Mutex<ProbeRound>,
 }
 
-/// The results of the latest round of probes.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeRound {
-    /// The members that responded.
     pub members: BTreeSet<NodeId>,
     /// The address of another process with the same storage id that is not known to be registered.
     pub duplicate: Option<PeerAddress>,
@@ -58,7 +56,6 @@ impl JoinProgress {
         *self.0.round.lock() = round;
     }
 
-    /// Returns true if another process reported this node's storage id.
     pub(crate) fn has_duplicate(&self) -> bool {
         self.0.round.lock().duplicate.is_some()
     }
@@ -86,7 +83,6 @@ impl JoinProgress {
         let _ = stages.wait_for(|stage| *stage >= Stage::Member).await;
     }
 
-    /// Returns true if a majority of the voters responded in the latest round.
     pub(crate) fn has_majority(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> bool {
         let (alive, silent) = self.0.round.lock().split(me, voters);
         alive.len() > silent.len()

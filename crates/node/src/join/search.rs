@@ -36,16 +36,13 @@ pub(crate) trait JoinTransport: Send + Sync + 'static {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ProbeFailure {
-    /// The peer is unreachable or timed out.
     Silence(String),
-    /// The handshake was rejected, for example because the cluster keys differ.
     Refusal(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SearchOutcome {
     Founder,
-    /// This node has joined a cluster, with this result of its registration.
     Joined(RegistrationOutcome),
 }
 
@@ -214,7 +211,6 @@ impl Search {
     }
 }
 
-/// Returns an endless stream of lookups of the peer sources.
 fn lookups(sources: PeerSources) -> impl futures_util::Stream<Item = Vec<SourceEntry>> {
     futures_util::stream::unfold((sources, false), async |(sources, is_repeat)| {
         if is_repeat {

@@ -26,7 +26,6 @@ struct Hint {
 }
 
 impl AddressBook {
-    /// Records an address that a probe or the discovery service reported for a node.
     pub(crate) fn add_hint(&self, id: NodeId, address: PeerAddress, catalog: &Catalog) {
         let as_of = registered(id, catalog);
         self.0.lock().insert(id, Hint { address, as_of });
@@ -46,7 +45,6 @@ impl AddressBook {
         addresses
     }
 
-    /// Returns the registered and hinted addresses of all nodes.
     pub(crate) fn everywhere(&self, catalog: &Catalog) -> BTreeSet<PeerAddress> {
         let hints = self.0.lock();
         let hinted = hints.values().map(|hint| hint.address.clone());

@@ -34,8 +34,8 @@ struct Router {
     broker: Shared<oneshot::Receiver<Rpc>>,
 }
 
-/// Starts accepting peer calls. Raft must not wait for store recovery, so only broker calls wait, until the broker is
-/// sent through the returned channel.
+/// Starts accepting peer calls. Raft calls are served at once, so that Raft does not wait for store recovery. Broker
+/// calls wait until the broker is sent through the returned channel.
 pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sender<Rpc>> {
     let (decode_control_response, broker) = oneshot::channel();
     let router = Router {
@@ -145,7 +145,8 @@ impl Router {
         self.check_release(from, &registration)?;
         let is_named = match registration.id {
             Some(id) => from.may_be(id),
-            // The id is not assigned yet, so the certificate must be valid for every id.
+            // The id is not assigned yet, so the certificate must allow every id. One that allows two ids is not bound
+            // to any.
             None => from.may_be(NodeId(0)) && from.may_be(NodeId(1)),
         };
         let newcomer = Newcomer {

@@ -118,7 +118,6 @@ fn partition(index: u32) -> PartitionId {
     }
 }
 
-/// Builds a batch of `kib` records of 1 KiB.
 fn batch(kib: usize) -> Batch {
     let mut builder = BatchBuilder::new(Timestamp::default());
     let value: Vec<u8> = (0..1012).map(|n| (n * 7) as u8).collect();

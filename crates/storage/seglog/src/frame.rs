@@ -77,7 +77,6 @@ impl Frame {
         }
     }
 
-    /// Parses `bytes`, which must be exactly one frame. Does not copy.
     pub fn parse(bytes: &Bytes) -> Result<Self, FrameError> {
         let frame = Self::first(bytes)?;
         if frame.head.size == bytes.len() {
@@ -142,7 +141,6 @@ impl FrameHead {
         }
     }
 
-    /// Returns the offset after the last record.
     pub const fn next_offset(&self) -> Offset {
         self.last_offset.saturating_add(1)
     }

@@ -74,7 +74,6 @@ pub(crate) use read::trim_leading_gap;
 pub use stats::Stats;
 pub use threads::LogStore;
 
-/// The outcome of one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
     /// The step did some work, and there may be more.
@@ -102,7 +101,7 @@ pub struct Log {
     files: Files,
     /// Groups with a smaller sequence number are covered by the checkpoint.
     covered: AtomicU64,
-    /// The journal accepts writes once `covered` reaches this sequence number, the first one after recovery.
+    /// The first sequence number after recovery. The journal accepts no writes until `covered` reaches it.
     begins_at: AtomicU64,
     poison: Poison,
     /// True after the reserve file was deleted. Some of its space may still be free.
@@ -153,12 +152,10 @@ impl Log {
         Ok(self.readable(partition)?.state.lock().bounds())
     }
 
-    /// Returns the bytes of a partition, both flushed and unflushed.
     pub fn size(&self, partition: PartitionId) -> Result<u64, ReadError> {
         Ok(self.readable(partition)?.state.lock().size())
     }
 
-    /// Returns the ids of all partitions, sorted.
     pub fn partitions(&self) -> Vec<PartitionId> {
         self.partitions.read().keys().copied().collect()
     }
@@ -178,7 +175,7 @@ impl Log {
         self.covered.load(Ordering::Acquire)
     }
 
-    /// Returns true once recovery allows writes to the journal.
+    /// Returns true once the journal accepts writes after recovery; see `begins_at`.
     fn has_begun(&self) -> bool {
         self.covered() >= self.begins_at.load(Ordering::Acquire)
     }
@@ -191,7 +188,6 @@ impl Log {
         self.partition(id).ok_or(ReadError::NoPartition)
     }
 
-    /// Returns a snapshot of all partitions, so that the caller need not hold the map's lock.
     fn all_partitions(&self) -> Vec<Arc<Partition>> {
         self.partitions.read().values().cloned().collect()
     }

@@ -49,12 +49,10 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// Returns the id of the key that encrypts.
     pub const fn current(&self) -> KeyId {
         self.current
     }
 
-    /// Returns the ids of all keys, sorted.
     pub fn key_ids(&self) -> impl Iterator<Item = KeyId> + '_ {
         self.keys.keys().copied()
     }
@@ -70,7 +68,6 @@ impl Sealer {
         envelope::seal(partition, batch, self.current, key)
     }
 
-    /// Decrypts and authenticates an envelope of `partition`.
     pub(crate) fn open(
         &self,
         partition: PartitionId,

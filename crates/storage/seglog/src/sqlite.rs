@@ -63,7 +63,7 @@ use writer::Writer;
 
 pub use schema::DATABASE_FILE;
 
-/// The size limit of a compaction part, because each part is rewritten in one transaction.
+/// The size limit of a [`crate::FinishedPart`], because compaction rewrites each part in one transaction.
 const PART_BYTES_MAX: u64 = 8 << 20;
 /// The directory that identifies a data directory of the log engine.
 const LOG_ENGINE_DIR: &str = "journal";
@@ -159,7 +159,6 @@ impl SqliteStore {
         batches.map_err(|error| self.shared.explain(partition, &place, from, error))
     }
 
-    /// Submits a change to the writer thread and waits until it is durable.
     fn change(&self, change: Change) -> Result<(), StoreError> {
         let (reply, response) = mpsc::channel();
         self.shared.submit(change, reply)?;

@@ -40,7 +40,6 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
 
     fn partitions(&self) -> Vec<PartitionId>;
 
-    /// Returns the log start offset and the durable end offset.
     fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError>;
 
     /// Returns the offset of the first batch with a record at or after `timestamp`, or `None` if there is none.
@@ -61,7 +60,8 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     /// the same `end`; until that succeeds, appends to the partition may be rejected.
     fn set_end(&self, partition: PartitionId, end: Offset) -> Result<Bounds, StoreError>;
 
-    /// Returns the offsets that must be restored to repair the damage that a read found at `at`.
+    /// Returns the offsets that must be fetched from another replica to repair the corruption that a read found at
+    /// `at`.
     fn damage_around(&self, partition: PartitionId, at: Offset)
     -> Result<Range<Offset>, ReadError>;
 
@@ -102,7 +102,6 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Returns the size of a partition on disk.
     fn size(&self, partition: PartitionId) -> Result<u64, ReadError>;
 
     /// Returns the engine's name, `log` or `sqlite`.
@@ -191,8 +190,8 @@ impl Wait {
 pub struct RetentionCutoff {
     /// Records before this offset have expired.
     pub too_old: Offset,
-    /// The active segment is rolled if it starts before this offset, so that its oldest records are not retained much
-    /// too long.
+    /// The active segment is rolled if it starts before this offset, so that retention can remove its oldest records
+    /// soon after they expire.
     pub ending: Offset,
 }
 
@@ -205,18 +204,15 @@ pub struct FinishedPart {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionSettings {
-    /// The maximum segment size; see also [`Self::segment_bytes_max`].
     pub segment_bytes: u64,
-    /// The retention time, or `None` for unlimited.
     pub retention: Option<Duration>,
-    /// The retention size, or `None` for unlimited.
     pub retention_bytes: Option<u64>,
 }
 
 impl PartitionSettings {
     /// A segment holds at most the retention size divided by this.
     const SEGMENT_SHARE: u64 = 4;
-    /// The lower bound for that rule, so that a small retention size does not create many tiny files.
+    /// A small retention size never lowers the segment size below this, which avoids many tiny files.
     const SEGMENT_SHARE_BYTES_MIN: u64 = 1 << 20;
 
     /// Returns the size at which a segment rolls. Retention removes only whole segments, so they must be small relative

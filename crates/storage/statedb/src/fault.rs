@@ -19,7 +19,6 @@ pub fn may_be_full(error: &Error) -> bool {
     )
 }
 
-/// Wraps an error as `SQLITE_FULL`.
 pub(crate) fn full(error: &Error) -> Error {
     failure(
         ffi::SQLITE_FULL,

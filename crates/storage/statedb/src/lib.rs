@@ -80,7 +80,7 @@ impl StateDb {
             // durable.
             connection.query_row("PRAGMA journal_mode = WAL", [], |_| Ok(()))
         })?;
-        // These pragmas read the database, which needs the WAL. On a full disk only the calls above can create it.
+        // These pragmas must come last: they need the WAL, which on a full disk only the calls above can create.
         let connection = &database.connection;
         connection.pragma_update(None, "cache_size", -512)?;
         connection.pragma_update(None, "synchronous", "FULL")?;
@@ -91,7 +91,6 @@ impl StateDb {
         Ok(database)
     }
 
-    /// Returns the connection, for reads.
     pub const fn connection(&self) -> &Connection {
         &self.connection
     }

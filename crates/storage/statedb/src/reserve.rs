@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use crate::{ROOM_BYTES, with_suffix};
 
-/// The free space required to create the reserve. It exceeds the store's own reserve, which is briefly free while
-/// startup recreates it.
+/// The free space required to create the reserve. It exceeds the log engine's reserve, so that this file cannot take
+/// that space while startup recreates it.
 const AMPLE_BYTES: u64 = 64 << 20;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -17,7 +17,6 @@ const BLOCK_BYTES: u64 = 512;
 pub(crate) struct Reserve {
     path: PathBuf,
     log: PathBuf,
-    /// True if this process has allocated the reserve.
     is_kept: bool,
 }
 
@@ -64,7 +63,6 @@ impl Reserve {
         files::durable::free(&self.path).is_ok()
     }
 
-    /// Returns true if the disk is full or the quota is exceeded.
     pub(crate) fn has_no_room_beside(&self) -> bool {
         !files::durable::has_room(&self.probe(), ROOM_BYTES)
     }
@@ -89,7 +87,8 @@ fn take(path: &Path) -> io::Result<()> {
     taken
 }
 
-/// Allocates the file's blocks unless it has them all. On a full disk XFS would fail even then.
+/// Allocates the file's blocks unless it already has them all, because on a full disk XFS rejects even a redundant
+/// allocation.
 fn allocate(file: &File, how: fn(&File, u64) -> io::Result<()>) -> io::Result<()> {
     match file.metadata()?.blocks() * BLOCK_BYTES {
         ROOM_BYTES.. => Ok(()),

@@ -58,7 +58,7 @@ fn written() -> u64 {
     count.unwrap().parse().unwrap()
 }
 
-/// After a failed sync, the page cache may hold data that is not on disk.
+/// Startup must rewrite the WAL, because after a failed sync it may exist only in the page cache.
 #[test]
 fn the_wal_is_rewritten_after_a_crash() {
     let dir = tempfile::tempdir().unwrap();

@@ -10,7 +10,6 @@ use wire::{BatchBuilder, Compression};
 
 use crate::CAP;
 
-/// The decompressed size of each bomb.
 const BOMB_BYTES: usize = 192 << 20;
 
 fn zeros() -> impl Read {
@@ -72,7 +71,6 @@ fn peak_bytes() -> Option<usize> {
     Some(kib * 1024)
 }
 
-/// Wraps an arbitrary payload in a valid batch header.
 fn batch_around(codec: Compression, payload: Vec<u8>) -> wire::Batch {
     let mut builder = BatchBuilder::new(Timestamp::default());
     let value = Some(Bytes::from(vec![0; payload.len() + 1]));

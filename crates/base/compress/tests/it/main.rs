@@ -11,7 +11,6 @@ mod hostile;
 
 use wire::Compression;
 
-/// All codecs except `None`.
 const REAL: [Compression; 4] = [
     Compression::Gzip,
     Compression::Snappy,

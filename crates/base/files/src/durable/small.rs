@@ -99,7 +99,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         for (bytes, mode) in [(b"old".as_slice(), 0o600), (b"newer", 0o400), (b"", 0o600)] {
-            // Simulate a temporary file left by a crash.
             fs::write(dir.path().join("file.new"), "half").unwrap();
             replace(&path, bytes, mode).unwrap();
             assert_eq!(fs::read(&path).unwrap(), bytes);

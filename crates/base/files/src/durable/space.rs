@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-/// Returns true if the error means a full disk or an exceeded quota.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -17,7 +16,6 @@ pub fn is_full(error: &io::Error) -> bool {
 #[must_use]
 pub fn has_room(probe: &Path, bytes: u64) -> bool {
     let taken = File::create(probe).and_then(|file| occupy(&file, bytes));
-    // Remove the probe whether or not it succeeded.
     let _ = free(probe);
     !taken.is_err_and(|error| is_full(&error))
 }
@@ -26,7 +24,7 @@ pub fn has_room(probe: &Path, bytes: u64) -> bool {
 pub fn free_bytes(file: &Path) -> io::Result<u64> {
     let directory = file.parent().filter(|it| *it != Path::new(""));
     let disk = rustix::fs::statvfs(directory.unwrap_or_else(|| Path::new(".")))?;
-    // Some network file systems report no sizes.
+    // Some network file systems report a total size of 0, which means unknown.
     let is_known = disk.f_blocks > 0;
     Ok(if is_known {
         disk.f_bavail * disk.f_frsize

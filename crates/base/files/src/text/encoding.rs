@@ -17,17 +17,15 @@ pub(crate) enum Utf16 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IsUtf16;
 
-/// The error for bytes that are neither valid UTF-8 nor valid UTF-16.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NotText {
-    /// Probably a legacy code page.
+    /// The file probably uses a legacy code page such as Latin-1.
     #[error("byte {0} is not UTF-8: save the file as UTF-8")]
     Utf8(usize),
     #[error("the file looks like UTF-16 and is not: save it as UTF-8")]
     Utf16,
 }
 
-/// Strips one leading byte order mark.
 pub fn without_byte_order_mark(text: &str) -> &str {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }

@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn an_acl_may_name_the_user_and_the_groups_of_the_process() {
-        // The mode, one entry as tag, rights and id, and the advice. The process is user 3 in group 7.
+        // Columns: mode, one ACL entry (tag, rights, id), expected advice. The process is user 3 in group 7.
         let rows = [
             (0o440, ACL_USER, 4, 3, None),
             (0o440, ACL_GROUP, 4, 7, None),

@@ -34,7 +34,7 @@ impl Platform for Linux {
         loop {
             match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, offset, len) {
                 Err(Errno::INTR) => {}
-                // Without support in the file system, the write itself reports a full disk.
+                // The file system cannot preallocate, so a full disk shows only when the data is written.
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => return Ok(()),
                 done => return Ok(done?),
             }
@@ -42,13 +42,13 @@ impl Platform for Linux {
     }
 
     fn is_copy_on_write(&self, file: &File) -> bool {
-        // A file system with reflinks accepts the call, although there is nothing to share.
+        // Detect reflink support by cloning the file onto itself, which then succeeds or fails with `EINVAL`.
         let cloned = rustix::fs::ioctl_ficlone(file, file);
         matches!(cloned, Ok(()) | Err(Errno::INVAL))
     }
 
     fn disable_copy_on_write(&self, file: &File) {
-        // Only btrfs knows the flag.
+        // Only btrfs supports the no-copy-on-write flag.
         let flags = rustix::fs::ioctl_getflags(file);
         let _ = flags.and_then(|flags| rustix::fs::ioctl_setflags(file, flags | IFlags::NOCOW));
     }
@@ -83,7 +83,7 @@ impl Platform for Linux {
     }
 
     fn disable_huge_pages(&self) {
-        // A kernel without huge pages may refuse.
+        // Ignore errors: a kernel without huge page support may reject the call.
         let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
 
@@ -120,7 +120,7 @@ impl Platform for Linux {
 
     fn process_start(&self, pid: u32) -> Option<u64> {
         let stat = Stat::read(pid)?;
-        // The other threads of a zombie may take a moment longer, and keep its ports open.
+        // A process shows as a zombie once its main thread exits, while other threads may still hold its ports.
         let has_threads =
             || fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|tasks| tasks.count() > 1);
         (!stat.is_zombie || has_threads()).then_some(stat.start_ticks)
@@ -186,7 +186,6 @@ fn sent_on_loopback(devices: &str) -> Option<u64> {
     counters.nth(8)?.parse().ok()
 }
 
-/// Returns the rest of the line that begins with `name`.
 fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let mut lines = text.lines();
     lines.find_map(|line| Some(line.trim().strip_prefix(name)?.trim()))

@@ -21,7 +21,6 @@ mod linux {
         Ok(file.into())
     }
 
-    /// Returns how many bytes a pipe holds when it is full.
     pub fn pipe_capacity(pipe: &File) -> Option<usize> {
         rustix::pipe::fcntl_getpipe_size(pipe).ok()
     }
@@ -47,7 +46,7 @@ mod portable {
     pub fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
         let (from, mut to) = io::pipe()?;
         let bytes = bytes.to_vec();
-        // The write fails if the command ends without reading everything, which it may.
+        // Ignore errors: the child may exit without reading all its input.
         std::thread::Builder::new().spawn(move || drop(to.write_all(&bytes)))?;
         Ok(from.into())
     }

@@ -26,7 +26,7 @@ impl Platform for Portable {
     /// Checks for free space only: POSIX cannot reserve blocks beyond the end of a file.
     fn allocate(&self, file: &File, _offset: u64, len: u64) -> io::Result<()> {
         let disk = rustix::fs::fstatvfs(file)?;
-        // Some network file systems report no sizes.
+        // Some network file systems report a total size of 0, which means unknown.
         match disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < len {
             true => Err(Errno::NOSPC.into()),
             false => Ok(()),
@@ -34,7 +34,7 @@ impl Platform for Portable {
     }
 
     fn occupy(&self, file: &File, len: u64) -> io::Result<()> {
-        // `F_PREALLOCATE` of macOS would add the blocks a second time.
+        // Skip a file that is already long enough, because `F_PREALLOCATE` on macOS would allocate its blocks again.
         if file.metadata()?.len() >= len {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl Platform for Portable {
     }
 
     fn ignores_hangup(&self) -> bool {
-        // A child inherits ignored signals, so it survives its own `SIGHUP` only then.
+        // A child inherits ignored signals, so the shell survives its own `SIGHUP` only if this process ignores it.
         output("/bin/sh", &["-c", "kill -HUP $$"]).is_some()
     }
 

@@ -77,7 +77,7 @@ fn a_missing_or_wrong_extension_is_named() {
     let self_signed =
         "openssl req -x509 -key key -subj /CN=node -addext subjectAltName=DNS:node -out crt";
     check(&[
-        // As cert-manager issues it without a common name.
+        // A certificate without a common name, as cert-manager issues it.
         (
             "SUBJECT=/ EXTENSIONS=subjectAltName=critical,DNS:node issue",
             "",
@@ -112,7 +112,7 @@ fn a_missing_or_wrong_extension_is_named() {
 
 #[test]
 fn a_certificate_of_version_1_is_issued_again_as_advised() {
-    // From OpenSSL 3.2 on, version 1 has to be asked for.
+    // From OpenSSL 3.2 on, an X.509 version 1 certificate needs `-x509v1`.
     let script = "openssl req -x509v1 -key key -subj /CN=node -CA ca.crt -CAkey ca.key -out crt || \
                   openssl x509 -req -in request -CA ca.crt -CAkey ca.key -out crt";
     check(&[(script, "version 1", REISSUED)]);

@@ -52,7 +52,7 @@ fn a_chain_is_used_whole_however_it_was_put_together() {
         "openssl x509 -in leaf -trustout -addtrust serverAuth -setalias a; cat middle.crt",
         "openssl crl2pkcs7 -nocrl -certfile middle.crt -certfile leaf",
         "openssl crl2pkcs7 -nocrl -certfile middle.crt -certfile leaf -outform der",
-        // As Active Directory Certificate Services labels it.
+        // Active Directory Certificate Services labels a PKCS#7 bundle as `CERTIFICATE`.
         "openssl crl2pkcs7 -nocrl -certfile middle.crt -certfile leaf | sed s/PKCS7/CERTIFICATE/",
         "cat request leaf middle.crt; openssl ecparam -name prime256v1",
     ];

@@ -17,8 +17,8 @@ const PRELUDE: &str = include_str!("prelude.sh");
 /// A directory with the authority `ca.crt`, its copy `trusted`, and `crt` and `key` for the host `node`.
 pub(crate) struct Workspace(TempDir);
 
-/// A script that changes the files; a part of the complaint about them, or nothing if they work; and a script to run after
-/// the advised commands, if those are to be tried.
+/// A test case: a script that changes the files, a substring of the expected error (empty for success), and optionally
+/// a script to run after the commands that the error suggests.
 pub(crate) type Row<'a> = (&'a str, &'a str, Option<&'a str>);
 
 impl Workspace {
@@ -28,7 +28,7 @@ impl Workspace {
 
     /// Returns a workspace if OpenSSL is installed and `probe` succeeds.
     pub(crate) fn with(tool: &str, probe: &str) -> Option<Self> {
-        // Advised commands must quote this name.
+        // The quote and spaces test that the commands suggested in errors quote their paths.
         let it = Self(TempDir::with_prefix("it's a test").unwrap());
         let probe = format!("[[ $(openssl version) == 'OpenSSL '[3-9]* ]] && {probe}");
         if !it.succeeds(&probe) {
@@ -62,7 +62,6 @@ impl Workspace {
         }
     }
 
-    /// Loads `crt` and `key`.
     pub(crate) fn server(&self, client_authorities: Option<&str>) -> Result<ServerTls, TlsError> {
         ServerTls::load(ServerFiles {
             identity: self.identity("crt", "key"),

@@ -17,7 +17,6 @@ pub struct BatchBuilder {
     bytes: Vec<u8>,
     now: Timestamp,
     record_count: u32,
-    /// The timestamp of the first record.
     base_timestamp: Timestamp,
     max_timestamp: Timestamp,
     producer: Option<Producer>,
@@ -73,7 +72,7 @@ impl BatchBuilder {
             self.base_timestamp
         };
         let place = Deltas {
-            // Both are at least 0, so the difference cannot wrap.
+            // Both timestamps are at least 0, so the difference cannot overflow.
             timestamp_delta: timestamp.as_millis() - base.as_millis(),
             offset_delta: i64::from(self.record_count),
         };
@@ -84,7 +83,6 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Returns the current size in bytes, including the header.
     pub const fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -178,7 +176,6 @@ impl BatchBuilder {
     }
 }
 
-/// A record's timestamp and offset, relative to its batch.
 struct Deltas {
     timestamp_delta: i64,
     offset_delta: i64,
@@ -233,7 +230,7 @@ const fn signed_size(value: i64) -> usize {
     varint::size(varint::zigzag(value))
 }
 
-/// Cannot wrap, because no slice is longer than `isize::MAX`.
+/// Converts a slice length, which never exceeds `isize::MAX`.
 const fn signed(length: usize) -> i64 {
     (length as u64).cast_signed()
 }

@@ -21,7 +21,6 @@ pub enum Compression {
 impl Compression {
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// Returns the name used in settings and options.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",

@@ -35,7 +35,6 @@ pub enum BatchError {
         records: i32,
         last_offset_delta: i32,
     },
-    /// The base offset is negative, or the last offset overflows.
     #[error("the batch cannot start at offset {0}")]
     Offset(i64),
     #[error("the batch has the timestamp {0}, before 1970")]
@@ -72,7 +71,6 @@ pub enum RecordFault {
     /// Offset deltas must be consecutive.
     #[error("is not at its place: its offset delta is {0}")]
     OffsetDelta(i32),
-    /// The timestamp is negative or overflows.
     #[error("has a timestamp out of range")]
     Timestamp,
     /// The count is negative, too large for the remaining bytes, or above [`RECORD_HEADERS_MAX`].

@@ -262,7 +262,6 @@ impl Fields {
         }
     }
 
-    /// The id and epoch saturate at their wire maxima.
     pub(super) fn set_producer(&mut self, producer: Producer) {
         self.producer_id = i64::try_from(producer.id.0).unwrap_or(i64::MAX);
         self.producer_epoch = i16::try_from(producer.epoch.0).unwrap_or(i16::MAX);

@@ -34,7 +34,6 @@ const HEADER_BYTES_MIN: usize = 2;
 pub struct Records {
     header: BatchHeader,
     payload: Bytes,
-    /// The position of the next record in the payload.
     at: usize,
     index: u32,
     ended: bool,
@@ -82,7 +81,6 @@ impl Records {
         }
     }
 
-    /// Returns the next record and the position after it.
     fn read_record(&self) -> Result<(Record, usize), RecordFault> {
         let mut reader = Reader::new(&self.payload, self.at);
         let mut body = reader.part()?;

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use super::{Coded, DecodeError, Fault, Format};
 use crate::{reader, varint};
 
-/// The maximum number of list items to preallocate.
 const RESERVE_MAX: usize = 1024;
 
 /// A decoder for untrusted bytes.
@@ -40,7 +39,6 @@ impl<'a, F: Format> Reader<'a, F> {
         }
     }
 
-    /// Reads one byte and checks that it equals `version`.
     pub fn version(mut self, version: u8) -> Result<Self, DecodeError> {
         let at = self.position();
         let found = self.u8()?;
@@ -60,7 +58,6 @@ impl<'a, F: Format> Reader<'a, F> {
         self.finish().map(|()| value)
     }
 
-    /// Checks that no bytes remain.
     pub const fn finish(self) -> Result<(), DecodeError> {
         match self.rest.len() {
             0 => Ok(()),
@@ -77,7 +74,6 @@ impl<'a, F: Format> Reader<'a, F> {
         taken.ok_or_else(|| self.error(Fault::Truncated))
     }
 
-    /// Reads `length` bytes as an owned value.
     pub fn bytes(&mut self, length: usize) -> Result<Bytes, DecodeError> {
         self.raw(length).map(|taken| self.keep(taken))
     }
@@ -87,18 +83,15 @@ impl<'a, F: Format> Reader<'a, F> {
         self.keep(rest)
     }
 
-    /// Reads a length and that many bytes.
     pub fn sized(&mut self) -> Result<&'a [u8], DecodeError> {
         let length = self.count()?;
         self.raw(length)
     }
 
-    /// Reads a length-prefixed UTF-8 string.
     pub fn text(&mut self) -> Result<&'a str, DecodeError> {
         str::from_utf8(self.sized()?).map_err(|_| self.invalid("text"))
     }
 
-    /// Reads a string and parses it.
     pub fn name<T: FromStr>(&mut self) -> Result<T, DecodeError> {
         self.text()?.parse().map_err(|_| self.invalid("name"))
     }

@@ -45,7 +45,6 @@ impl<F: Format> Writer<F> {
         self
     }
 
-    /// Appends a length and the bytes.
     pub fn sized(&mut self, bytes: &[u8]) -> &mut Self {
         self.count(bytes.len()).raw(bytes)
     }
@@ -59,7 +58,6 @@ impl<F: Format> Writer<F> {
         self.put(&(count as u32))
     }
 
-    /// Appends a count and the items.
     pub fn list<'a, T: Coded<F> + 'a>(
         &mut self,
         items: impl ExactSizeIterator<Item = &'a T>,

@@ -81,7 +81,7 @@ fn read_indexes(reader: &mut Reader<'_>) -> Result<Vec<PartitionIndex>, ReadFaul
         let first = first.ok_or(ReadFault::Varint)?;
         let last = first.checked_add(reader.unsigned()?);
         let last = last.filter(|last| *last < PARTITIONS_PER_TOPIC_MAX.into());
-        // Below the limit, so the narrowing is exact.
+        // The indexes are below the partition limit, so the casts are exact.
         let run = first..=last.ok_or(ReadFault::Varint)?;
         indexes.extend(run.map(|index| PartitionIndex(index as u32)));
         next = last.map_or(next, |last| last + 1);

@@ -31,7 +31,6 @@ fn golden_bytes() {
     assert_eq!(Batch::parse(batch.bytes().clone()), Ok(batch));
 }
 
-/// Writes `field` over the bytes from `position`.
 fn set(position: usize, field: impl AsRef<[u8]>) -> Bytes {
     let field = field.as_ref();
     changed(|bytes| bytes[position..position + field.len()].copy_from_slice(field))

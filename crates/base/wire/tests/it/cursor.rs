@@ -21,12 +21,10 @@ fn text_of(content: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode([content, &checksum].concat())
 }
 
-/// Encodes a version 1 cursor with `rest` after the topic id.
 fn text_with(rest: &[u8]) -> String {
     text_of(&[&[1], &TOPIC.as_bytes()[..], rest].concat())
 }
 
-/// Encodes a version 2 cursor with `rest` after the topic id.
 fn dense_with(rest: &[u8]) -> String {
     text_of(&[&[2], &TOPIC.as_bytes()[..], rest].concat())
 }

@@ -296,7 +296,7 @@ fn a_rejected_handshake_blocks_founding() {
     }
 }
 
-/// The cluster may be electing a controller.
+/// A join may fail only because the cluster is electing a controller.
 #[test]
 fn a_busy_cluster_blocks_founding() {
     let rules = FormationRules {

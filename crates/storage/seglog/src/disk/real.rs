@@ -49,7 +49,7 @@ impl RealDisk {
         })
     }
 
-    /// Uses another platform's system calls, so that tests on Linux cover the portable ones.
+    /// Replaces the native platform, so that tests on Linux can exercise the portable system calls.
     #[must_use]
     pub const fn with_platform(mut self, platform: &'static dyn Platform) -> Self {
         self.platform = platform;
@@ -65,7 +65,6 @@ impl RealDisk {
     }
 }
 
-/// Adds the path to a "permission denied" error.
 fn naming(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| match error.kind() {
         kind @ ErrorKind::PermissionDenied => {
@@ -197,7 +196,7 @@ impl Disk for RealDisk {
         let found = rustix::fs::statvfs(&self.root)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         let used = found.f_blocks.saturating_sub(found.f_bfree);
-        // Some network file systems report no sizes.
+        // Some network file systems report a total size of 0, which means unknown.
         Ok((found.f_blocks > 0).then(|| DiskSpace {
             used_bytes: bytes(used),
             free_bytes: bytes(found.f_bavail),

@@ -10,7 +10,6 @@ pub(super) struct CommittedGroup {
     pub(super) sequence: u64,
     /// The position after the group. The next group starts there, or in another file.
     pub(super) end: JournalPosition,
-    /// The total size of the group's frames.
     pub(super) bytes: usize,
     /// The partitions that the group appended to, possibly with duplicates.
     pub(super) partitions: Vec<Arc<Partition>>,
@@ -36,14 +35,13 @@ impl Backlog {
         self.bytes
     }
 
-    /// Returns true if any group up to `sequence` is unflushed.
     pub(super) fn waits_up_to(&self, sequence: u64) -> bool {
         let first = self.groups.front();
         first.is_some_and(|group| group.sequence <= sequence)
     }
 
-    /// Returns the bytes left below the limit `most`. If that is less than `wanted`, returns `None` and records that
-    /// the commit step is blocked. An empty backlog never blocks.
+    /// Returns the bytes that the backlog can still take under the limit `most`. If fewer than `wanted`, returns `None`
+    /// and records that the commit step is blocked. An empty backlog never blocks.
     pub(super) fn room(&mut self, most: usize, wanted: usize) -> Option<usize> {
         let room = most.saturating_sub(self.bytes);
         self.commit_waits = self.bytes > 0 && room < wanted;

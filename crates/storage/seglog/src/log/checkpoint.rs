@@ -22,7 +22,7 @@ pub(super) use table::{PartitionRow, SegmentRow, Table};
 
 /// The checkpoint is stored twice, so that one flipped bit does not destroy the store.
 pub(super) const COPIES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
-/// Synced files stay open after a checkpoint only if they number at most the open-file budget divided by this.
+/// Synced files stay open after a checkpoint only if they use at most 1/n of the open-file budget.
 const WARM_SHARE: usize = 4;
 /// Concurrent segment syncs. The number is low because they delay the journal's sync.
 const SYNCS_AT_ONCE: usize = 2;
@@ -47,12 +47,11 @@ pub(super) struct CachedFile {
     bytes: u64,
 }
 
-/// The condition for writing a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CheckpointMode {
     IfChanged,
     Always,
-    /// Always, and marked as a clean shutdown.
+    /// Writes a checkpoint even if nothing changed, and marks it as a clean shutdown.
     Closing,
 }
 
@@ -60,7 +59,6 @@ pub(super) enum CheckpointMode {
 struct Snapshot {
     table: Table,
     files: Vec<Arc<dyn DiskFile>>,
-    /// The files that stay open and cached afterwards.
     warm: Vec<CachedFile>,
     names: BTreeSet<String>,
     removable: RemovableFiles,
@@ -109,7 +107,7 @@ impl Log {
         self.remove(snapshot.removable);
         let mut journal = self.journal.lock();
         journal.checkpointed(table.len() as u64);
-        // A failed removal only wastes space.
+        // Ignore errors: a journal file that cannot be removed only wastes space.
         let _space = journal.shrink_to_disk(last.next_sequence);
         drop(journal);
         self.renew_shared_reserve(last);
@@ -138,7 +136,7 @@ impl Log {
             dirty, names, end, ..
         } = &mut *flushing;
         let dirty = std::mem::take(dirty);
-        // With many active partitions, file descriptors are worth more than cached pages.
+        // With many active partitions, close the synced files: descriptors are scarcer than page cache.
         let stays_warm = dirty.len() <= files_max / WARM_SHARE;
         // Do not keep removed segments open, or their space would not be freed.
         let stays = dirty

@@ -38,7 +38,7 @@ impl Log {
         self.queue.lock().stop(closed());
     }
 
-    /// Returns the unflushed bytes, or `None` if the backlog has no groups, not even empty ones.
+    /// Returns the unflushed bytes, or `None` if the backlog is empty. Groups without batches yield `Some(0)`.
     pub(super) fn unflushed(&self) -> Option<usize> {
         let backlog = self.backlog.lock();
         (!backlog.groups.is_empty()).then_some(backlog.bytes)

@@ -12,7 +12,6 @@ use super::waits::Blocker;
 use super::{Log, Progress};
 
 struct Limits {
-    /// Bytes left in the journal file.
     room: u64,
     /// The maximum total size of the frames.
     frames: usize,
@@ -43,7 +42,7 @@ impl Log {
         };
         let items = self.queue.lock().take_group(limits.room, limits.frames);
         if items.is_empty() {
-            // The queue was failed concurrently.
+            // Another thread has rejected the queued changes in the meantime.
             return Progress::Idle;
         }
         self.commit(&mut journal, items)
@@ -67,8 +66,8 @@ impl Log {
         }
     }
 
-    /// Returns the limits of the next group, whose first frame has `first` bytes, or the step that blocks it. See
-    /// [`Journal::make_room`] for `use_reserved`.
+    /// Returns the size limits of the next group, whose first frame has `first` bytes, or the reason why the group must
+    /// wait. See [`Journal::make_room`] for `use_reserved`.
     fn limits(
         &self,
         journal: &mut Journal,
@@ -119,7 +118,8 @@ impl Log {
             return self.fail_group(journal, items, reason);
         }
         self.apply(written, items);
-        // Check only once per journal file, so that a running checkpoint is not followed by a nearly empty one.
+        // Request a checkpoint at most once per journal file, or a nearly empty checkpoint would follow the running
+        // one.
         if written.begins_file && journal.is_checkpoint_due(self.covered()) {
             self.wakes.checkpoint.notify();
         }

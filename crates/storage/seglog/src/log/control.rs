@@ -31,7 +31,6 @@ impl Ticket {
         ticket
     }
 
-    /// Sets the result, unless it is already set.
     fn complete(&self, result: Result<(), AppendError>) {
         self.0.result.lock().get_or_insert(result);
         self.0.changed.notify_all();
@@ -203,7 +202,7 @@ impl Log {
         self.wakes.commit.notify();
         match done {
             None => Ok(ticket),
-            // There was nothing to change.
+            // No change was queued, so there is nothing to wait for.
             Some(_) => Ok(Ticket::completed()),
         }
     }
@@ -223,7 +222,6 @@ impl Log {
         Ok(())
     }
 
-    /// Runs steps until the ticket has a result.
     fn drive(&self, ticket: &Ticket) -> Result<(), StoreError> {
         loop {
             if let Some(result) = ticket.result() {

@@ -47,7 +47,8 @@ impl Log {
             let removed = state.end_at(end, last);
             self.discard(&state, removed);
         }
-        // Checkpoint even if the end is unchanged, because an earlier attempt may have failed at this point.
+        // Checkpoint even if the end is unchanged: an earlier call may have moved it in memory and then failed to
+        // checkpoint.
         match self.save(CheckpointMode::Always) {
             Progress::Worked => {}
             Progress::Blocked => return Err(StoreError::Full),

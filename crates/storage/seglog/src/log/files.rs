@@ -50,7 +50,6 @@ impl Files {
         Ok(file)
     }
 
-    /// Opens a file without caching it.
     pub(super) fn open_path(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
         self.disk.open(path)
     }
@@ -67,7 +66,6 @@ impl Files {
         }
     }
 
-    /// Caches the bytes read ahead at `position` of a segment.
     pub(super) fn keep_leftover(&self, segment: &Arc<Segment>, position: u64, bytes: Bytes) {
         let mut leftovers = self.leftovers.lock();
         if leftovers.len() >= LEFTOVERS_MAX {
@@ -80,7 +78,6 @@ impl Files {
         });
     }
 
-    /// Removes and returns the bytes read ahead at `position` of a segment.
     pub(super) fn take_leftover(&self, segment: &Arc<Segment>, position: u64) -> Option<Bytes> {
         let mut leftovers = self.leftovers.lock();
         let at = leftovers.iter().position(|leftover| {

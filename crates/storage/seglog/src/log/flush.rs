@@ -18,7 +18,6 @@ use super::segment::{Extent, Segment};
 use super::stored::StoredBatch;
 use super::{Log, Progress};
 
-/// The flush position, and the files written since the last checkpoint.
 pub(super) struct FlushState {
     /// All groups up to this sequence number are flushed.
     pub(super) sequence: u64,
@@ -53,7 +52,6 @@ pub(super) struct DirtySegment {
 
 type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
 
-/// The groups that one flush step writes.
 struct Round {
     sequence: u64,
     end: JournalPosition,
@@ -75,7 +73,7 @@ impl Log {
     /// caller should retry.
     pub fn flush_step(&self) -> Progress {
         if self.is_full() {
-            // A failed removal only wastes space.
+            // Ignore errors: a journal file that cannot be removed only wastes space.
             let _space = self.journal.lock().shrink_to_disk(self.covered());
             self.restore_partial_reserve();
         }
@@ -105,7 +103,8 @@ impl Log {
         }
     }
 
-    /// Flushes one round. Returns `Blocked` after partial progress if the open-file limit is reached.
+    /// Writes the round's batches to their segments. Returns `Blocked` partway through if the open-file limit is
+    /// reached.
     fn flush_round(&self, flushing: &mut FlushState, round: Round) -> Result<Progress, Failure> {
         for partition in round.partitions.values() {
             let flushed = self.flush_partition(flushing, partition, round.sequence)?;

@@ -1,8 +1,10 @@
 //! Handles a full disk, and resumes when there is space again.
 //!
-//! Appends are rejected while the disk is full. A reserve file is deleted to make room for the writes that free space:
-//! the journal group that drops a partition, and the checkpoint that releases its files. Even overwrites may need
-//! space, because of copy-on-write or reflinks.
+//! Appends are rejected while the disk is full. The *reserve*, a placeholder file, is deleted to make room for the
+//! writes
+//! that free space: the journal group that drops a partition, and the checkpoint that releases its files. Even
+//! overwrites
+//! may need space, because of copy-on-write or reflinks.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -155,7 +157,7 @@ impl Log {
         };
         let [name, _] = checkpoint::COPIES;
         let checkpoint = self.disk.open(name).and_then(|file| file.len());
-        // Both copies of the checkpoint, plus a margin.
+        // Keep room for both copies of the checkpoint, plus a margin.
         let needed = 3 * checkpoint.map_err(failed)? + GROUP_ALIGN;
         let kept = needed.max(self.options.reserve_bytes / 4);
         if kept >= self.options.reserve_bytes {
@@ -218,8 +220,8 @@ impl Log {
         self.disk.rename(UNFINISHED, RESERVE_FILE)
     }
 
-    /// Fails the queued changes and rejects further appends. Returns after their `done` callbacks. Holding the journal
-    /// lock ensures that no commit is in progress whose callbacks would run later.
+    /// Fails the queued changes, rejects further appends, and returns after the `done` callbacks. The caller holds the
+    /// journal lock, so no running commit can call back later.
     pub(super) fn refuse(
         &self,
         _between_groups: &Journal,

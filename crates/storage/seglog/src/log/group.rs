@@ -40,7 +40,6 @@ use crate::PartitionSettings;
 use super::queue::Change;
 use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
 
-/// Groups begin and end at multiples of this.
 pub(super) const GROUP_ALIGN: u64 = 4096;
 /// The size of a single-entry group without its frame and padding.
 pub(super) const GROUP_OVERHEAD_MAX: u64 = (GROUP_HEADER_BYTES + GROUP_ENTRY_BYTES) as u64;
@@ -66,7 +65,6 @@ pub(super) struct JournalPosition {
 pub(super) struct GroupHead {
     pub(super) sequence: u64,
     pub(super) place: JournalPosition,
-    /// The size of the whole group, including padding.
     pub(super) length: u32,
     pub(super) entries: u32,
 }
@@ -85,7 +83,6 @@ pub(super) enum EntryChange {
     Start(Offset),
 }
 
-/// Returns the padded size of a group with this many entries and frame bytes.
 pub(super) const fn group_bytes(entries: usize, frames: usize) -> u64 {
     let bytes = GROUP_HEADER_BYTES + entries * GROUP_ENTRY_BYTES + frames;
     (bytes as u64).next_multiple_of(GROUP_ALIGN)
@@ -175,7 +172,6 @@ impl GroupEntry {
         Self { partition, change }
     }
 
-    /// Returns the size of the entry's frame, or 0 if it has none.
     pub(super) const fn frame_bytes(&self) -> u32 {
         match self.change {
             EntryChange::Append(header) => header.length,
@@ -235,7 +231,7 @@ pub(super) fn put_settings(settings: PartitionSettings, out: &mut impl BufMut) {
     out.put_i64(settings.retention_bytes.map_or(-1, bytes));
 }
 
-/// The input must have [`SETTINGS_BYTES`].
+/// Decodes partition settings. `input` must hold at least [`SETTINGS_BYTES`].
 pub(super) fn get_settings(input: &mut impl Buf) -> PartitionSettings {
     PartitionSettings {
         segment_bytes: input.get_u64(),
@@ -246,7 +242,7 @@ pub(super) fn get_settings(input: &mut impl Buf) -> PartitionSettings {
     }
 }
 
-/// The input must have 20 bytes.
+/// Decodes a partition id. `input` must hold at least 20 bytes.
 pub(super) fn get_partition(input: &mut impl Buf) -> PartitionId {
     let mut topic = [0; 16];
     input.copy_to_slice(&mut topic);

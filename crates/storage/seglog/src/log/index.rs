@@ -18,9 +18,8 @@ pub(super) const FIRST_BATCH: u64 = SEGMENT_HEADER_BYTES as u64;
 #[derive(Debug, Clone)]
 pub(super) struct Index {
     entries: Vec<IndexEntry>,
-    /// The file position from which the index is loaded.
+    /// The segment position from which entries are in memory. Earlier entries are not loaded.
     known_from: u64,
-    /// Largest timestamp of all batches so far.
     newest: Timestamp,
 }
 
@@ -35,7 +34,6 @@ impl Index {
         }
     }
 
-    /// Records a batch appended at `position`.
     pub(super) fn note(&mut self, header: &StoredHeader, position: u64) {
         self.newest = self.newest.max(header.max_timestamp);
         let step_over = self
@@ -104,7 +102,6 @@ impl Index {
             .map_or(FIRST_BATCH, |last| u64::from(last.position))
     }
 
-    /// Prepends the older part of the index.
     pub(super) fn complete_with(&mut self, mut older: Self) {
         older
             .entries

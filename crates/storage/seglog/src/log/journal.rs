@@ -23,7 +23,7 @@ const STREAM_FROM_BYTES: u64 = 256 * 1024;
 /// The fraction (1/n) of each file that is reserved for metadata changes. On a full disk, no file may become free
 /// until a topic is dropped.
 const KEPT_SHARE: u64 = 128;
-/// Enough for one group that overwrites a torn group, and one that drops a partition.
+/// The minimum space for metadata changes: one group to overwrite a torn group, and one to drop a partition.
 const KEPT_BYTES_MIN: u64 = 2 * GROUP_ALIGN;
 
 /// The largest fraction (1/n) of the available space that the ring uses, counting its own files as available.
@@ -54,14 +54,14 @@ pub(super) struct Journal {
     files_max: usize,
     /// The file limit derived from the free disk space at the last check.
     files_allowed: usize,
-    /// A checkpoint is due when more than this many files are in use.
+    /// A checkpoint is due when more than this many files hold groups that no checkpoint covers.
     files_per_checkpoint: usize,
     files: Vec<RingFile>,
     current: usize,
-    /// The position of the next group in the current file.
     position: u64,
     next_sequence: u64,
-    /// True if the last group has entries, and no later group proves that it was durable.
+    /// True if the last group has entries and no group follows it. Recovery would mistake its corruption for a torn
+    /// write.
     unmarked: bool,
     /// True if the last write hit a full disk, so a partial group may be at `position`.
     torn: bool,
@@ -90,7 +90,7 @@ pub(super) struct WrittenGroup {
 }
 
 impl Journal {
-    /// Opens the ring. All files count as in use until a checkpoint covers every group before `next_sequence`.
+    /// Opens the ring. No file is reused until a checkpoint covers every group before `next_sequence`.
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         options: &LogOptions,
@@ -175,8 +175,8 @@ impl Journal {
         self.unmarked || self.torn
     }
 
-    /// Returns true if an empty group must be written next. It overwrites the rejected group and takes its sequence
-    /// number, so that recovery can never accept the rejected group's remains, even if later groups go to another file.
+    /// Returns true if the last write hit a full disk. An empty group must then overwrite the partial group and take
+    /// its sequence number, so that recovery never accepts the partial one, even if later groups go to another file.
     pub(super) fn is_torn(&self) -> bool {
         self.torn
     }

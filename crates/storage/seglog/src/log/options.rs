@@ -20,7 +20,7 @@ pub struct LogOptions {
     /// Writeback of a segment is started whenever this many bytes have been flushed to it. Leaving all writeback to the
     /// checkpoint would saturate the disk and delay commits.
     pub send_from_bytes: u64,
-    /// The idle time after which an empty group marks the end of the journal as durable.
+    /// The idle time after which an empty group is written, to prove to recovery that the last group was durable.
     pub idle_mark_after: Duration,
     /// The maximum number of open segment files, at least 2. Each running read may hold one more.
     pub open_files_max: usize,
@@ -50,7 +50,6 @@ impl Default for LogOptions {
 }
 
 impl LogOptions {
-    /// Clamps all options to their valid ranges.
     pub(super) fn checked(mut self) -> Self {
         let aligned = self.journal_file_bytes - self.journal_file_bytes % GROUP_ALIGN;
         // Positions in a journal file are 32 bits.
@@ -62,7 +61,6 @@ impl LogOptions {
         self
     }
 
-    /// Returns the size of the largest frame that fits into a journal file.
     pub(super) fn frame_bytes_max(&self) -> usize {
         let room = self.journal_file_bytes.saturating_sub(GROUP_OVERHEAD_MAX);
         usize::try_from(room).unwrap_or(usize::MAX)

@@ -120,8 +120,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Accepts appends again at the current end offset. If the end has moved but is not durable, a restart would undo
-    /// the move, so the partition stays closed until a retry succeeds.
+    /// Accepts appends again after `set_end`. If the new end is not durable, a restart would undo it, so appends stay
+    /// rejected until a retry of `set_end` succeeds.
     pub(super) fn reopen_queue(&self, is_durable: bool) {
         let end = self.state.lock().end;
         if is_durable || end.get() == self.queued.end.load(Ordering::Relaxed) {
@@ -139,7 +139,6 @@ impl Partition {
         self.queued.dropping.load(Ordering::Relaxed)
     }
 
-    /// Records that a change was taken from the queue into a group.
     pub(super) fn taken(&self, change: &Change) {
         if let Change::Append(stored) = change {
             self.queued
@@ -157,7 +156,7 @@ impl Partition {
         }
     }
 
-    /// Reverts the effect of queueing a change that has failed, so that the next append continues the journal.
+    /// Undoes the queueing of a failed change, so that the next append must continue from the last journaled record.
     pub(super) fn roll_back(&self, change: &Change) {
         match change {
             Change::Append(_) => {
@@ -178,7 +177,6 @@ impl State {
         }
     }
 
-    /// Makes a durable batch readable.
     pub(super) fn commit(&mut self, sequence: u64, stored: StoredBatch) {
         if self.dropped {
             return;

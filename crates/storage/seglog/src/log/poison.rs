@@ -11,7 +11,6 @@ use super::Log;
 use super::journal::Journal;
 use super::queue::RejectScope;
 
-/// The reason for the first failure, if any.
 #[derive(Debug, Default)]
 pub(super) struct Poison(OnceLock<String>);
 

@@ -84,12 +84,13 @@ pub(super) struct Queue {
     items: VecDeque<Item>,
     /// The error with which new changes are currently rejected.
     refusal: Option<AppendError>,
-    /// The number of rejections whose `done` callbacks are still running. No new change may overtake them.
+    /// The number of threads that are running the `done` callbacks of failed changes. New changes are rejected
+    /// meanwhile.
     refusing: usize,
     stops: u64,
 }
 
-/// The queued changes that a rejection fails.
+/// Selects which queued changes to fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RejectScope {
     All,
@@ -133,7 +134,6 @@ impl Queue {
         taken
     }
 
-    /// Puts back the items of a group that was not written.
     pub(super) fn put_back(&mut self, items: Vec<Item>) {
         for item in items.into_iter().rev() {
             item.partition.put_back(&item.change);
@@ -181,7 +181,8 @@ impl Queue {
         items
     }
 
-    /// Ends a rejection after all its `done` callbacks have returned.
+    /// Ends what [`Queue::begin_refusal`] began. Call this after the `done` callbacks of the failed items have
+    /// returned.
     pub(super) fn refused(&mut self) {
         self.refusing -= 1;
     }

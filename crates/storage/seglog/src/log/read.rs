@@ -18,16 +18,15 @@ use super::{Log, LogStore};
 const INDEX_SLACK_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 32 << 20;
 
-/// The location of the batch at an offset.
 enum Source {
     End,
     Memory(Vec<StoredBatch>),
-    /// In a segment. Reads of the active segment stay in the page cache, which lagging readers share.
+    /// The batch is in a segment. `newest` marks the active one, whose pages stay cached for other lagging readers.
     File {
         segment: Arc<Segment>,
         newest: bool,
     },
-    /// The offset was skipped between two epochs. Holds the offset of the next batch.
+    /// The offset lies in the unused range between two epochs of an origin log. Holds the offset of the next batch.
     Later(Offset),
     /// The batch should exist but is lost. Holds the offset of the next batch.
     Missing(Offset),
@@ -67,7 +66,6 @@ impl Log {
     }
 }
 
-/// Trims a leading compaction gap so that it starts at `from`.
 pub(crate) fn trim_leading_gap(mut batches: Vec<Batch>, from: Offset) -> Vec<Batch> {
     if let Some(first) = batches.first_mut()
         && first.header().is_control

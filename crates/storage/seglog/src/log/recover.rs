@@ -79,7 +79,7 @@ pub(super) fn open(
             .map_err(|error| io_error("cannot truncate the segments", error))?;
     }
     match written {
-        // Retry, because the truncation may have removed whole segments.
+        // The disk was full, but the truncation may have freed space by removing whole segments.
         Err(StoreError::Full) => log.rewrite_last_group(&tail)?,
         written => written?,
     }
@@ -222,7 +222,7 @@ impl Log {
                 return Err(self.stopped());
             }
         }
-        // Add an empty group for the skipped sequence number, so that the checkpoint covers it.
+        // Add an empty group for the sequence number that `first_sequence` skips, so that the checkpoint covers it.
         let sequence = tail.next_sequence;
         let end = JournalPosition {
             file: 0,
@@ -348,7 +348,7 @@ impl Log {
     fn resume_after(&self, tail: &Tail) {
         let mut journal = self.journal.lock();
         let mut backlog = self.backlog.lock();
-        // With an empty backlog this is unnecessary: the next checkpoint covers the skipped sequence number.
+        // With nothing to flush, there is no need to resume: the next checkpoint makes the journal writable.
         if !backlog.groups.is_empty() && journal.resume_after(&tail.groups) {
             backlog.groups.pop_back();
             self.begins_at.store(0, Ordering::Release);

@@ -91,12 +91,12 @@ impl Log {
             self.save_after(&mut last, CheckpointMode::IfChanged);
         }
         self.take_back_reserve(&last);
-        // The flush thread checks whether the disk is still full.
+        // Wake the flush thread, which checks whether the disk is still full.
         self.wakes.flush.notify();
         replaced
     }
 
-    /// Writes the new file, which nothing refers to yet.
+    /// Writes the compacted segment to a new file, which no partition or checkpoint lists yet.
     fn rewrite(
         &self,
         partition: PartitionId,
@@ -231,7 +231,6 @@ fn changed(offsets: &Range<Offset>) -> StoreError {
     StoreError::Invalid(format!("there is no finished part {start}..{end}"))
 }
 
-/// Returns true if the segment receives no more appends.
 fn is_finished(state: &State, segment: &Segment) -> bool {
     let newest = state.segments.last_key_value();
     newest.is_some_and(|(newest, _)| segment.base < *newest) || segment.has_ended()

@@ -19,12 +19,11 @@ pub(super) struct Garbage {
     partitions: BTreeMap<PartitionId, u64>,
 }
 
-/// The files to remove after a checkpoint.
 #[derive(Default)]
 pub(super) struct RemovableFiles {
     segments: Vec<Arc<Segment>>,
     partitions: Vec<PartitionId>,
-    /// `partitions` holds the drops up to this sequence number.
+    /// The sequence number of the last group whose drops are included in `partitions`.
     up_to: u64,
 }
 
@@ -47,7 +46,7 @@ impl Garbage {
         }
     }
 
-    /// Lists the segments again after a failed checkpoint.
+    /// Queues the segments for removal again after a failed checkpoint.
     pub(super) fn put_back(&mut self, removable: RemovableFiles) {
         self.segments.extend(removable.segments);
     }
@@ -197,7 +196,7 @@ mod tests {
         garbage.partitions.insert(id(1), 6);
         let removable = garbage.take(5);
         assert_eq!(removable.partitions, [id(0)]);
-        // The partition stays listed while the checkpoint is written.
+        // A dropped partition counts as garbage until its files are removed.
         assert!(garbage.holds_any(&[id(0)]));
         garbage.removed(removable.up_to);
         assert!(!garbage.holds_any(&[id(0)]));

@@ -17,7 +17,7 @@ const SEARCH_BYTES: usize = 256 * 1024;
 
 /// Reads of at least this size may bypass the page cache.
 const STREAM_FROM_BYTES: usize = 1 << 20;
-/// Larger leftovers are read again instead of copied.
+/// The most read-ahead bytes to keep for the next read. A larger remainder is read from disk again.
 const LEFTOVER_BYTES_MAX: usize = 256 * 1024;
 
 /// A scan of one segment, with the most recently read bytes as its buffer.
@@ -28,7 +28,6 @@ pub(super) struct Scan {
     offsets: Range<Offset>,
     /// The valid length of the file.
     end: u64,
-    /// The preferred read size.
     want: usize,
     streams: bool,
     buffer: Bytes,
@@ -195,7 +194,6 @@ impl Scan {
         Ok(true)
     }
 
-    /// Reads exactly the requested bytes, without reading ahead.
     fn load_less(&mut self, position: u64, bytes: usize) -> io::Result<bool> {
         let mut buffer = vec![0; bytes];
         match self.file.read_at(&mut buffer, position) {

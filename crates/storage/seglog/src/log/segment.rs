@@ -60,7 +60,6 @@ struct SegmentState {
 pub(super) struct Extent {
     /// The valid length of the file.
     pub(super) bytes: u64,
-    /// The offset after the last record.
     pub(super) end: Offset,
     pub(super) max_timestamp: Timestamp,
 }
@@ -80,7 +79,6 @@ impl SegmentName {
         }
     }
 
-    /// Parses the name of a segment or index file.
     pub(super) fn of(name: &str) -> Option<Self> {
         let (digits, suffix) = name.split_once('.')?;
         let (base, generation) = digits.split_once('-').unwrap_or((digits, "0"));
@@ -120,7 +118,6 @@ impl Segment {
         self
     }
 
-    /// Marks the segment's directory entry as possibly not durable.
     pub(super) fn after_a_crash(self) -> Self {
         self.needs_directory_sync.store(true, Ordering::Relaxed);
         self
@@ -165,7 +162,6 @@ impl Segment {
         self.damaged.store(true, Ordering::Relaxed);
     }
 
-    /// Clears the damage flag after a repair.
     pub(super) fn restored(&self) {
         self.damaged.store(false, Ordering::Relaxed);
     }
@@ -205,7 +201,7 @@ impl Segment {
         self.write_at(file, batches, from)?;
         self.extend(batches);
         if bytes >= STREAM_FROM_BYTES {
-            // A streaming write has already started its writeback.
+            // A streaming write starts its own writeback, so mark the range as started.
             self.take_unsent(0);
         }
         Ok(())

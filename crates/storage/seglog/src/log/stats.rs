@@ -7,7 +7,6 @@ pub struct Stats {
     pub segments: usize,
     /// Segments in which corruption was found. Their files are left unchanged.
     pub damaged_segments: usize,
-    /// Bytes committed and not yet in segments.
     pub unflushed_bytes: usize,
     pub journal_files: usize,
 }

@@ -52,12 +52,10 @@ impl Seed {
 }
 
 impl StoredHeader {
-    /// Returns the size of the header and its frame.
     pub(super) fn stored_bytes(&self) -> u64 {
         STORED_HEADER_BYTES as u64 + u64::from(self.length)
     }
 
-    /// Returns the offset after the last record.
     pub(super) const fn next(&self) -> Offset {
         self.last.saturating_add(1)
     }

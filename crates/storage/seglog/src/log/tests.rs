@@ -144,7 +144,6 @@ impl Rig {
         }
     }
 
-    /// Preallocates journal files as needed, then commits one group.
     fn commit(&self) -> Progress {
         while self.log.make_journal_step() == Progress::Worked {}
         self.log.commit_step()
@@ -165,7 +164,6 @@ impl Rig {
         self.log.bounds(partition(0)).unwrap().end.get()
     }
 
-    /// Reads the records in sequence and checks their contents.
     fn check_records(&self, records: std::ops::Range<u64>, bytes: usize) {
         let mut at = records.start;
         while at < records.end {

@@ -26,7 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 /// Throttles preallocation: unless a commit is blocked, the pause after each piece is this multiple of its write time.
 const PREALLOCATION_PAUSE_FACTOR: u32 = 3;
-/// An effectively infinite timeout.
 const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]

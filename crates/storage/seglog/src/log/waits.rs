@@ -6,7 +6,6 @@ use parking_lot::Mutex;
 
 use crate::Waits;
 
-/// The reason why the next group cannot be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Blocker {
     /// The flush backlog is too large.
@@ -82,7 +81,7 @@ mod tests {
         counts.found_blocked(at(0));
         counts.found_idle();
         counts.committed(at(9_000), at(9_001));
-        // The same group is blocked twice.
+        // A group that is blocked twice.
         counts.blocked_by(Blocker::Journal);
         counts.found_blocked(at(10_000));
         counts.blocked_by(Blocker::Journal);

@@ -30,7 +30,6 @@ use crate::frame::{FrameError, be_i64, be_u32, field};
 pub(crate) const MAGIC: u8 = b'h';
 /// The size of the envelope before the ciphertext, which equals the size of a batch header.
 pub const ENVELOPE_HEAD_BYTES: usize = 61;
-/// Bytes by which a sealed batch is longer than a plain one.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = ENVELOPE_HEAD_BYTES + TAG_BYTES;
 
 const LENGTH_END: usize = 12;
@@ -47,7 +46,6 @@ pub(crate) struct Envelope {
     head: Head,
 }
 
-/// The plaintext fields of an envelope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) base_offset: Offset,

@@ -109,7 +109,7 @@ pub enum KeyRingError {
     File { path: String, reason: String },
     #[error("line {line} of the encryption keys is not KEYID:64 hexadecimal digits")]
     Line {
-        /// Counted from 1.
+        /// The line number, from 1.
         line: usize,
     },
     #[error("two encryption keys have the id {id}")]

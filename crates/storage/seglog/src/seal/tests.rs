@@ -97,7 +97,7 @@ fn every_flipped_bit_is_found_without_the_key() {
     }
 }
 
-/// The attacker also recomputes the checksum.
+/// Tampering must be detected even if the checksum is recomputed to match.
 #[test]
 fn every_forged_bit_is_found_with_the_key() {
     let sealer = one(1, KEY_A);
@@ -216,7 +216,7 @@ fn a_key_file_is_closed_to_other_users() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("key");
     std::fs::write(&path, format!("\u{feff}5:{KEY_A}\r\n")).unwrap();
-    // A new file has the group of the process.
+    // Mode 0440 is accepted because a new file belongs to the group of this process.
     for (mode, good) in [(0o600, true), (0o400, true), (0o440, true), (0o604, false)] {
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
         match Sealer::from_file(&path) {

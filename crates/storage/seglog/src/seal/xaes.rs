@@ -10,7 +10,6 @@ pub(super) const KEY_BYTES: usize = 32;
 pub(super) const NONCE_BYTES: usize = 24;
 pub(super) const TAG_BYTES: usize = 16;
 
-/// An expanded key, which is wiped on drop.
 pub(super) struct Xaes {
     cipher: Xaes256Gcm,
     /// The id of a key that was configured without one.

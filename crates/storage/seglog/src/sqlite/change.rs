@@ -20,7 +20,6 @@ pub(super) enum Change {
     },
     Drop(Vec<PartitionId>),
     MoveStarts(Vec<NewStart>),
-    /// Truncates or resets a partition to end at `end`.
     SetEnd {
         partition: PartitionId,
         end: Offset,
@@ -227,7 +226,7 @@ fn replace(
         return Ok(Vec::new());
     };
     if partition.end < offsets.end {
-        // The partition was truncated in the meantime.
+        // The partition was truncated during the compaction, so discard the result.
         return Ok(Vec::new());
     }
     let transaction = connection.unchecked_transaction()?;

@@ -6,7 +6,6 @@ use rusqlite::{ErrorCode, ffi};
 
 use crate::{ReadError, StoreError};
 
-/// An error, classified by the required reaction.
 #[derive(Debug)]
 pub(super) enum Fault {
     /// The disk is full. Reject appends, keep serving reads, and retry later.

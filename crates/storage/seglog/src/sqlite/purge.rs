@@ -7,7 +7,6 @@ use rusqlite::{Connection, OptionalExtension};
 use super::Fault;
 
 const PIECE_ROWS_MAX: i64 = 4096;
-/// The approximate maximum bytes per chunk.
 const PIECE_BYTES_MAX: i64 = 4 << 20;
 
 /// The keys of partitions that may have obsolete rows. Startup rebuilds this set.

@@ -249,7 +249,6 @@ impl Scan<'_> {
         Ok(batches)
     }
 
-    /// Returns the base offset of the batch that holds `from`.
     fn base_of(&self, connection: &Connection, from: Offset) -> Result<Offset, ScanError> {
         let mut find = connection.prepare_cached(
             "SELECT base, last FROM batches WHERE partition = ?1 AND base <= ?2
@@ -323,7 +322,6 @@ fn next_base(
     Ok(next.and_then(Offset::from_wire))
 }
 
-/// Returns the base offset of the batch that contains the log start offset.
 pub(super) fn first_base(connection: &Connection, place: &PartitionView) -> Result<i64, Fault> {
     let mut find = connection.prepare_cached(
         "SELECT base FROM batches WHERE partition = ?1 AND base <= ?2 AND last >= ?2

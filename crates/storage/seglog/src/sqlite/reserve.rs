@@ -12,7 +12,6 @@ const PROBE_BYTES: u64 = 8 << 20;
 /// The smallest useful reserve.
 const REST_BYTES_MIN: u64 = 64 * 1024;
 
-/// A placeholder file that holds the reserved space.
 #[derive(Debug)]
 pub(super) struct Reserve {
     bytes: u64,
@@ -75,7 +74,6 @@ pub(super) fn is_full(disk: &dyn Disk) -> bool {
     let made = disk
         .remove(PROBE_FILE)
         .and_then(|()| disk.create(PROBE_FILE)?.occupy(PROBE_BYTES));
-    // Remove the probe whether or not it succeeded.
     let _ = disk.remove(PROBE_FILE);
     made.is_err_and(|error| files::durable::is_full(&error))
 }

@@ -21,7 +21,6 @@ pub(super) fn moves(
 ) -> Result<Vec<NewStart>, ReadError> {
     let mut moves = Vec::new();
     for partition in shared.partitions() {
-        // Skip partitions that were dropped in the meantime.
         let Ok(place) = shared.place(partition) else {
             continue;
         };

@@ -72,7 +72,7 @@ pub(super) fn open_writer(
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // On macOS, a plain `fsync` does not flush the drive's cache. Other systems ignore this.
         connection.pragma_update(None, "fullfsync", true)?;
-        // Takes effect in a new file only.
+        // The page size takes effect only in a new database file.
         connection.pragma_update(None, "page_size", SqliteOptions::PAGE_BYTES)?;
         let application = connection.pragma_query_value(None, "application_id", |r| r.get(0))?;
         let version = connection.pragma_query_value(None, "user_version", |r| r.get(0))?;

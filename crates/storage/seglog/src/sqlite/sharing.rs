@@ -9,7 +9,7 @@ use rusqlite::OpenFlags;
 
 use crate::Disk;
 
-/// SQLite's preallocation covers all blocks only if they have at least this size.
+/// The smallest block size at which SQLite's preallocation of the `-shm` file touches every block.
 const BLOCK_BYTES_MIN: u64 = 4096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +20,6 @@ pub(super) enum Sharing {
 }
 
 impl Sharing {
-    /// Returns the sharing mode that is safe on this disk.
     pub(super) fn on(disk: &dyn Disk) -> Self {
         let allocated = disk
             .block_bytes()

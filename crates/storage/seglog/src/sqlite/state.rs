@@ -27,7 +27,7 @@ pub(super) struct SharedState {
 pub(super) struct State {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     pub(super) health: Health,
-    /// The commit times of groups.
+    /// The time spent writing and syncing group commits.
     pub(super) disk: Wait,
     queue: VecDeque<Job>,
     closing: bool,
@@ -62,7 +62,6 @@ pub(super) struct Append {
     pub(super) done: Done,
 }
 
-/// A reader's snapshot of a partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PartitionView {
     pub(super) key: i64,
@@ -71,14 +70,12 @@ pub(super) struct PartitionView {
 }
 
 pub(super) enum Work {
-    /// Commits these appends in one transaction.
     Group(Vec<Append>),
     Change(Change, Reply),
     /// Deletes one chunk of obsolete rows.
     Purge,
     /// Checks whether a full disk has space again.
     Probe,
-    /// The store is closed and the queue is empty.
     Stop,
 }
 
@@ -165,7 +162,6 @@ impl SharedState {
         Ok(())
     }
 
-    /// Returns all partitions that are not being dropped.
     pub(super) fn partitions(&self) -> Vec<PartitionId> {
         let state = self.lock();
         let known = state.partitions.iter().filter(|(_, place)| !place.dropping);
@@ -190,7 +186,7 @@ impl SharedState {
         })
     }
 
-    /// Reinterprets a read error: rows that were deleted during the read are not corruption.
+    /// Corrects a read error if the rows were deleted during the read, so that it is not reported as corruption.
     pub(super) fn explain(
         &self,
         partition: PartitionId,
@@ -278,12 +274,11 @@ impl SharedState {
             (append.done)(Err(error.clone()));
         }
         for reply in changes {
-            // The caller may have stopped waiting.
+            // The caller may have dropped the receiver.
             drop(reply.send(Err(StoreError::Stopped(error.to_string()))));
         }
     }
 
-    /// Returns true if nothing has failed and the disk is not full.
     pub(super) fn is_healthy(&self) -> bool {
         self.lock().health == Health::Ok
     }
@@ -296,7 +291,6 @@ impl SharedState {
         matches!(self.lock().health, Health::Failed(_))
     }
 
-    /// Accepts appends again after a full disk.
     pub(super) fn recovered(&self) {
         let mut state = self.lock();
         if state.health == Health::Full {

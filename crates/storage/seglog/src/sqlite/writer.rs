@@ -19,9 +19,8 @@ use crate::{Disk, StoreError};
 const CHECKPOINT_BYTES: usize = 16 << 20;
 /// Above this many WAL pages, a checkpoint waits for readers so that the WAL can restart.
 const WAL_PAGES_MAX: i64 = 16 * 1024;
-/// The time that such a checkpoint waits for readers.
+/// The time that a checkpoint waits for readers once the WAL exceeds [`WAL_PAGES_MAX`].
 const READERS_TIMEOUT: Duration = Duration::from_millis(200);
-/// The timeout for locks held by another process.
 const FOREIGN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of the test row that must fit before a full disk counts as recovered.
 const PROBE_BYTES: u32 = 256 * 1024;
@@ -35,7 +34,6 @@ pub(super) struct Writer {
     disk: Arc<dyn Disk>,
     reserve: Reserve,
     purge: Purge,
-    /// Bytes written since the last checkpoint.
     unchecked_bytes: usize,
     /// True if the last write was a purge. Appends and purging alternate while both have work.
     purged_last: bool,
@@ -141,7 +139,6 @@ impl Writer {
                 Err(StoreError::Stopped(why))
             }
         };
-        // The caller may have stopped waiting.
         drop(reply.send(result));
         if self.shared.is_full() {
             self.probe();

@@ -97,7 +97,6 @@ fn log_options() -> LogOptions {
     }
 }
 
-/// Returns a key ring with one key, derived from its id.
 pub(crate) fn key(id: u32) -> Sealer {
     Sealer::from_text(&key_line(id)).unwrap()
 }

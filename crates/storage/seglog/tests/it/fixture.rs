@@ -14,7 +14,6 @@ use crate::engines::Engine;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Settings with small segments and unlimited retention.
 pub(crate) const KEEP: PartitionSettings = PartitionSettings {
     segment_bytes: model::limits::SEGMENT_BYTES_MIN,
     retention: None,
@@ -52,7 +51,6 @@ impl TestStore {
         self.directory.path()
     }
 
-    /// Closes the store and keeps its directory.
     pub(crate) fn shut(&mut self) {
         self.store().close();
         self.store = None;
@@ -62,7 +60,6 @@ impl TestStore {
         self.store = Some(self.engine.open(self.directory.path()).unwrap());
     }
 
-    /// Uses a store that the test has opened itself.
     pub(crate) fn take(&mut self, store: Box<dyn Store>) {
         self.store = Some(store);
     }
@@ -80,7 +77,6 @@ impl TestStore {
         self.store().delete_before(id, offset(before)).unwrap()
     }
 
-    /// Appends a batch of `value` at the end of a partition and waits until it is on disk.
     pub(crate) fn append(&self, partition: PartitionId, value: &str) -> Batch {
         self.append_batch(partition, values(&[value]))
     }
@@ -93,7 +89,6 @@ impl TestStore {
         batch
     }
 
-    /// Reads the whole partition, `max_bytes` at a time.
     pub(crate) fn read_all(&self, partition: PartitionId, max_bytes: usize) -> Vec<Batch> {
         let Bounds { start, end } = self.store().bounds(partition).unwrap();
         let mut batches: Vec<Batch> = Vec::new();
@@ -123,7 +118,6 @@ impl TestStore {
     }
 }
 
-/// Queues a batch; the result comes through the channel.
 pub(crate) fn queue(
     store: &dyn Store,
     partition: PartitionId,
@@ -131,7 +125,6 @@ pub(crate) fn queue(
 ) -> Result<Receiver<Result<(), AppendError>>, AppendError> {
     let (sender, receiver) = channel();
     let done = Box::new(move |result| {
-        // The test may have dropped the receiver.
         let _ = sender.send(result);
     });
     store.append(partition, batch, done).map(|()| receiver)

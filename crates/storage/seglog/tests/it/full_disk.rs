@@ -176,7 +176,7 @@ impl<'a> User<'a> {
         self.check();
     }
 
-    /// Checks that the ring has one file, which is already an eighth of the disk.
+    /// Checks that the journal has only one file, because one already takes its limit of an eighth of the disk.
     fn has_small_journal(&self) {
         if self.kind == Kind::Log {
             let files = std::fs::read_dir(self.data().join("journal")).unwrap();
@@ -184,7 +184,6 @@ impl<'a> User<'a> {
         }
     }
 
-    /// Reopens the store, which must work even on a full disk.
     fn reopen(&mut self) {
         self.close();
         self.open();
@@ -199,7 +198,6 @@ impl<'a> User<'a> {
         &**self.store.as_ref().unwrap()
     }
 
-    /// Opens the store with production options.
     fn open(&mut self) {
         let data = self.data();
         let disk = Arc::new(RealDisk::open(&data).unwrap().with_platform(self.platform));
@@ -232,7 +230,6 @@ impl<'a> User<'a> {
         self.acknowledged.remove(&partition);
     }
 
-    /// Checks that the store holds exactly the acknowledged batches.
     fn check(&self) {
         let known: Vec<PartitionId> = self.acknowledged.keys().copied().collect();
         assert_eq!(self.store().partitions(), known);

@@ -28,7 +28,6 @@ fn open(directory: &Path, options: SqliteOptions) -> Result<SqliteStore, StoreEr
     })
 }
 
-/// Opens the database directly, to inspect or corrupt it.
 fn database(directory: &Path) -> Connection {
     Connection::open(directory.join(DATABASE_FILE)).unwrap()
 }
@@ -70,7 +69,6 @@ fn a_full_disk_refuses_and_recovers() {
         queue(&store, partition(1), next.clone()).unwrap_err(),
         AppendError::Full
     );
-    // Reads and deletions still work.
     let held = store.read(partition(0), offset(0), usize::MAX).unwrap();
     assert_eq!(held.len() as u64, end);
     store.delete_before(partition(0), offset(end / 2)).unwrap();
@@ -204,7 +202,7 @@ fn written() -> u64 {
     count.unwrap().parse().unwrap()
 }
 
-/// After a failed sync, the page cache may hold data that is not on disk.
+/// Startup must rewrite the WAL, because after a failed sync it may exist only in the page cache.
 #[test]
 fn the_wal_is_rewritten_after_a_crash() {
     let bench = TestStore::with_partition(SQLITE);

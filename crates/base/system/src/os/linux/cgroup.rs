@@ -34,7 +34,7 @@ fn unified(root: &Path, mount: &Mount<'_>, group: &str) -> Option<u64> {
     let groups = folder.ancestors().take_while(|it| it.starts_with(&top));
     // Above `memory.high` the kernel throttles the process until it releases memory.
     let files = groups.flat_map(|group| [group.join("memory.max"), group.join("memory.high")]);
-    // "max" stands for no limit.
+    // The value "max" (no limit) does not parse, and so is skipped.
     let limits = files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
     limits.min()
 }

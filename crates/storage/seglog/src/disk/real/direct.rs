@@ -14,7 +14,7 @@ use system::os::Platform;
 
 use super::shortage::with_descriptor;
 
-/// The alignment of file positions, lengths and buffers. It satisfies all known disks.
+/// The alignment of file positions, lengths and buffers, sufficient for all known disks.
 const ALIGN: usize = 4096;
 const PIECE_BYTES: usize = 4 << 20;
 
@@ -64,7 +64,6 @@ impl Staging {
     }
 }
 
-/// Returns an aligned slice of `memory` that holds one write.
 fn aligned_piece(memory: &mut Vec<u8>) -> Option<&mut [u8]> {
     memory.resize(PIECE_BYTES + ALIGN, 0);
     let from = memory.as_ptr().align_offset(ALIGN);

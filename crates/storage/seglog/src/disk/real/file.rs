@@ -28,7 +28,7 @@ pub(super) struct RealFile {
     staging: Arc<Staging>,
     /// Set once the file system has rejected direct I/O.
     never_direct: AtomicBool,
-    /// The file system does not support [`Platform::write_uncached`].
+    /// Set once the file system has rejected [`Platform::write_uncached`].
     always_caches: AtomicBool,
 }
 
@@ -79,7 +79,7 @@ impl RealFile {
         if self.always_caches.load(Ordering::Relaxed) {
             return Ok(false);
         }
-        // Reusing the same few pages is several times cheaper than filling new ones.
+        // An uncached write lets the kernel reuse a few pages, which is several times cheaper than allocating new ones.
         let written = Self::write_parts(parts, position, |parts, at| {
             self.platform.write_uncached(&self.file, parts, at)
         });
@@ -129,7 +129,7 @@ impl DiskFile for RealFile {
     }
 
     fn stream_from(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
-        // Not with RWF_DONTCACHE, which does not read ahead.
+        // Read normally and evict afterwards, because a read with `RWF_DONTCACHE` gets no readahead.
         self.read_at(buf, position)?;
         let end = position + buf.len() as u64;
         self.drop_pages(position - position % PAGE_BYTES, end - end % PAGE_BYTES);

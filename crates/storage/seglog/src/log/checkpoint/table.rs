@@ -236,7 +236,6 @@ impl SegmentRow {
     }
 }
 
-/// Converts a count of partitions or segments, which is always far below 2³².
 fn count(items: usize) -> u32 {
     u32::try_from(items).unwrap_or(u32::MAX)
 }

@@ -10,7 +10,6 @@ use super::super::poison::Failure;
 use super::super::queue::RejectScope;
 use super::{JOURNAL_DIR, RingFile, path};
 
-/// The temporary name of a file that is being zero-filled.
 const UNFINISHED: &str = "journal/unfinished";
 
 /// A file is written and synced in this many pieces, so that it never delays the journal's sync for long.

@@ -27,9 +27,7 @@ const SEARCH_BYTES: u64 = 1 << 20;
 pub(super) struct Tail {
     /// Oldest first, without gaps.
     pub(super) groups: Vec<GroupHead>,
-    /// The sequence number after the last group.
     pub(super) next_sequence: u64,
-    /// The partitions that these groups drop.
     pub(super) dropped: BTreeSet<PartitionId>,
     journal: u64,
     /// Number and length of every journal file.
@@ -173,7 +171,7 @@ impl Tail {
         let group = self.read(disk, &last)?;
         if !frames_are_valid(&last, &group) {
             self.groups.pop();
-            // Its sequence number stays used, so that the torn group is never mistaken for a valid one.
+            // `next_sequence` is not lowered, so no new group gets the torn group's number.
         }
         Ok(())
     }
@@ -281,7 +279,6 @@ impl<'a> Search<'a> {
         GroupHead::peek(bytes, self.journal, place, file.length)
     }
 
-    /// Reads the group at `position`, if its header and table are valid.
     fn group(&self, file: &SearchFile, position: u64) -> io::Result<Option<ValidGroup>> {
         if position + GROUP_HEADER_BYTES as u64 > file.length {
             return Ok(None);

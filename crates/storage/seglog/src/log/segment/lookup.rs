@@ -63,7 +63,6 @@ impl Segment {
         }))
     }
 
-    /// Returns the position from which to scan for the first batch with a timestamp of at least `timestamp`.
     pub(in super::super) fn locate_time(
         self: &Arc<Self>,
         files: &Files,
@@ -78,7 +77,7 @@ impl Segment {
             .unwrap_or(FIRST_BATCH))
     }
 
-    /// Returns the read hint if it is at or before `offset`.
+    /// Returns the offset and position at which the last read ended, if that offset is at most `offset`.
     pub(in super::super) fn hint_before(&self, offset: Offset) -> Option<(Offset, u64)> {
         let hint = self.state.lock().hint;
         hint.filter(|(end, _)| *end <= offset)
@@ -141,7 +140,6 @@ impl Segment {
         Ok(())
     }
 
-    /// Reads the index file. Returns `None` if it is missing or corrupt.
     fn read_index(&self, files: &Files, segment_bytes: u64) -> Option<Index> {
         let file = files.open_path(&self.index_path()).ok()?;
         let bytes = file

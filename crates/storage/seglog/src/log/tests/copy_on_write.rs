@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// A disk setup that makes overwrites need space.
 type Prepare = fn(&SimDisk);
 
 const EVERY_BLOCK: Prepare = |disk| disk.set_copy_on_write(true);
@@ -11,7 +10,7 @@ const SHARED_BLOCKS: Prepare = SimDisk::copy_all_files;
 /// Returns a log with a droppable partition, on a disk with `room` bytes free.
 fn nearly_full(prepare: Prepare, room: u64) -> Rig {
     let options = LogOptions {
-        // Enough for a few journal blocks and a checkpoint, as in production.
+        // A reserve for a few journal blocks and a checkpoint, which is also what the production reserve covers.
         reserve_bytes: 6 * 4096,
         ..options()
     };
@@ -96,7 +95,7 @@ fn rejected_batches_never_reappear_after_a_crash() {
 #[test]
 fn a_refused_group_is_not_taken_for_the_next_one_in_another_file() {
     let rig = Rig::new();
-    // Two pages are left of the first file.
+    // These appends leave two free pages in the first journal file.
     rig.append(0..5, 700);
     rig.flush_and_save();
     rig.disk.set_copy_on_write(true);

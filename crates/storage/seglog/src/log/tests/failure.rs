@@ -12,7 +12,7 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
         assert!(base < 1000, "the disk never was full");
         rig.queue(0, base, 3000).unwrap();
         rig.queue(0, base + 1, 3000).unwrap();
-        // One of the two stays queued when the disk turns out to be full.
+        // Commit only one group, so that a batch that did not fit is still queued when the disk fills up.
         rig.log.commit_step();
         rig.log.flush_step();
         rig.log.checkpoint_step();
@@ -305,7 +305,6 @@ fn compacted(offsets: &std::ops::Range<Offset>, bytes: usize) -> Vec<Result<Batc
         .collect()
 }
 
-/// Returns a log that has filled its disk with records.
 fn filled() -> Rig {
     let options = LogOptions {
         reserve_bytes: 32 * 1024,
@@ -404,7 +403,7 @@ fn with_whole_ring() -> Rig {
 #[test]
 fn the_journal_shrinks_on_a_small_disk() {
     let rig = with_whole_ring();
-    // Two journal files are an eighth of this capacity.
+    // The ring may use an eighth of the disk, which is two journal files at this capacity.
     rig.disk
         .set_capacity(Some(rig.disk.used() + 14 * 32 * 1024));
     for files in [2, 1, 1] {

@@ -222,7 +222,7 @@ fn a_slowly_filling_segment_rolls_for_retention_by_time() {
     for reopen_every in [u64::MAX, 10] {
         let (rig, segments) = trickle(Rig::new(), reopen_every);
         let start = rig.log.bounds(partition(0)).unwrap().start.get();
-        // Records from 299 on are young enough.
+        // Records from 299 on have not expired. Older ones may remain in the same segment.
         assert!((265..=299).contains(&start), "{start}");
         assert!(segments <= 7, "{segments} segments");
         rig.check_records(start..400, 100);

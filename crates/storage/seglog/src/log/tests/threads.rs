@@ -64,7 +64,6 @@ fn size_in(index: u32) -> usize {
     300 + 100 * index as usize
 }
 
-/// Checks all records from the start offset, and that they reach at least `end`.
 fn check_records(read: impl Fn(Offset) -> Result<Vec<Batch>, ReadError>, index: u32, end: u64) {
     let mut at = 0;
     loop {

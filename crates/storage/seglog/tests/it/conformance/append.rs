@@ -122,7 +122,6 @@ pub(super) fn concurrent_appenders_keep_order_and_lose_nothing(engine: Engine) {
     }
 }
 
-/// Appends to all partitions without waiting, then checks the acknowledgements.
 fn append_to_all(store: &dyn seglog::Store, ids: &[PartitionId], count: u64) {
     let mut waiting = Vec::new();
     for n in 0..count {

@@ -23,7 +23,8 @@ fn filled(engine: Engine) -> (TestStore, Vec<Batch>, Vec<FinishedPart>) {
     let all = all.collect();
     let end = bench.store().bounds(partition(0)).unwrap().end;
     let mut parts = Vec::new();
-    // Parts are finished in the background. All have the same length, so wait until at most one part's length is left.
+    // Segments are rolled in the background. All hold equally many records, so wait until at most that many are in no
+    // finished part.
     eventually("all parts but the last are finished", TIMEOUT, || {
         parts = bench.store().finished(partition(0)).unwrap();
         let length = |offsets: Range<Offset>| offsets.end.get() - offsets.start.get();

@@ -5,7 +5,6 @@ use wire::Batch;
 use crate::engines::Engine;
 use crate::fixture::{TestStore, acked, offset, partition, queue, values};
 
-/// Large enough that a few values fill a segment.
 const VALUE_BYTES: usize = 20_000;
 
 fn large(word: &str) -> Batch {

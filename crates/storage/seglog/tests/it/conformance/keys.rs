@@ -105,7 +105,6 @@ pub(super) fn only_a_sealed_store_hides_its_records(engine: Engine) {
     }
 }
 
-/// Returns true if any file below the directory contains these bytes.
 fn anywhere(directory: &Path, bytes: &[u8]) -> bool {
     std::fs::read_dir(directory).unwrap().any(|entry| {
         let path = entry.unwrap().path();

@@ -50,7 +50,7 @@ pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
         );
         assert_eq!(read, stored[..read.len()]);
     }
-    // Flushed data is returned in about the requested size.
+    // After a restart the batches come from disk, where a read returns about the requested size.
     bench.reopen();
     let read = bench
         .store()

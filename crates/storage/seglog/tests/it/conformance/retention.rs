@@ -21,7 +21,6 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
             end: offset(20)
         }
     );
-    // The start offset never moves backwards.
     assert_eq!(bench.delete_before(partition(0), 3), bounds);
     for reopened in [false, true] {
         if reopened {
@@ -113,7 +112,7 @@ pub(super) fn retention_by_time_rolls_the_active_segment(engine: Engine) {
     }
 }
 
-/// The broker needs this for records whose age it has not tracked.
+/// The broker needs these times to apply retention to records whose age it has not tracked.
 pub(super) fn a_store_reports_when_records_were_stored(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
@@ -130,7 +129,7 @@ pub(super) fn a_store_reports_when_records_were_stored(engine: Engine) {
     assert_eq!(bench.store().written(partition(7)), []);
 }
 
-/// The oldest batches are removed while the retention size remains. The newest batch always stays.
+/// The oldest batches are removed as long as the rest still reaches the retention size. The newest batch always stays.
 pub(super) fn retention_by_size(engine: Engine) {
     let mut bench = TestStore::with_partition(engine);
     let limit = 300_000;
@@ -166,7 +165,7 @@ pub(super) fn retention_by_size(engine: Engine) {
     assert_eq!(bench.read(partition(0), 39).unwrap().len(), 1);
 }
 
-/// This holds even with a large configured segment size.
+/// Retention by size must be accurate even if the configured segment size is large.
 pub(super) fn retention_by_size_keeps_little_more_than_asked_for(engine: Engine) {
     let bench = TestStore::new(engine);
     let limit = 4 << 20;
