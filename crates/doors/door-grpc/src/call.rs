@@ -60,7 +60,6 @@ impl Deadline {
         Ok(Self(Instant::now().checked_add(timeout)))
     }
 
-    /// Runs `work`, and cancels it when the deadline passes.
     pub(crate) async fn limit<T>(
         self,
         work: impl Future<Output = Result<T, GrpcError>>,

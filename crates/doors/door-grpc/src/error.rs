@@ -125,7 +125,7 @@ impl GrpcError {
         self.refusal.message()
     }
 
-    /// Counts the refusal of an admitted call that needs a login.
+    /// Counts this error as a missing login if the call was anonymous and its operation needs a login.
     pub(crate) fn count_if_unauthenticated(&self, door: &Door) {
         if self.status == Status::Unauthenticated {
             door.count_missing_login();
@@ -143,7 +143,6 @@ impl<E: Into<Refusal>> From<E> for GrpcError {
     }
 }
 
-/// Returns the trailers that end a call.
 pub(crate) fn trailers(refusal: Option<&GrpcError>) -> HeaderMap {
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", status_of(refusal).into());

@@ -12,15 +12,13 @@ pub(crate) const PREFIX_BYTES: usize = 5;
 /// Maximum number of fields in a request. A list entry of two bytes can take thirty times as much memory once decoded.
 const FIELDS_MAX: usize = PARTITIONS_PER_TOPIC_MAX as usize + RECORD_HEADERS_MAX;
 
-/// A length-prefixed message that is not decoded yet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) is_compressed: bool,
     pub(crate) bytes: Bytes,
 }
 
-/// Splits off the next message once it is complete. Rejects a message longer than `limit` as soon as its prefix
-/// arrives.
+/// Splits off the next complete message. Rejects one longer than `limit` as soon as its length prefix arrives.
 pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>, GrpcError> {
     let Some([flag, length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>().copied() else {
         return Ok(None);

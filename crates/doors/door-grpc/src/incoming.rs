@@ -1,5 +1,4 @@
-//! Receives a client's messages. Only received bytes count against the budget, and slow uploads lose their memory when
-//! other clients need it.
+//! Receives a call's messages within the memory budget. A slow upload fails when other clients need its memory.
 
 use axum_core::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -20,7 +19,6 @@ pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
 const TRUNCATED: &str = "the request ended in the middle of a message";
 const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
 
-/// The body of a call.
 #[derive(Debug)]
 pub(crate) struct Payload {
     body: Body,
@@ -33,7 +31,6 @@ pub(crate) struct Payload {
 pub(crate) struct Incoming<'a> {
     budget: &'a Budget,
     reader: BodyReader<'a>,
-    /// Received bytes that were not yet returned as messages.
     buffer: BytesMut,
     /// The outcome of the body, once it has ended.
     end: Option<Result<(), LimitError>>,

@@ -52,8 +52,7 @@ pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>
     )))
 }
 
-/// Builds a streaming response. The call runs in its own task, so that it makes progress while the client is not
-/// reading.
+/// Builds a streaming response. The call gets its own task, so that it progresses while the client is not reading.
 pub(crate) fn streamed(
     door: &Door,
     calls: Arc<RequestCounter>,
@@ -76,7 +75,6 @@ pub(crate) fn streamed(
             refusal.count_if_unauthenticated(&door);
         }
         calls.add(method, status_of(ended.as_ref().err()));
-        // The client may have disconnected.
         let _ = frames
             .send(Frame::trailers(trailers(ended.as_ref().err())))
             .await;
@@ -86,8 +84,7 @@ pub(crate) fn streamed(
 }
 
 impl Outgoing {
-    /// Waits for room in the send buffer, so that the caller need not encode a message that would have to wait. Cancel
-    /// safe.
+    /// Waits for room in the send buffer, so that the caller encodes a message only when it can be sent. Cancel safe.
     pub(crate) async fn ready(&self) -> Result<(), GrpcError> {
         let room = self.frames.reserve().await;
         room.map(drop).map_err(|_| GrpcError::cancelled())

@@ -85,8 +85,7 @@ pub(crate) async fn stream(
     }
 }
 
-/// Sends empty responses as heartbeats until a send fails. Opt-in, because clients match responses to messages by
-/// position.
+/// Sends empty responses until a send fails. Opt-in, because clients match responses to messages by position.
 async fn send_heartbeats(outgoing: &Outgoing) -> GrpcError {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
@@ -99,8 +98,7 @@ async fn send_heartbeats(outgoing: &Outgoing) -> GrpcError {
     }
 }
 
-/// Publishes one round. Returns the encoded responses, and the error that must end the stream if the client lacks a
-/// right.
+/// Publishes one round. Returns the encoded responses and, if authorization failed, the error that ends the stream.
 async fn publish(
     door: &Door,
     Messages { all, mut memory }: Messages,
@@ -131,8 +129,8 @@ async fn publish(
     (responses.freeze(), denied)
 }
 
-/// Sends the responses of a round. While the client does not read them, its further messages fill the HTTP/2 window, so
-/// that window is counted as a slow upload.
+/// Sends the responses of a round. If the client does not read them, its next messages pile up in the HTTP/2 window. So
+/// the window's size is reserved as an upload, and the send fails when other clients need that memory.
 fn send<'a>(
     door: &'a Door,
     incoming: &'a Incoming<'a>,

@@ -21,7 +21,6 @@ use crate::{groups, health, publish, reflection, status, subscribe, topics};
 
 #[derive(Clone, Copy)]
 enum Method {
-    /// Returns one encoded message.
     Unary(fn(Door, Payload) -> BoxFuture<'static, Result<Bytes, GrpcError>>),
     Streaming(fn(Door, Payload, Outgoing) -> StreamingCall),
 }

@@ -17,10 +17,10 @@ use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{HEARTBEAT, Outgoing};
 
-/// Target size of a response. Small, so that a slow client pins little memory; the records behind it can be evicted.
+/// Target size of a response. Small, because an encoded response cannot be evicted while a slow client reads it.
 const RESPONSE_BYTES: usize = 32 * 1024;
-/// Maximum number of records in a member's first response. The member then commits soon, which signals that a rebalance
-/// should wait for its commits.
+/// Maximum number of records in a group member's first response. Small, so that the member commits soon: a rebalance
+/// waits only for members that are known to commit.
 const FIRST_RECORDS_MAX: usize = 16;
 /// Approximate size of a cursor per partition. The target size of a response grows with the cursor.
 const POSITION_BYTES: usize = 16;

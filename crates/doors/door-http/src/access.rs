@@ -17,7 +17,6 @@ use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Param, Query};
 use crate::reply::{self, Reply};
 
-/// `GET /whoami`
 pub(crate) async fn whoami(door: Door, _: NoQuery) -> Reply {
     let client = door.client();
     reply::ok(&WhoamiAnswer {
@@ -30,13 +29,11 @@ pub(crate) async fn whoami(door: Door, _: NoQuery) -> Reply {
     })
 }
 
-/// `GET /admin/users`
 pub(crate) async fn users(door: Door, _: NoQuery) -> Reply {
     let users = door.client().users().into_iter().map(user_answer).collect();
     reply::ok(&UsersAnswer { users })
 }
 
-/// `POST /admin/users`
 pub(crate) async fn add_user(
     door: Door,
     _: NoQuery,
@@ -49,7 +46,6 @@ pub(crate) async fn add_user(
     Ok(reply::json(StatusCode::CREATED, &user_answer(user)))
 }
 
-/// `PATCH /admin/users/{user}`
 pub(crate) async fn change_user(
     door: Door,
     Param(name): Param,
@@ -73,7 +69,6 @@ pub(crate) struct DeleteUserQuery {
     last: bool,
 }
 
-/// `DELETE /admin/users/{user}`
 pub(crate) async fn delete_user(
     door: Door,
     Param(name): Param,
@@ -83,7 +78,6 @@ pub(crate) async fn delete_user(
     reply::ok(&DeletedAnswer { deleted: name })
 }
 
-/// `POST /admin/users/{user}/tokens`
 pub(crate) async fn add_token(
     door: Door,
     Param(user): Param,
@@ -110,7 +104,6 @@ pub(crate) struct TokenQuery {
     name: String,
 }
 
-/// `DELETE /admin/users/{user}/tokens`
 pub(crate) async fn revoke_token(
     door: Door,
     Param(user): Param,
@@ -120,13 +113,11 @@ pub(crate) async fn revoke_token(
     reply::ok(&DeletedAnswer { deleted: name })
 }
 
-/// `GET /admin/acls`
 pub(crate) async fn rules(door: Door, _: NoQuery) -> Reply {
     let acls = door.client().rules().iter().map(acl).collect();
     reply::ok(&AclsAnswer { acls })
 }
 
-/// `POST /admin/acls`
 pub(crate) async fn add_rule(door: Door, _: NoQuery, Json(request, _memory): Json<Acl>) -> Reply {
     let rule = rule(request)?;
     let warnings = door.client().add_rule(&rule).await?;
@@ -138,7 +129,6 @@ pub(crate) async fn add_rule(door: Door, _: NoQuery, Json(request, _memory): Jso
     Ok(response)
 }
 
-/// `DELETE /admin/acls`
 pub(crate) async fn remove_rule(door: Door, Query(query): Query<Acl>) -> Reply {
     let rule = rule(query)?;
     door.client().remove_rule(&rule).await?;

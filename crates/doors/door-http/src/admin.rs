@@ -75,7 +75,6 @@ pub(crate) async fn create(
     ))
 }
 
-/// `GET /admin/topics`, `GET /topics`
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let topics = door.client().topics_detailed().await;
     reply::ok(&TopicsAnswer {
@@ -92,7 +91,6 @@ pub(crate) async fn names(door: Door, _: NoQuery) -> Reply {
     })
 }
 
-/// `GET /admin/topics/{topic}`
 pub(crate) async fn describe(
     door: Door,
     Topic(topic): Topic,
@@ -103,7 +101,6 @@ pub(crate) async fn describe(
     reply::ok(&client.shown(topic_details(&topic, door.client())))
 }
 
-/// `PATCH /admin/topics/{topic}`
 pub(crate) async fn configure(
     door: Door,
     Topic(topic): Topic,
@@ -115,7 +112,6 @@ pub(crate) async fn configure(
     reply::ok(&client.shown(topic_answer(&topic, door.client())))
 }
 
-/// `POST /admin/topics/{topic}/mode`
 pub(crate) async fn switch_mode(
     door: Door,
     Topic(topic): Topic,
@@ -128,7 +124,6 @@ pub(crate) async fn switch_mode(
     reply::ok(&topic_answer(&topic, door.client()))
 }
 
-/// `DELETE /admin/topics/{topic}`
 pub(crate) async fn delete(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply {
     door.client().delete_topic(&topic).await?;
     reply::ok(&DeletedAnswer {
@@ -136,7 +131,6 @@ pub(crate) async fn delete(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply
     })
 }
 
-/// `POST /admin/topics/{topic}/delete-records`
 pub(crate) async fn delete_records(
     door: Door,
     Topic(topic): Topic,
@@ -164,7 +158,6 @@ pub(crate) struct LastQuery {
     key: Option<String>,
 }
 
-/// `GET /topics/{topic}/last`
 pub(crate) async fn last(
     door: Door,
     Topic(topic): Topic,
@@ -196,7 +189,6 @@ pub(crate) async fn last(
     }
 }
 
-/// `GET /replicas/{topic}`
 pub(crate) async fn replicas(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply {
     let topic = door.client().topic_detailed(&topic).await?;
     let addresses = door.client().addresses();

@@ -61,8 +61,7 @@ pub(crate) struct BatchQuery {
     acks: AcksName,
 }
 
-/// `POST /topics/{topic}/batches`: appends one Kafka RecordBatch v2, and responds with a receipt once it is
-/// acknowledged.
+/// `POST /topics/{topic}/batches`: appends one Kafka RecordBatch v2, and responds with its receipt.
 pub(crate) async fn append(
     door: Door,
     Topic(topic): Topic,

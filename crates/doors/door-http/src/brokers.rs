@@ -10,8 +10,7 @@ use crate::door::Door;
 use crate::input::{Json, NoQuery};
 use crate::reply::{self, Reply};
 
-/// A callback for each pushed broker map. The addresses are only hints: a node at such an address must still
-/// authenticate.
+/// A callback for each pushed broker map. Its addresses are untrusted: the nodes there must still authenticate.
 #[derive(Clone)]
 pub struct BrokerMapListener(Arc<dyn Fn(BrokerMap) + Send + Sync>);
 
@@ -28,7 +27,6 @@ impl fmt::Debug for BrokerMapListener {
     }
 }
 
-/// `POST /internal/brokers`
 pub(crate) async fn receive(door: Door, _: NoQuery, Json(map, _memory): Json<BrokerMap>) -> Reply {
     door.client()
         .check(Operation::ClusterAction, Resource::Cluster)?;

@@ -11,7 +11,6 @@ use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 use crate::Origin;
 use crate::error::HttpError;
 
-/// Returns the layer that adds the CORS headers for these origins, and handles preflight requests.
 pub(crate) fn layer(allowed: &[Origin]) -> CorsLayer {
     let allowed = allowed.to_vec();
     let origins = AllowOrigin::predicate(move |origin, _| is_allowed(origin, &allowed));
@@ -79,7 +78,7 @@ fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
 /// load without a preflight. Such a request must have no side effects.
 pub(crate) fn is_by_link(method: &Method, headers: &HeaderMap) -> bool {
     let says = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
-    // The request has passed `check`, so a script that sent it belongs to an allowed page.
+    // `check` has already rejected foreign origins, so any script here belongs to an allowed page.
     let is_script = headers.contains_key(header::ORIGIN)
         || says("sec-fetch-site", "same-origin") && !says("sec-fetch-mode", "navigate");
     let reads = method == Method::GET || method == Method::HEAD;

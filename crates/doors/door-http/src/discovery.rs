@@ -40,7 +40,7 @@ pub trait Registry: Send + Sync + 'static {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RegistryError {
-    /// The request is invalid, so a retry would fail too.
+    /// The request is invalid, and must not be retried.
     Invalid(String),
     Failed(String),
 }

@@ -12,7 +12,7 @@ use crate::ServerOptions;
 use crate::error::HttpError;
 use crate::metrics::Lags;
 
-/// The shared door with one client's rights, plus the HTTP-specific state. Cheap to clone.
+/// The protocol-neutral door of one client, plus the HTTP-specific state. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Door {
     common: ::door::Door,
@@ -39,7 +39,6 @@ impl Door {
         Self { common, http }
     }
 
-    /// Returns this door with the rights of an authenticated client.
     pub(crate) fn with(&self, common: ::door::Door) -> Self {
         let http = Arc::clone(&self.http);
         Self { common, http }

@@ -36,7 +36,7 @@ impl HttpError {
         Refusal::new(code, message).into()
     }
 
-    /// Adds a header that names what the route would accept.
+    /// Adds a header that the status calls for, such as `allow` for 405.
     pub(crate) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.header = Some((name, value));
         self
@@ -55,7 +55,7 @@ impl HttpError {
         self
     }
 
-    /// Creates the response of a node that its cluster has not registered since it booted.
+    /// Creates the error of a node whose current boot the controller has not registered yet.
     pub(crate) fn not_registered(waits_for: &str) -> Self {
         Self::new(
             ErrorCode::NotRegistered,

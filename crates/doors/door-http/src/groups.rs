@@ -18,7 +18,6 @@ use crate::poll::session_timeout;
 use crate::reply::{self, Reply};
 use crate::subscriptions;
 
-/// `POST /subscribe`
 pub(crate) async fn subscribe(
     door: Door,
     _: NoQuery,
@@ -45,7 +44,6 @@ pub(crate) async fn subscribe(
     })
 }
 
-/// `POST /unsubscribe`
 pub(crate) async fn unsubscribe(
     door: Door,
     _: NoQuery,
@@ -67,7 +65,7 @@ pub(crate) async fn unsubscribe(
     })
 }
 
-/// Returns the group and the consumer of a request, or `None` if the request subscribes a node.
+/// Returns the request's group and consumer, or `None` if it subscribes a node to a topic instead.
 fn member(
     group: Option<String>,
     consumer: Option<String>,
@@ -95,7 +93,6 @@ fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicNa
     names.iter().map(|name| topic_name(name)).collect()
 }
 
-/// `POST /commit`
 pub(crate) async fn commit(
     door: Door,
     _: NoQuery,
@@ -144,23 +141,19 @@ impl FromRequestParts<()> for Group {
     }
 }
 
-/// `GET /admin/groups`
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     reply::ok(&groups_answer(door.client().groups().await))
 }
 
-/// `GET /admin/groups/{group}`
 pub(crate) async fn describe(door: Door, Group(group): Group) -> Reply {
     reply::ok(&group_answer(door.client().group(&group).await?))
 }
 
-/// `DELETE /admin/groups/{group}`
 pub(crate) async fn delete(door: Door, Group(group): Group) -> Reply {
     door.client().delete_group(&group).await?;
     reply::ok(&DeletedAnswer { deleted: group })
 }
 
-/// `POST /admin/groups/{group}/reset`
 pub(crate) async fn reset(
     door: Door,
     Group(group): Group,

@@ -18,8 +18,7 @@ use crate::error::HttpError;
 #[derive(Debug, Clone)]
 pub(crate) struct Hosts(Vec<HostName>);
 
-/// An allowed host name or pattern: `*.example.com` matches all subdomains of `example.com`, and `*` matches every
-/// name.
+/// An allowed host name or pattern: `*.example.com` matches its subdomains, and `*` matches every name.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct HostName(Name);
@@ -65,8 +64,7 @@ impl Hosts {
         Self(names.to_vec())
     }
 
-    /// Rejects a request whose host is not allowed, missing or repeated. HTTP/1.0 requests may omit it: they are not
-    /// from browsers.
+    /// Rejects a host that is not allowed, missing or repeated. HTTP/1.0, which no browser uses, may omit it.
     pub(crate) fn check(&self, request: &Parts) -> Result<(), HttpError> {
         let count = request.headers.get_all(header::HOST).iter().count();
         if count > 1 || count == 0 && request.version > Version::HTTP_10 {
@@ -110,7 +108,6 @@ fn foreign(host: &str) -> HttpError {
     HttpError::new(ErrorCode::ForbiddenHost, why)
 }
 
-/// Returns the host of a `host` header, without its port.
 fn host_of(value: &HeaderValue) -> Option<String> {
     let authority: Authority = value.to_str().ok()?.parse().ok()?;
     Some(normalized(authority.host()))

@@ -18,17 +18,14 @@ pub(crate) struct LossQuery {
     lose_partitions: bool,
 }
 
-/// `GET /admin/nodes`
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     reply::ok(&cluster_answer(&door.client().describe_cluster()?))
 }
 
-/// `POST /admin/nodes/{node}/drain`
 pub(crate) async fn drain(door: Door, Param(id): Param, _: NoQuery) -> Reply {
     change(&door, &id, NodeChange::State(NodeState::Draining)).await
 }
 
-/// `POST /admin/nodes/{node}/activate`
 pub(crate) async fn activate(door: Door, Param(id): Param, _: NoQuery) -> Reply {
     change(&door, &id, NodeChange::State(NodeState::Active)).await
 }
@@ -42,7 +39,6 @@ pub(crate) async fn replace(
     change(&door, &id, NodeChange::ForgetDisk { lose_partitions }).await
 }
 
-/// `DELETE /admin/nodes/{node}`
 pub(crate) async fn remove(
     door: Door,
     Param(id): Param,
@@ -51,7 +47,6 @@ pub(crate) async fn remove(
     change(&door, &id, NodeChange::Remove { lose_partitions }).await
 }
 
-/// Applies a change, and responds with the resulting cluster.
 async fn change(door: &Door, id: &str, change: NodeChange) -> Reply {
     let id = door.client().resolve_node(id, NodeSyntax::Strict)?;
     let cluster = door.client().change_node(id, change).await?;

@@ -50,7 +50,7 @@ struct Items {
     queue: VecDeque<Item>,
     /// The serialized form of the first item, while it is partly sent.
     text: Option<RecordText>,
-    /// True once a write has used these items.
+    /// True once serialization of these items has started.
     is_begun: bool,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct PacedResponse {
     separator: &'static [u8],
     /// The progress within the first item.
     taken: TextPosition,
-    /// The encodings of the first item, cached across evictions.
+    /// Whether the first item's key and value are sent as text or base64. Kept across evictions.
     encodings: Option<Encodings>,
     items: Evictable<Items>,
     yield_budget: YieldBudget,
@@ -90,7 +90,6 @@ impl fmt::Display for RecordsLost {
 impl std::error::Error for RecordsLost {}
 
 impl PacedResponse {
-    /// Creates a response that consists of `begin` followed by `items`.
     pub(crate) fn new(
         door: &Door,
         topic: TopicName,

@@ -93,7 +93,7 @@ pub(crate) fn read_options(
 /// Waits for records. Without a group, starts at `cursor`, at `from`, or by default at the end of the topic. In a
 /// group, starts at the committed offsets, at `from`, or by default at the beginning.
 pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQuery>) -> Reply {
-    // To keep long polls small, the waiting futures are boxed, and the query is consumed before they start.
+    // Thousands of polls may wait at once. To keep their futures small, box them and consume the query first.
     if query.group.is_some() {
         // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;

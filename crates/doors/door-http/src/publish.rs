@@ -25,8 +25,7 @@ use crate::error::HttpError;
 use crate::input::{Json, Query, Topic, coding, media_type, topic_name};
 use crate::reply::{self, Reply};
 
-/// The content types in use for NDJSON; none is registered. All must be recognised, or the body would become a single
-/// message.
+/// The common content types for NDJSON, which has no standard one. Any other type makes the body one message.
 const NDJSON: [&str; 4] = [
     "application/x-ndjson",
     "application/ndjson",
@@ -135,7 +134,6 @@ async fn respond_to_one(
     }
 }
 
-/// Builds the 202 response for `acks=0`.
 pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
     let accepted = BulkReceipt {
         topic: topic.to_string(),

@@ -44,7 +44,7 @@ impl RecordText {
         Self(vec![Part::Raw(bytes)])
     }
 
-    /// Splits a record into parts. Validating a large record as UTF-8 is slow, so the result is cached in `kinds`.
+    /// Splits a record into parts. Validating UTF-8 is slow, so the result is cached in `encodings`.
     pub(crate) fn new(delivered: &Delivered, encodings: &mut Option<Encodings>) -> Self {
         let record = &delivered.record;
         if record.size() <= WHOLE_BYTES_MAX {
@@ -81,8 +81,7 @@ impl RecordText {
         Self(parts)
     }
 
-    /// Writes from position `from` until `piece` has at least `max` bytes. Returns the position to resume at, or `None`
-    /// when done.
+    /// Writes from `from` until `piece` has at least `max` bytes. Returns where to resume, or `None` when done.
     pub(crate) fn write(
         &self,
         mut from: TextPosition,

@@ -99,7 +99,6 @@ pub(crate) const ROUTES: &[Route] = &[
 
 /// Routes for monitors. They need no login, and are served beyond the connection limit.
 pub(crate) const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
-/// The metrics label for requests that match no route.
 const UNMATCHED: &str = "unmatched";
 
 const fn route(method: &'static str, path: &'static str, router: fn() -> MethodRouter) -> Route {
@@ -141,7 +140,7 @@ pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> HttpErr
         "GET" => &["GET", "HEAD"][..],
         _ => std::slice::from_ref(&route.method),
     });
-    // Omit the refused method even if the route has it: GET and HEAD can be refused to links only.
+    // A route that has GET may still refuse it to a browser link. `allow` then lists neither GET nor HEAD.
     let reads = ["GET", "HEAD"];
     let is_read = reads.contains(&method.as_str());
     let is_refused = |name: &&&str| **name == method.as_str() || is_read && reads.contains(*name);

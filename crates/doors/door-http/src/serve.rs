@@ -63,7 +63,7 @@ pub fn handler(door: door::Door, options: ServerOptions) -> Arc<dyn Handler> {
 
 #[derive(Clone)]
 struct Routes {
-    /// Has the rights of an anonymous client.
+    /// The door with the rights of an anonymous client.
     door: Door,
     hosts: Hosts,
     router: TowerToHyperService<Router>,
@@ -126,7 +126,7 @@ impl Routes {
         // Rare steps are boxed, because every waiting request holds this future.
         Box::pin(async move {
             let Ok(mut response) = answer.await;
-            // A response of unknown length is streamed, and accounts for its own memory.
+            // Count only large responses of known length. A streamed response reserves its own memory.
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
                 response = Box::pin(counted(door.budget(), response)).await;
             }

@@ -30,7 +30,6 @@ pub(crate) struct ReadyQuery {
     in_sync: bool,
 }
 
-/// `GET /status`
 pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     let status = monitor.status();
@@ -73,7 +72,6 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     })
 }
 
-/// `GET /healthz`: the liveness check.
 pub(crate) async fn healthz(_: NoQuery) -> Reply {
     reply::ok(&HealthAnswer {
         status: Cow::Borrowed("ok"),
@@ -109,7 +107,6 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
     }
 }
 
-/// `GET /openapi.json`
 pub(crate) async fn openapi(_: NoQuery) -> Reply {
     Ok(reply::plain(StatusCode::OK, "application/json", OPENAPI))
 }

@@ -127,8 +127,7 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
                         }
                     },
                     Ok(Ok(false)) => {
-                        // Include the cursor: the topic may have been recreated, and the client must resume in the new
-                        // topic.
+                        // Send the cursor too, so that a client resumes in the new topic if it was recreated.
                         let id = subscription.cheap_cursor().map(|id| format!("id: {id}\n"));
                         let block = format!(": heartbeat\n{}\n", id.unwrap_or_default());
                         (Bytes::from(block), Step::Follow(client, subscription))
@@ -151,12 +150,11 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
 
 enum Events {
     Small(Vec<u8>),
-    /// A run that ends in a large record.
+    /// Any number of small events, followed by one large record that is sent in chunks.
     Large(Box<PacedResponse>),
 }
 
-/// Serializes about one chunk of events. The other items stay in the subscription, where they are counted and can be
-/// evicted.
+/// Serializes about one chunk of events. The rest stay in the subscription, where they can be evicted.
 fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
     let mut text = Vec::new();
     while text.len() < PIECE_BYTES

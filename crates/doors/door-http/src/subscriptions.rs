@@ -8,7 +8,6 @@ use crate::door::Door;
 use crate::input::NoQuery;
 use crate::reply::{self, Reply};
 
-/// `GET /subscribers`
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let node_names = node_names(door.client());
     let topics = door.client().subscribers().into_iter().map(|found| {

@@ -59,8 +59,7 @@ pub fn read_messages(
     (publishes, read.err().map(HttpError::into_body))
 }
 
-/// Decodes WebSocket input that arrives in chunks of this size. Returns the debug text of each message, up to the first
-/// error.
+/// Decodes WebSocket input in chunks of this size. Returns each message's debug text, up to the first error.
 pub fn read_frames(bytes: &[u8], piece_bytes: usize) -> Vec<String> {
     let (mut decoder, mut input) = (Decoder::new(1 << 20), BytesMut::new());
     let mut messages = Vec::new();

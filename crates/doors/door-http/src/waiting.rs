@@ -1,5 +1,4 @@
-//! The door of a node that has not joined a cluster yet. It refuses every request, and reports what the node is waiting
-//! for.
+//! The door of a node that has not joined a cluster yet. It refuses every request, and says what it waits for.
 
 use axum::Router;
 use axum::http::HeaderMap;

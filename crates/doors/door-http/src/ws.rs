@@ -55,7 +55,6 @@ const CLOSE_REASON_BYTES_MAX: usize = 123;
 
 const PUBLISH_ONLY: &str = "none";
 
-/// Resolves the start position, and upgrades the connection to a WebSocket.
 pub(crate) async fn socket(
     door: Door,
     Topic(topic): Topic,
@@ -157,8 +156,7 @@ impl Session {
                 () = &mut read => return read.take_output().ok_or(SessionEnded),
                 event = self.next_event() => event,
             };
-            // Keep polling the read while a write is blocked. A suspended read could hold memory that other clients
-            // wait for.
+            // Keep polling the read while a write blocks, or it could hold memory that other clients wait for.
             let mut handled = pin!(self.handle(event));
             tokio::select! {
                 biased;
@@ -171,7 +169,7 @@ impl Session {
     async fn next_event(&mut self) -> Event {
         let may_read = self.publishes.has_capacity();
         if !may_read {
-            // Input is paused, so a pong may be waiting unread.
+            // The socket is not being read, so a pong may be waiting there. Do not time the client out.
             self.keepalive.restart();
         }
         tokio::select! {
@@ -312,7 +310,7 @@ impl Session {
         self.feed_frame(kind, b"").await
     }
 
-    /// Sends a ping with the output position as its payload, or closes the socket of a dead client.
+    /// Sends a ping whose payload is the number of bytes sent so far, or closes the socket of a dead client.
     async fn ping(&mut self) -> Result<(), SessionEnded> {
         self.next_ping = Instant::now() + self.door.options().heartbeat;
         let (received, sent) = self.socket.positions();
@@ -356,14 +354,12 @@ impl Session {
             self.connection.close_after_flush();
             self.socket.flush().await
         };
-        // The connection ends either way.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, close_frame).await;
         Err(SessionEnded)
     }
 }
 
-/// Waits until the subscription may have items. Fails when the client loses its right to read or, if it only publishes,
-/// to write.
+/// Waits until the subscription may have items. Fails if the right to read (to write, for a publisher) is lost.
 async fn fill(
     subscription: &mut Option<Subscription>,
     door: &Door,

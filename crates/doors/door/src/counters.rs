@@ -12,7 +12,6 @@ use crate::Door;
 pub struct RequestCounter {
     pub name: &'static str,
     pub help: &'static str,
-    /// The label names for the operation and the status.
     pub labels: [&'static str; 2],
     counts: Mutex<BTreeMap<(&'static str, u16), u64>>,
 }
@@ -48,7 +47,6 @@ impl Door {
         counter
     }
 
-    /// Returns all counters, in the order of their registration.
     pub fn request_counters(&self) -> Vec<Arc<RequestCounter>> {
         self.shared.request_counters.lock().clone()
     }

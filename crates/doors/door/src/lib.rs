@@ -55,7 +55,7 @@ impl Door {
         Self::behind(Vec::new(), name, address, client, listener)
     }
 
-    /// Creates a door that trusts these proxies to report client addresses.
+    /// Creates a door that believes the client addresses which these proxies forward.
     pub fn behind(
         trusted_proxies: Vec<TrustedProxy>,
         name: String,
@@ -121,7 +121,7 @@ impl Door {
         Ok(self.of(visitor, principal.await?))
     }
 
-    /// Returns a door with the same rights, whose reads are [passive](ReadMode::Passive).
+    /// Returns a door whose reads never subscribe this node to a gossip topic: they see only locally stored records.
     #[must_use]
     pub fn passive(&self) -> Self {
         self.for_caller(Caller {
@@ -137,13 +137,11 @@ impl Door {
         }
     }
 
-    /// Returns the number of failed logins that the broker does not count: missing logins and rejected client
-    /// certificates.
+    /// Counts the failed logins that never reach the broker: missing credentials and rejected client certificates.
     pub fn logins_refused(&self) -> u64 {
         self.shared.logins_missing.load(Ordering::Relaxed) + self.listener().certificates_refused()
     }
 
-    /// Returns the broker client, which has the rights of the request's caller.
     pub fn client(&self) -> &Client {
         &self.client
     }
@@ -208,7 +206,7 @@ impl Door {
         self.certificates().filter_map(|it| it.expires()).min()
     }
 
-    /// Runs a long poll in a reader slot. Fails if shutdown begins first.
+    /// Runs a long poll, counting it against the limit on waiting readers. Fails if shutdown begins first.
     pub async fn wait_for_records<T>(&self, read: BoxFuture<'_, T>) -> Result<T, LimitError> {
         self.unless_closing(self.readers().wait(read)).await?
     }

@@ -21,12 +21,12 @@ impl ReadOptions {
         }
     }
 
-    /// Builds the read request for `poll`, limited to the door's current share of memory.
+    /// Builds the read request for `poll`. Its byte limit shrinks while response memory is short.
     pub fn request(self, door: &Door, poll: Poll) -> ReadRequest {
         let mut request = ReadRequest::from(poll);
         request.copy = self.copy;
         match self.by_time {
-            // Merging by time needs a record from each partition, so the share of memory does not apply.
+            // No byte limit here: merging by time needs a record from every partition.
             true => request.order = Order::Time,
             false => request.max_bytes = door.share().clone(),
         }

@@ -14,7 +14,6 @@ pub struct Refusal {
     details: Option<Details>,
 }
 
-/// Offsets that let a reader recover from an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Details {
     /// The partition holds the offsets `start..end`.
@@ -129,7 +128,6 @@ impl From<LimitError> for Refusal {
     }
 }
 
-/// Masks secrets, escapes control characters and limits the length.
 fn printable(message: &str) -> String {
     let message = redact::excerpt(message, MESSAGE_CHARS_MAX);
     let clean = |c: char| !c.is_control() && !is_bidi_control(c);
@@ -147,7 +145,6 @@ fn printable(message: &str) -> String {
     out
 }
 
-/// Returns whether the character changes the direction of the surrounding text.
 const fn is_bidi_control(c: char) -> bool {
     matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -19,8 +19,7 @@ use crate::{Door, ReadOptions};
 
 /// Maximum number of records that are prefetched and buffered for the client.
 const PREFETCH_RECORDS_MAX: usize = 1024;
-/// Up to this number of partitions, every record comes with a cursor. With more, only the last record of each fetch
-/// does.
+/// With more partitions than this, cursors are long, so only the last record of each fetch carries one.
 const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
 /// Maximum wait of a poll while partitions are unavailable, so that their recovery is noticed soon.
 const UNAVAILABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -69,15 +68,13 @@ pub struct MemberSettings {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Delivery {
     Record(Delivered),
-    /// A range of records that were deleted or damaged.
     Gap(Gap),
     /// The full list of unavailable partitions, sent whenever it changes.
     Unavailable(Vec<Unavailable>),
 }
 
 impl Subscription {
-    /// Subscribes without a group. Resolves the start position at once, so that no record published after this call is
-    /// missed.
+    /// Subscribes without a group. Resolves the start position now, so that no later record is missed.
     pub async fn alone(
         door: &Door,
         slot: ReaderSlot,
@@ -141,7 +138,6 @@ impl Subscription {
         }
     }
 
-    /// Returns the position after the last item that was popped.
     pub const fn cursor(&self) -> &Cursor {
         &self.cursor
     }
@@ -226,8 +222,7 @@ impl Subscription {
         };
         loop {
             sleep_until(self.polled + (poll.session_timeout / 3).min(HEARTBEAT_INTERVAL_MAX)).await;
-            // A poll serves as the heartbeat, and takes part in rebalances. The record that it returns is read again
-            // later.
+            // Heartbeat with a poll, which also takes part in rebalances. Its record is dropped and reread later.
             let beat = GroupPoll {
                 max_records: 1,
                 ..poll.clone()
@@ -270,8 +265,7 @@ impl Subscription {
         true
     }
 
-    /// Polls, and reserves memory for the records. If it must wait for memory, it drops the records and polls again
-    /// afterwards.
+    /// Polls, and reserves memory for the records. If none is free, drops them, waits for memory and polls again.
     async fn read(&self, wait: Duration) -> Result<(Polled, Assignment, Hold), GroupError> {
         let (budget, mut memory) = (self.door.budget(), None);
         loop {
@@ -376,8 +370,7 @@ fn only(cursor: Cursor, wanted: Option<&[PartitionIndex]>) -> Cursor {
     }
 }
 
-/// Merges gaps and records. Each gap precedes the next record of its partition, so that no cursor skips an unreported
-/// gap.
+/// Puts each gap before the next record of its partition, so that no cursor skips an unreported gap.
 fn in_order(polled: Polled) -> VecDeque<Delivery> {
     let mut gaps = polled.gaps;
     gaps.sort_by_key(|gap| (gap.partition, gap.from));

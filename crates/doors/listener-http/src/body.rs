@@ -1,5 +1,4 @@
-//! Receives and decompresses request bodies. Only received bytes count against the budget, and slow uploads lose their
-//! memory when other clients need it.
+//! Receives and decompresses request bodies. A slow upload fails when other clients need its memory.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -35,8 +34,7 @@ pub struct BodyReader<'a> {
 }
 
 impl<'a> BodyReader<'a> {
-    /// Returns the whole body, decompressed, with its memory reservation. `limit` applies both before and after
-    /// decompression.
+    /// Returns the whole body and its memory reservation. `limit` applies before and after decompression.
     pub async fn whole(
         body: Body,
         coding: Coding,
@@ -99,8 +97,7 @@ impl<'a> BodyReader<'a> {
         self.body = Body::empty();
     }
 
-    /// Splits off the reservation for `bytes` that the caller now processes. The slow-upload timer restarts for the
-    /// rest.
+    /// Splits off the reservation for `bytes` that the caller now processes, and restarts the slow-upload timer.
     pub fn serve(&mut self, bytes: usize) -> Hold {
         let served = self.memory.serve(bytes);
         if self.memory.bytes() == 0 {
@@ -175,15 +172,13 @@ impl<'a> BodyReader<'a> {
     }
 }
 
-/// Decompresses gzip data to at most `limit` bytes. Releases the reservation of the input, and returns one for the
-/// output.
+/// Decompresses gzip to at most `limit` bytes. Exchanges the input's memory reservation for the output's.
 pub async fn gunzip(
     (packed, packed_memory): (Bytes, Hold),
     budget: &Budget,
     limit: usize,
 ) -> Result<(Bytes, Hold), LimitError> {
-    // Reserve the limit: the output can be a thousand times larger than the input, and its size is not known in
-    // advance.
+    // Reserve the limit: the output size is unknown, and can be a thousand times that of the input.
     let mut memory = budget.reserve(limit).await?;
     let unpack = move || {
         let _held = packed_memory;

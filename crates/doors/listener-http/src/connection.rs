@@ -16,7 +16,6 @@ pub struct Connection {
     pub(crate) is_http_10: AtomicBool,
     /// True if hyper has written all its output to the socket.
     is_flushed: AtomicBool,
-    /// Notified when the client has closed its sending side.
     pub(crate) half_closed: Notify,
 }
 

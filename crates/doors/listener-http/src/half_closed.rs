@@ -37,8 +37,7 @@ struct Probe {
 }
 
 impl HalfClosed {
-    /// Returns an error once the client is known to have disconnected. Call it during a request, after all output is
-    /// flushed.
+    /// Fails once the client is known to have disconnected. Call it during a request, after flushing all output.
     pub(crate) fn poll_gone(
         &mut self,
         cx: &mut Context<'_>,

@@ -83,7 +83,6 @@ async fn run_hyper(
             return Some(socket);
         }
         Some(Ok(())) => {}
-        // Errors that a client causes on its own connection do not deserve a warning.
         Some(Err(error)) => tracing::debug!(%error, "a connection ended"),
     }
     None
@@ -95,8 +94,7 @@ fn builder(keeps_alive: bool) -> Builder {
         .keep_alive(keeps_alive)
         .max_buf_size(BUFFER_BYTES_MAX)
         .max_header_size(HTTP_HEAD_BYTES_MAX)
-        // Respond to clients that have only closed their sending side. The `half_closed` module detects real
-        // disconnects.
+        // Respond to clients that only closed their sending side. `half_closed` detects real disconnects.
         .half_close(true)
         // `Socket` enforces this timeout itself, because it knows the connection's phase.
         .header_read_timeout(None);
@@ -141,7 +139,6 @@ struct TrackedBody {
     responding: Option<Responding>,
 }
 
-/// A guard that marks the connection idle on drop.
 struct Responding(Arc<Connection>);
 
 impl TrackedBody {

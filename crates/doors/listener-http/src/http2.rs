@@ -1,4 +1,4 @@
-//! HTTP/2 on one connection. The connection's task reads frames in short turns, and each request runs in its own task.
+//! HTTP/2 on one connection. Its task reads a bounded number of frames per turn; each request gets its own task.
 //!
 //! The `h2` library is driven directly: see `docs/decisions/2026-12-26-http2.md`.
 
@@ -39,13 +39,11 @@ use crate::{Connection, Handler, Reuse};
 const PING_TIMEOUT_INTERVALS: u64 = 2;
 /// Time for a client without requests to react to GOAWAY.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Number of stream errors after which the connection is closed. Their RST_STREAM frames queue up if the client does
-/// not read.
+/// Stream errors after which the connection closes, because RST_STREAM frames pile up if the client does not read.
 const STREAM_ERRORS_MAX: usize = 16_384;
 
 pub(crate) async fn serve(socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
     if let Err(error) = run(socket, handler, reuse).await {
-        // Errors that a client causes on its own connection do not deserve a warning.
         tracing::debug!(%error, "a connection ended");
     }
 }
@@ -106,7 +104,7 @@ fn builder(limits: &Limits) -> Builder {
         // Room for all stream windows, so that an unread stream never blocks another.
         .initial_connection_window_size(window.saturating_mul(HTTP2_STREAMS_MAX))
         .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
-        // These two settings limit queues that every turn empties, so they are set out of a client's reach.
+        // Disable two flood limits of `h2`: the queues that they guard are emptied every `FRAMES_PER_TURN` frames.
         .max_pending_accept_reset_streams(4 * FRAMES_PER_TURN)
         .data_frame_budget(usize::MAX);
     builder
@@ -122,7 +120,7 @@ async fn until_dead(pings: Option<PingPong>, meter: &Meter, interval: Duration) 
         return pending().await;
     };
     let mut keepalive = Keepalive::new(PING_TIMEOUT_INTERVALS);
-    // The output position of the unanswered ping.
+    // The number of bytes sent before the unanswered ping.
     let mut unanswered = None;
     loop {
         sleep(interval).await;

@@ -45,8 +45,7 @@ struct State {
 struct InFlight {
     response: MaybeDone<BoxFuture<'static, Response<Body>>>,
     placeholder: Option<&'static [u8]>,
-    /// The number of body bytes that the door has not read. A new hyper connection would parse them as the next
-    /// request.
+    /// Body bytes that the door has not read. A new hyper connection would parse them as the next request.
     unread: Option<Arc<AtomicU64>>,
 }
 
@@ -85,8 +84,7 @@ impl Exchange {
         response.map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Returns whether hyper can be dropped: it has no unsent output, and the connection is waiting or idle after a
-    /// long poll.
+    /// Returns whether hyper can be dropped: its output is flushed, and a long poll is waiting or has just ended.
     pub(crate) fn may_park(&self, connection: &Connection) -> bool {
         let state = self.0.lock();
         let is_needless = match &state.request {

@@ -11,7 +11,6 @@ pub(crate) const TLS_REFUSAL: &[u8] = b"\x15\x03\x03\0\x02\x02\x28";
 pub enum Protocol {
     /// HTTP/1, or an unknown protocol, which the HTTP/1 parser rejects with status 400.
     Http1,
-    /// HTTP/2, including gRPC.
     Http2,
     Tls,
 }

@@ -29,9 +29,9 @@ pub struct HttpService {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reuse {
-    /// Any number. Clients beyond the connection limit are refused.
+    /// A connection serves any number of requests. Clients beyond the connection limit are refused.
     KeepAlive,
-    /// One short request. Clients beyond the connection limit wait.
+    /// A connection serves one short request. Clients beyond the connection limit wait.
     SingleRequest,
 }
 
@@ -85,7 +85,7 @@ impl fmt::Debug for HttpService {
 
 impl Service for HttpService {
     fn serve(self: Arc<Self>, stream: Stream, connection: Connection) -> impl Future<Output = ()> {
-        // Outside the future, which would otherwise keep both arguments for as long as the connection lives.
+        // Built outside the `async` block, which would otherwise store both arguments for the connection's lifetime.
         let mut socket = Socket::new(stream, connection);
         async move {
             let Some(protocol) = Box::pin(socket.look_ahead(Protocol::of)).await else {
@@ -125,7 +125,6 @@ async fn serve_protocol(
         Protocol::Http2 => Box::pin(http2::serve(socket, handler, reuse)).await,
         Protocol::Tls => {
             tracing::debug!("refused TLS, because the node has no certificate");
-            // Best effort: the connection ends either way.
             let _ = socket.write_all(TLS_REFUSAL).await;
             let _ = socket.shutdown().await;
         }

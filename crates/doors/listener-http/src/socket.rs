@@ -30,7 +30,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Creates a boxed socket, because the connection's task would otherwise hold several copies of it.
+    /// Boxes the socket, because each nested future that takes it by value would otherwise reserve its full size.
     pub(crate) fn new(stream: Stream, connection: listener::Connection) -> Box<Self> {
         let mut read_timer = Timer::default();
         read_timer.start(connection.listener.limits().header_timeout);
@@ -65,7 +65,6 @@ impl Socket {
         }
     }
 
-    /// Pushes bytes back, so that the next read returns them first.
     pub(crate) fn unread(&mut self, bytes: &[u8]) {
         self.ahead = [bytes, &self.ahead].concat();
     }

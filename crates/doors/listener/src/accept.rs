@@ -17,7 +17,6 @@ use tokio::time::{sleep, timeout};
 use crate::transport::Transport;
 use crate::{Connection, LimitError, Limits, Service, Stream, Tls};
 
-/// Delay after an accept that failed for lack of a resource.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum number of queued connections to refuse before the loop reopens its spare descriptor.
 const REFUSED_AT_ONCE_MAX: usize = 32;
@@ -45,7 +44,7 @@ struct ListenerState {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AcceptFailure {
-    /// The client has already disconnected. The node is fine.
+    /// The client disconnected before its connection was accepted.
     ClientGone,
     Descriptors,
     OtherResource,
@@ -240,7 +239,6 @@ fn spare_descriptor() -> Option<File> {
     File::open("/dev/null").ok()
 }
 
-/// Accepts and refuses queued connections, and returns their number.
 async fn refuse_queued(port: &TcpListener, service: &impl Service) -> usize {
     for count in 0..REFUSED_AT_ONCE_MAX {
         match timeout(RETRY_DELAY, port.accept()).await {
@@ -251,8 +249,7 @@ async fn refuse_queued(port: &TcpListener, service: &impl Service) -> usize {
     REFUSED_AT_ONCE_MAX
 }
 
-/// Sends the service's refusal, best effort. Writes directly to the socket, because tokio does not know yet that it is
-/// writable.
+/// Sends the service's refusal, best effort. Bypasses tokio, which does not know yet that the socket is writable.
 fn refuse(stream: &TcpStream, service: &impl Service, why: LimitError) {
     let _ = SockRef::from(stream).send(&service.refusal(why));
 }

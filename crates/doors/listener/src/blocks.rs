@@ -20,7 +20,6 @@ impl Blocks {
         self.length
     }
 
-    /// Returns the number of allocated bytes.
     pub fn held(&self) -> usize {
         let last = self.blocks.last().map_or(0, Vec::capacity);
         self.blocks.len().saturating_sub(1) * BLOCK_BYTES + last

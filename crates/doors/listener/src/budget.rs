@@ -106,8 +106,7 @@ impl Budget {
         }
     }
 
-    /// Waits for memory for a response. To avoid deadlock, the caller must hold no response memory that cannot be
-    /// reclaimed.
+    /// Waits for memory for a response. To avoid deadlock, all response memory that the caller holds must be evictable.
     pub async fn response_memory(&self, bytes: usize) -> Hold {
         match bytes {
             ..=UNCOUNTED_BYTES => Hold::default(),
@@ -131,8 +130,7 @@ impl Budget {
         Ok(self.pieces(response, memory.ok_or(LimitError::AnswerMemory)?))
     }
 
-    /// Works like [`Self::counted`], but exceeds the budget rather than fail. For responses whose content was already
-    /// counted.
+    /// Like [`Self::counted`], but exceeds the budget rather than fail. For responses built from reserved memory.
     pub fn counted_anyway(
         &self,
         response: Bytes,

@@ -5,7 +5,7 @@
 
 /// Bytes that the slowest supported client reads per ping interval.
 const BYTES_PER_PING: u64 = 4096;
-/// Upper bound of the extension: an hour at the default interval.
+/// Maximum number of extra intervals granted for unread data: an hour at the default interval.
 const EXTRA_PINGS_MAX: u64 = 240;
 
 /// The liveness of one connection. Positions are byte counts since its start.

@@ -20,8 +20,7 @@ pub struct Limits {
     pub ping_interval: Duration,
     /// Maximum time that a write may wait for the client to read.
     pub write_timeout: Duration,
-    /// Time after which a slow upload, or a large response that cannot be read again, loses its memory to waiting
-    /// clients.
+    /// Time after which a slow upload, or a response that cannot be reread from the log, fails if memory is short.
     pub slow_timeout: Duration,
     /// Maximum time that a request waits for memory.
     pub memory_timeout: Duration,
@@ -94,8 +93,7 @@ pub enum LimitError {
 }
 
 impl Limits {
-    /// Returns the HTTP/2 flow-control window of one stream: the bytes that a client may send ahead of the door's
-    /// reads.
+    /// Returns the HTTP/2 flow-control window of one stream.
     pub fn stream_window(&self) -> usize {
         self.memory.unsent.max(UNCOUNTED_BYTES)
     }

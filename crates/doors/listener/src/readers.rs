@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::LimitError;
 
-/// Timeout for a read without a slot: long enough to return records that already exist.
+/// Timeout for a read when all reader slots are taken: long enough to return records that already exist.
 const SLOTLESS_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -19,7 +19,6 @@ pub struct Readers {
     max: usize,
 }
 
-/// A reader slot, released on drop.
 #[derive(Debug)]
 pub struct ReaderSlot {
     _permit: OwnedSemaphorePermit,

@@ -86,7 +86,6 @@ impl Stream {
         }
     }
 
-    /// Applies the write timeout to the result of a write.
     fn with_timeout<T: Default>(
         &mut self,
         cx: &mut Context<'_>,

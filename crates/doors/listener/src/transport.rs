@@ -15,8 +15,7 @@ use crate::stream::linger;
 /// The content type of the first TLS record.
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
-/// Limit of rustls's send buffer. Small, because a client that only drains this buffer does not reset the write
-/// timeout.
+/// Limit of rustls's send buffer. Small, because draining it does not count as progress for the write timeout.
 const UNSENT_BYTES_MAX: usize = 32 * 1024;
 
 #[derive(Debug, Clone)]
@@ -60,7 +59,7 @@ impl Transport {
             Ok(stream) => Ok(Self::Tls(Box::new(stream))),
             Err((error, tcp)) => {
                 log_failed_handshake(&tcp, &error, listener);
-                // Unread input would reset the connection before the client has read the alert.
+                // Closing with unread input would reset the connection before the client has read the TLS alert.
                 linger(tcp).await;
                 Err(error)
             }
@@ -71,7 +70,6 @@ impl Transport {
         matches!(self, Self::Tls(_))
     }
 
-    /// Returns the subject of the verified client certificate.
     pub(crate) fn certificate(&self) -> Option<Subject> {
         match self {
             Self::Plain(_) => None,

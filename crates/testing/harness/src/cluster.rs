@@ -14,7 +14,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub struct Cluster {
-    /// The nodes, indexed by id.
     pub nodes: Vec<Node>,
 }
 
@@ -27,7 +26,6 @@ impl Cluster {
         }
     }
 
-    /// Starts all stopped nodes without waiting for them.
     pub fn start(&mut self) -> Outcome {
         let mut stopped = self.nodes.iter_mut().filter(|it| it.process().is_err());
         stopped.try_for_each(Node::start)
@@ -54,7 +52,6 @@ impl Cluster {
         urls.join(",")
     }
 
-    /// Returns the node with this id. Panics if there is none.
     #[expect(clippy::indexing_slicing, reason = "the caller made the nodes")]
     pub fn node(&mut self, id: usize) -> &mut Node {
         &mut self.nodes[id]
@@ -86,8 +83,7 @@ impl Cluster {
         self.all_see("the voters chosen", has_formed).await
     }
 
-    /// Waits until the running nodes see exactly each other alive and unfenced, and agree on a controller. Returns its
-    /// id.
+    /// Waits until the running nodes see exactly each other alive and unfenced. Returns their common controller.
     pub async fn agreed(&self) -> Outcome<usize> {
         let running = self.running().map(|(id, _)| id).collect();
         self.agreed_among(&running).await
@@ -155,7 +151,7 @@ pub fn formation_obstacle(cluster: &ClusterAnswer, all: usize) -> Option<String>
     let id = cluster.id;
     let count = |is: fn(&NodeAnswer) -> bool| cluster.nodes.iter().filter(|node| is(node)).count();
     let alive = count(|node| node.liveness == "alive");
-    // There may be more than `all`, if nodes were added by hand.
+    // `alive` may exceed `all` if nodes were added by hand.
     if alive < all {
         return Some(format!("node {id} sees {alive} of {all} nodes alive"));
     }
@@ -173,8 +169,7 @@ pub fn formation_obstacle(cluster: &ClusterAnswer, all: usize) -> Option<String>
         .then(|| "a change of the voters is under way".to_owned())
 }
 
-/// Returns true if the node was removed. Its id is then never free again, unlike that of a node that has not joined
-/// yet.
+/// Returns true if the node was removed, as opposed to not having joined yet. A removed id is never free again.
 pub fn was_removed(id: NodeId, cluster: &ClusterAnswer) -> bool {
     let is_member = cluster.nodes.iter().any(|node| node.id == id.0);
     !is_member && cluster.free_id.is_none_or(|free| free > id.0)

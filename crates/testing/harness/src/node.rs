@@ -34,7 +34,6 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates the node without starting it.
     pub fn new(program: Program, data: &Path, http: SocketAddr, peer: SocketAddr) -> Outcome<Self> {
         let client = hark_client::plain_http().timeout(REQUEST_TIMEOUT).build();
         Ok(Self {
@@ -54,7 +53,6 @@ impl Node {
         self.options.extend(options.into_iter().map(Into::into));
     }
 
-    /// Sets the node's id and its comma-separated peer addresses.
     pub fn join(&mut self, id: usize, peers: &str) {
         self.options(["--id", &format!("0d{id}"), "--peers", peers]);
     }
@@ -85,7 +83,6 @@ impl Node {
         self.process.as_mut()?.0.try_wait().ok()?
     }
 
-    /// Starts the process without waiting for it.
     pub fn start(&mut self) -> Outcome {
         if self.process.is_some() {
             return Err(Failure::failed("the node runs already"));
@@ -94,7 +91,6 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until `/readyz` succeeds.
     pub async fn ready(&mut self) -> Outcome {
         self.process()?;
         let started = Instant::now();

@@ -48,7 +48,6 @@ impl Program {
         path.map(Self::at).while_doing("find this program")
     }
 
-    /// Returns a command that runs the program, without arguments.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if let Some((wrapper, arguments)) = self.wrapper.split_first() {
@@ -78,7 +77,6 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The process may have exited already.
         drop(self.0.kill());
         drop(self.0.wait());
     }
@@ -103,7 +101,6 @@ impl Detached {
         self.pid
     }
 
-    /// Sends a signal, unless the process has exited.
     pub fn signal(&self, signal: Signal) -> Outcome {
         let Some(pid) = Pid::from_raw(self.pid).filter(|_| self.is_running()) else {
             return Ok(());

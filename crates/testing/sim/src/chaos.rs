@@ -125,8 +125,7 @@ fn one_step(
 ) -> Result<u64, Violation> {
     inject(driver, faults, rng);
     if matches!(step, Step::Reopen) {
-        // Opening the store on a failing disk is expected to fail and is tested elsewhere. Opening it on a full disk
-        // must succeed.
+        // Clear I/O faults, which would make reopening fail. A full disk must not, so fill it.
         driver.disk.heal();
         fill_before_a_start(&driver.disk, faults);
         if faults.rewrites != Rewrites::InPlace {
@@ -149,7 +148,6 @@ fn one_step(
     Ok(0)
 }
 
-/// Schedules random faults for upcoming disk operations.
 fn inject(driver: &Driver, faults: &Faults, rng: &mut Rng) {
     let disk = &driver.disk;
     if faults.writes && rng.chance(1) {
@@ -215,7 +213,7 @@ fn power_cut(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<(), 
 fn fill_before_a_start(disk: &SimDisk, faults: &Faults) {
     let used = disk.used();
     let tight = faults.space && !used.is_multiple_of(3);
-    // Recovery rewrites the last commit group, and the tiny space reserve may already be used up.
+    // On copy-on-write disks, recovery needs free space to rewrite the last group commit.
     let least = match faults.rewrites {
         Rewrites::InPlace => 0,
         Rewrites::Copied | Rewrites::CopiedIfShared => engine::JOURNAL_FILE_BYTES,
@@ -227,7 +225,7 @@ fn pick(rng: &mut Rng) -> Crash {
     *rng.pick(&Crash::ALL).unwrap_or(&Crash::Torn)
 }
 
-/// Flips random bits under the open store, to check that S3 also holds without a restart.
+/// Flips random bits while the store is open, and checks that reads report the damage (S3).
 fn rot(driver: &Driver, found: &StoreContents, rng: &mut Rng) -> Result<(), Violation> {
     let files = driver.disk.files();
     for _ in 0..4 {

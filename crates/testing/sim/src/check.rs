@@ -41,7 +41,6 @@ impl Violation {
         }
     }
 
-    /// Prefixes the detail with the context in which the violation was found.
     #[must_use]
     pub(crate) fn at(self, place: impl fmt::Display) -> Self {
         Self {

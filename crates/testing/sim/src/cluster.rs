@@ -16,7 +16,6 @@ pub mod replicas;
 mod timer;
 pub mod whole;
 
-/// Appends the report or the violation of a run to its trace.
 fn format_trace<R: std::fmt::Debug>(
     (result, trace): (Result<R, crate::Violation>, String),
 ) -> String {

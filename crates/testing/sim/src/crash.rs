@@ -33,10 +33,8 @@ pub struct CrashRun {
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CrashReport {
-    /// Operations at which the power was cut.
     pub crash_points: u64,
     pub recoveries: u64,
-    /// Appends acked in the workload.
     pub acks: u64,
 }
 

@@ -22,7 +22,6 @@ use crate::plan::{self, LONG_SLOT, SLOTS, Step};
 const SEGMENT_BYTES: u64 = 4 * 1024;
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
-/// One store under test, with its disk and history.
 pub(crate) struct Driver {
     pub(crate) disk: SimDisk,
     pub(crate) history: Arc<Mutex<History>>,
@@ -44,7 +43,6 @@ impl Driver {
         Ok(driver)
     }
 
-    /// Creates a driver without opening the store.
     pub(crate) fn over(disk: SimDisk) -> Self {
         Self {
             disk,
@@ -93,7 +91,6 @@ impl Driver {
         self.history.lock().stopped || self.log.as_ref().is_none_or(engine::has_stopped)
     }
 
-    /// Returns the steps, disk operations and acks so far, one per line.
     pub(crate) fn trace(&self) -> &str {
         &self.trace
     }
@@ -142,8 +139,6 @@ impl Driver {
         let partition = history.at(place);
         (partition.presence == Presence::Present).then_some((place, partition.id))
     }
-
-    // -- steps ----------------------------------------------------------------
 
     fn append(&mut self, slot: usize, records: u32, value_bytes: usize) -> Result<(), Violation> {
         let (Some((place, partition)), Some(log)) = (self.partition(slot), &self.log) else {

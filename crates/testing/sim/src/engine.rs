@@ -40,7 +40,6 @@ pub(crate) fn has_stopped(log: &Log) -> bool {
     matches!(log.health(), Health::Failed(_))
 }
 
-/// Returns an independent disk with the same contents.
 pub(crate) fn copy(disk: &SimDisk) -> SimDisk {
     disk.crash(Crash::KeepAll, 0)
 }

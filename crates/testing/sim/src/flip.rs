@@ -1,8 +1,7 @@
-//! Checks S3 under bit rot, in every kind of file.
+//! Checks that bit rot in any kind of file is reported and never served (S3).
 //!
 //! One bit is flipped in a copy of a healthy disk. Either the store refuses to open, and opens intact once the bit is
-//! restored, or it opens and every read returns exact records or reports the damaged range. Wrong bytes and silent loss
-//! are violations.
+//! restored, or every read returns exact records or reports the damaged range.
 
 use model::Rng;
 use seglog::{ReadError, StoreError};
@@ -20,7 +19,6 @@ const FRONT_BYTES: u64 = 128;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FlipReport {
     pub flips: u64,
-    /// Flips after which the store refused to open.
     pub refused: u64,
     /// Flips that a read reported as damage.
     pub reported: u64,
@@ -30,7 +28,7 @@ pub struct FlipReport {
 #[derive(Debug, Clone, Copy)]
 enum State {
     Closed,
-    /// Killed after writing the idle mark, with records still in the journal.
+    /// Killed while idle, after the last group commit was confirmed, with records still in the journal.
     Killed,
 }
 

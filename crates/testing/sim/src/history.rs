@@ -21,7 +21,6 @@ pub(crate) struct History {
     next_entry: u64,
     /// Entries with lower ids that were still queued at the last rejection must be rejected too.
     refused_below: u64,
-    /// Set once an append fails with `AppendError::Stopped`.
     pub(crate) stopped: bool,
     violation: Option<Violation>,
 }
@@ -73,13 +72,11 @@ pub(crate) enum Outcome {
     Waiting,
     Acked,
     Unknown,
-    /// Past the target of an unconfirmed truncation.
+    /// The entry may or may not survive, because an unconfirmed truncation would remove it.
     Leaving,
 }
 
 impl History {
-    // -- partitions -----------------------------------------------------------
-
     /// Records a request to create a partition and returns its index in `partitions`.
     pub(crate) fn creating(&mut self, settings: PartitionSettings) -> usize {
         let place = self.partitions.len();
@@ -151,7 +148,6 @@ impl History {
         }
     }
 
-    /// Records a partition's durable log start offset.
     pub(crate) fn starts_at(&mut self, place: usize, start: Offset) {
         let partition = self.at(place);
         partition.start = start;
@@ -173,8 +169,6 @@ impl History {
         &mut self.partitions[place]
     }
 
-    // -- appends --------------------------------------------------------------
-
     /// Builds a partition's next batch and records it as waiting.
     pub(crate) fn appending(&mut self, place: usize, shape: BatchShape) -> (u64, Batch) {
         let id = self.next_entry;
@@ -194,7 +188,6 @@ impl History {
         (id, batch)
     }
 
-    /// Records that an append was rejected synchronously.
     pub(crate) fn not_taken(&mut self, place: usize, id: u64) {
         self.at(place).entries.retain(|entry| entry.id != id);
     }
@@ -214,7 +207,6 @@ impl History {
         }
     }
 
-    /// Records the result passed to an append's `done` callback.
     pub(crate) fn done(&mut self, id: u64, result: Result<(), AppendError>, op_count: u64) {
         let Some((place, index)) = self.find(id) else {
             return self.violated(S5, format!("append {id} was answered twice"));
@@ -292,8 +284,6 @@ impl History {
         self.violation.clone().map_or(Ok(()), Err)
     }
 
-    // -- recovery -------------------------------------------------------------
-
     /// Resolves all unknown outcomes from the bounds that recovery found.
     pub(crate) fn adopt(&mut self, found: &[(PartitionId, Bounds)]) {
         for partition in &mut self.partitions {
@@ -334,7 +324,7 @@ impl PartitionHistory {
             .any(|entry| entry.outcome == Outcome::Waiting)
     }
 
-    /// Returns the age boundaries that the log's `retain` needs at `now`.
+    /// Returns the offsets below which batches are older than the retention time, and than a quarter of it.
     pub(crate) fn aged(&self, now: Timestamp) -> RetentionCutoff {
         let Some(retention) = self.settings.retention else {
             return RetentionCutoff::default();

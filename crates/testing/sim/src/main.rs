@@ -122,7 +122,6 @@ fn failed(violation: &Violation, command: &str) -> String {
     format!("{violation}\nreplay: cargo run -p sim -- {command}")
 }
 
-/// Runs the requested seeds, and stops at the first violation.
 fn run_seeds<R>(
     args: &Args,
     command: &str,
@@ -314,7 +313,6 @@ fn every_script(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs a sample of the control plane simulations.
 fn quick_cluster(args: &Args) -> Result<(), String> {
     let sample = |seeds| Args {
         what: String::new(),
@@ -326,7 +324,6 @@ fn quick_cluster(args: &Args) -> Result<(), String> {
     every_cluster(&sample(12))
 }
 
-/// Runs a sample of the storage simulations.
 fn quick(args: &Args) -> Result<(), String> {
     let run = CrashRun {
         seed: args.seed,

@@ -43,7 +43,6 @@ pub(crate) enum Step {
         slot: usize,
         percent: u64,
     },
-    /// Advances the clock, then applies retention.
     Retain {
         advance_ms: i64,
     },

@@ -107,7 +107,6 @@ impl World {
                 .is_none_or(|capacity| needed <= free(capacity)))
     }
 
-    /// Accounts for a write of `len` bytes at `position`.
     pub(super) fn rewrite(&mut self, inode: Inode, position: u64, len: u64) -> io::Result<()> {
         let copies = self.copies_on_write;
         let file = self.file_mut(inode)?;
@@ -122,7 +121,6 @@ impl World {
         Ok(())
     }
 
-    /// Accounts for a truncation to `len`.
     pub(super) fn cut(&mut self, inode: Inode, len: u64) -> io::Result<()> {
         if len < self.file(inode)?.cached.len() as u64 && !len.is_multiple_of(BLOCK_BYTES) {
             self.rewrite(inode, len, 1)?;

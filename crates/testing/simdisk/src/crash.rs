@@ -22,7 +22,6 @@ pub enum Crash {
 impl Crash {
     pub const ALL: [Self; 4] = [Self::LoseAll, Self::KeepAll, Self::Torn, Self::Reordered];
 
-    /// Returns the name used on the command line.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::LoseAll => "lose-all",

@@ -88,8 +88,7 @@ impl SimDisk {
         Self::from_world(self.machine.world.lock().after(crash, Rng::new(seed)))
     }
 
-    /// Cuts the power during operation `number`. That operation reaches the cache but returns an error, as do all later
-    /// ones.
+    /// Cuts the power during operation `number`. It reaches the cache but fails, as do all later operations.
     pub fn crash_at(&self, number: u64) {
         self.machine.world.lock().crash_at(number);
     }
@@ -99,7 +98,6 @@ impl SimDisk {
         self.machine.world.lock().fail(kind, part, skip);
     }
 
-    /// Cancels all pending failures.
     pub fn heal(&self) {
         self.machine.world.lock().heal();
     }
@@ -137,7 +135,6 @@ impl SimDisk {
         self.machine.world.lock().set_sync_cost(cost);
     }
 
-    /// Returns the simulated time spent in disk operations.
     pub fn elapsed(&self) -> Duration {
         self.machine.world.lock().elapsed()
     }
@@ -147,7 +144,6 @@ impl SimDisk {
         self.machine.world.lock().flip_bit(path, byte, bit)
     }
 
-    /// Returns the path and length of each file, sorted by path.
     pub fn files(&self) -> Vec<(String, u64)> {
         self.machine.world.lock().files()
     }
@@ -157,7 +153,6 @@ impl SimDisk {
         self.machine.world.lock().contents(path)
     }
 
-    /// Counts the open handles of files whose paths end with `suffix`.
     pub fn open_files(&self, suffix: &str) -> usize {
         self.machine.world.lock().open_files(suffix)
     }

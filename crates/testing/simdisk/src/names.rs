@@ -114,8 +114,6 @@ impl World {
         self.lock_holder = self.lock_holder.filter(|holder| *holder != process);
     }
 
-    // -- the tree ---------------------------------------------------------------
-
     pub(super) fn find(&self, path: &str) -> Option<Inode> {
         tree::names(path).try_fold(ROOT, |inode, name| match self.nodes.get(&inode)? {
             Node::Dir(dir) => dir.cached.get(name).copied(),

@@ -11,7 +11,6 @@ pub struct Op {
     pub kind: OpKind,
     /// The path. For an operation on an open file, the path by which it was opened.
     pub path: Arc<str>,
-    /// The new path of a rename.
     pub to: Option<Arc<str>>,
     /// The inode, which is stable across renames. It is 0 for the root and for a failed lookup.
     pub inode: u64,

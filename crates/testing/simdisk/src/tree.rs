@@ -139,7 +139,6 @@ pub(super) fn write(bytes: &mut Vec<u8>, position: usize, data: &[u8]) {
     }
 }
 
-/// Splits a path into its directory and its last component.
 pub(super) fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }

@@ -26,7 +26,6 @@ pub(super) struct World {
     pub(super) copies_on_write: bool,
     /// The number of blocks in the reflink copy.
     pub(super) copied_blocks: u64,
-    /// The number of open handles per path.
     open: BTreeMap<Arc<str>, usize>,
     sync_cost: Duration,
     elapsed: Duration,
@@ -41,7 +40,6 @@ struct Fault {
 
 enum Verdict {
     Proceed,
-    /// The operation fails with an I/O error.
     Fail,
     /// The power fails during the operation: it takes effect, but returns an error.
     Interrupted,
@@ -72,8 +70,6 @@ impl World {
             rng,
         }
     }
-
-    // -- test controls -------------------------------------------------------
 
     /// Returns the state after a power cut, without pending faults, lock, capacity limit or reflink copy.
     pub(super) fn after(&self, crash: Crash, mut rng: Rng) -> Self {
@@ -199,9 +195,6 @@ impl World {
         flipped
     }
 
-    // -- the tree as a whole -------------------------------------------------
-
-    /// Returns all inodes that are reachable from the root.
     pub(super) fn linked_inodes(&self) -> Vec<Inode> {
         let mut found = vec![ROOT];
         let mut at = 0;
@@ -231,8 +224,6 @@ impl World {
         }
         files
     }
-
-    // -- how every operation runs -------------------------------------------------
 
     pub(super) fn operate<T>(
         &mut self,
@@ -290,7 +281,7 @@ impl World {
             due |= fault.skip == 0;
             fault.skip = fault.skip.wrapping_sub(1);
         }
-        // A fault that has fired has wrapped around to `u64::MAX`.
+        // Drop the faults that just fired: their `skip` wrapped from 0 to `u64::MAX`.
         self.faults.retain(|fault| fault.skip != u64::MAX);
         if due { Verdict::Fail } else { Verdict::Proceed }
     }

@@ -102,8 +102,7 @@ pub fn on_small_disk(file_system: FileSystem, test: &str, body: impl FnOnce(&Pat
     crate::skip(&format!("to mount {name}: {skipped}"));
 }
 
-/// Writes to `file` until its disk is full. Does nothing if the file cannot be created, as on a disk that is already
-/// full.
+/// Writes to `file` until its disk is full. Does nothing if the disk is too full to create the file.
 pub fn fill_disk(file: &Path) {
     let Ok(mut file) = File::create(file) else {
         return;

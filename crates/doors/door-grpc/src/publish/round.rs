@@ -11,7 +11,7 @@ use crate::error::GrpcError;
 
 type Outcome = Result<grpc_api::Receipt, GrpcError>;
 
-/// Messages whose broker calls can run concurrently, because no two calls write to the same partition.
+/// A set of messages whose broker calls can run concurrently, because no two calls write to the same partition.
 #[derive(Debug, Default)]
 struct Wave(BTreeMap<TopicName, TopicLanes>);
 
@@ -22,7 +22,6 @@ struct TopicLanes {
     lanes: BTreeMap<Option<PartitionIndex>, Lane>,
 }
 
-/// The messages of one broker call.
 #[derive(Debug, Default)]
 struct Lane {
     /// The index of each record within the round.
@@ -93,7 +92,6 @@ impl Lane {
         acks: Acks,
     ) -> Vec<(usize, Outcome)> {
         let mut outcomes = Vec::with_capacity(self.records.len());
-        // A stack of the parts that remain to be published.
         let mut parts = vec![&self.records[..]];
         while let Some(part) = parts.pop() {
             let publish = Publish {
@@ -102,7 +100,8 @@ impl Lane {
             };
             let Published { receipts, refusal } = match client.publish_each(publish, acks).await {
                 Ok(published) => published,
-                // Nothing was written. Bisect, so that only the offending record fails.
+                // The broker rejected the whole call and wrote nothing. Bisect, so that only the offending record
+                // fails.
                 Err(error)
                     if matches!(
                         error.code(),

@@ -172,7 +172,7 @@ fn effective(topic: &TopicDescription) -> TopicConfig {
     }
 }
 
-/// Omits the default value, because clients of earlier releases do not know the field.
+/// Returns `None` unless the topic is compacted, because clients of earlier releases do not know the field.
 fn cleanup(topic: &TopicDescription) -> Option<CleanupName> {
     topic.is_compacted.then_some(CleanupName::Compact)
 }
@@ -189,7 +189,7 @@ pub(crate) fn producer_topic(topic: &TopicDescription, is_new: bool) -> Producer
     ProducerTopic {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
-        // A gossip topic appends everything that a node receives to that node's origin log.
+        // Producers see one partition: a node appends all of a gossip topic's messages to its own origin log.
         partitions: match topic.mode {
             Mode::Gossip => 1,
             Mode::Leader => u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),

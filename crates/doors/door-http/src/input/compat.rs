@@ -18,8 +18,7 @@ impl FirstReleaseClient {
         Self(accepts_all && !headers.contains_key(header::USER_AGENT))
     }
 
-    /// Removes the default `min_isr` for the old command. An explicit value stays, because only a newer command can
-    /// have set it.
+    /// Hides a default `min_isr` from the old command. An explicit value stays: only a newer command can set one.
     pub(crate) fn shown(self, mut answer: TopicAnswer) -> TopicAnswer {
         if self.0 && answer.config.min_isr.is_none() {
             answer.effective.min_isr = None;

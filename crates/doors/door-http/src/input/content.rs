@@ -20,8 +20,7 @@ pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
     )
 }
 
-/// Rejects transfer codings other than `chunked`. hyper does not decode them, so the body would be stored still
-/// encoded.
+/// Rejects transfer codings other than `chunked`: hyper would pass the body on without decoding it.
 pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     let mut codings = listed(headers, &header::TRANSFER_ENCODING);
     match (codings.next().as_deref(), codings.next()) {

@@ -11,7 +11,6 @@ use serde::de::DeserializeOwned;
 
 use crate::error::HttpError;
 
-/// The query, deserialized as `T`. `T` should deny unknown fields.
 #[derive(Debug)]
 pub(crate) struct Query<T>(pub(crate) T);
 

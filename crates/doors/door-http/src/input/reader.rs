@@ -13,8 +13,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::route::{label, not_allowed};
 
-/// The connection and method of a read request. It borrows nothing from the request head, which would pin hyper's read
-/// buffer.
+/// The connection and method of a read request. Copied, because a borrowed head would pin hyper's read buffer.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) connection: Arc<Connection>,
@@ -35,8 +34,8 @@ impl Reader {
         self.link_to.map_or(Ok(()), refusal)
     }
 
-    /// Rejects a request from a link if this node does not store the gossip topic. Such a request must not subscribe
-    /// the node, so it would find no records.
+    /// Rejects a request from a browser link or image if this node does not store the gossip topic. Such a request may
+    /// not subscribe the node to the topic, so it would find no records.
     pub(crate) fn check_stored_locally(
         &self,
         door: &Door,

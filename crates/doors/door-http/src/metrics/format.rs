@@ -22,7 +22,6 @@ pub(super) fn wanted(headers: &HeaderMap) -> &'static str {
     best.1
 }
 
-/// Returns the quality value and the matching content type for one media range of the `accept` header.
 fn offered(range: &str) -> Option<(f32, &'static str)> {
     let mut parts = range.split(';').map(str::trim);
     let media = parts.next().unwrap_or_default().to_ascii_lowercase();

@@ -1,5 +1,4 @@
-//! Consumer lag metrics. Each node exports only the groups that it coordinates, so every group appears once per
-//! cluster.
+//! Consumer lag metrics. A node exports only the groups that it coordinates, so each group appears once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,7 +60,7 @@ impl Lags {
 
 impl LagSnapshot {
     fn of(groups: &[GroupDescription]) -> Self {
-        // Sum the lags: after a mode switch, a topic and its predecessor can both have a partition with the same index.
+        // Sum the lags: after a mode switch, a group can lag on the same partition index of the old and new topic.
         let mut lags: BTreeMap<_, u64> = BTreeMap::new();
         for group in groups {
             for position in group.commits.iter().chain(&group.uncommitted) {

@@ -8,7 +8,6 @@ use std::fmt::{Debug, Display, Write as _};
 pub(super) struct Page {
     text: String,
     is_open_metrics: bool,
-    /// The full name of the current metric.
     name: String,
 }
 

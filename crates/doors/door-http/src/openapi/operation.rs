@@ -68,7 +68,6 @@ impl Operation {
         parameters.into_iter().fold(self, Self::parameter)
     }
 
-    /// Inserts an optional request header before the parameter `before`.
     pub(super) fn request_header(mut self, name: &str, before: &str, description: &str) -> Self {
         let schema = reference::<String>();
         let header =
@@ -129,7 +128,6 @@ impl Operation {
         self
     }
 
-    /// Adds a header to the response for status 200.
     pub(super) fn response_header(mut self, name: &str, description: &str) -> Self {
         let header = json!({"description": description, "schema": reference::<String>()});
         self.json["responses"]["200"]["headers"][name] = header;

@@ -113,7 +113,6 @@ fn normalize(schema: &mut Schema) {
     };
 }
 
-/// Turns the schema of `Option<T>` into the schema of `T`.
 fn remove_null(property: &mut Map<String, Value>) {
     if let Some(Value::Array(mut variants)) = property.remove("anyOf") {
         property.append(variants[0].as_object_mut().unwrap());

@@ -46,7 +46,7 @@ pub(super) async fn publish_lines(
     };
     let read = bulk.read().await;
     bulk.reader.end();
-    // Publish the lines before a bad line too.
+    // Even if reading stopped at a bad line, publish the lines before it.
     match bulk.finish().await.and(read) {
         Ok(()) if acks == Acks::None => Ok(accepted(&bulk.topic, bulk.written.records)),
         Ok(()) => reply::ok(&bulk.written.receipt(&bulk.topic)),
@@ -189,8 +189,7 @@ async fn send(
     Ok(done)
 }
 
-/// Converts a publish error. If a record is too large, names the line of the chunk's largest record, which must be an
-/// offender.
+/// Converts a publish error. For "record too large", names the line of the chunk's largest record.
 fn refusal(error: PublishError, largest_line: u64) -> HttpError {
     let line = (error.code() == ErrorCode::MessageTooLarge).then_some(largest_line);
     HttpError::from(error).at_line(line, 0)
@@ -207,7 +206,6 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// Adds the result of the next chunk, or records its failure.
     fn add(
         &mut self,
         done: Result<Result<ChunkResult, HttpError>, JoinError>,

@@ -12,7 +12,6 @@ use crate::convert::line_record;
 use crate::error::HttpError;
 use crate::input::{json_refusal, json_text, refuse_list};
 
-/// Splits a byte stream into complete lines.
 #[derive(Debug, Default)]
 pub(crate) struct LineBuffer {
     whole: BytesMut,
@@ -71,7 +70,6 @@ impl LineBuffer {
 pub(crate) struct Chunk {
     /// The records by requested partition, in line order.
     pub(crate) records: BTreeMap<Option<PartitionIndex>, Vec<Record>>,
-    /// The total size of the lines.
     pub(super) bytes: usize,
     /// The total size of the records. It exceeds `bytes` if headers repeat a long name.
     pub(super) record_bytes: usize,
@@ -163,7 +161,6 @@ impl Chunk {
     }
 }
 
-/// Iterates over lines, including their newlines. The last line may lack one.
 fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let end = memchr(b'\n', rest).map_or(rest.len(), |at| at + 1);
@@ -173,8 +170,7 @@ fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Parses a line into its requested partition and its record. `line` must be a slice of `block`, whose bytes the record
-/// shares.
+/// Parses a line into its requested partition and its record. `line` must be a slice of `block`.
 pub(crate) fn parse_line(
     line: &[u8],
     block: &Bytes,
@@ -194,7 +190,6 @@ pub(crate) fn parse_line(
     Ok((partition, line_record(parsed, block)?))
 }
 
-/// Rejects a line whose `topic` differs from the topic in the path.
 fn check_topic(line: &PublishLine<'_>, topic: &TopicName) -> Result<(), HttpError> {
     match &line.topic {
         Some(named) if named != topic.as_str() => {

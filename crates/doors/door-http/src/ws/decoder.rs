@@ -30,9 +30,7 @@ enum Content {
 #[derive(Debug)]
 pub(crate) struct Decoder {
     message_bytes_max: usize,
-    /// The frame whose payload is arriving.
     frame: Option<Frame>,
-    /// The partly received message.
     message: Option<(Content, Blocks)>,
 }
 
@@ -45,7 +43,6 @@ impl Decoder {
         }
     }
 
-    /// Returns the bytes allocated for the partly received message.
     pub(crate) fn held(&self) -> usize {
         self.message.as_ref().map_or(0, |(_, text)| text.held())
     }
@@ -198,7 +195,6 @@ mod tests {
 
     const MAX: usize = 300_000;
 
-    /// Builds a masked frame, as a client sends it.
     fn masked(first: u8, mask: [u8; 4], payload: &[u8]) -> Vec<u8> {
         let mut plain = BytesMut::new();
         write(&mut plain, FrameKind::Text, true, payload);
@@ -211,7 +207,6 @@ mod tests {
         [frame, payload].concat()
     }
 
-    /// Decodes bytes that arrive in chunks of these sizes.
     fn read(bytes: &[u8], sizes: &[usize]) -> (Vec<Message>, Option<FrameError>) {
         let mut decoder = Decoder::new(MAX);
         let (mut input, mut messages, mut rest) = (BytesMut::new(), Vec::new(), bytes);

@@ -24,7 +24,6 @@ pub(crate) struct Handshake {
 }
 
 impl Handshake {
-    /// Builds the 101 response.
     pub(super) fn answer(accept: HeaderValue) -> Response {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;

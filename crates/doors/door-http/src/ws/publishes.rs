@@ -27,7 +27,6 @@ pub(super) struct Publishes {
     topic: TopicName,
     waiting: Option<WaitingMessage>,
     in_flight: FuturesOrdered<BoxFuture<'static, Done>>,
-    /// The total size of the messages in flight.
     bytes: usize,
 }
 
@@ -42,7 +41,7 @@ struct Done {
 }
 
 pub(super) enum Progress {
-    /// The waiting message got its memory, so the socket can be read again.
+    /// A message that waited for memory is now being published, so the socket can be read again.
     Begun,
     /// The outcome of the oldest message.
     Done(Result<Receipt, HttpError>),

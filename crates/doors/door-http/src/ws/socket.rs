@@ -94,7 +94,6 @@ impl Socket {
         self.memory = self.door.budget().upload();
     }
 
-    /// Buffers a frame, and writes the buffer if it is full.
     pub(super) async fn feed(
         &mut self,
         kind: FrameKind,

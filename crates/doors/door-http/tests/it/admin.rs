@@ -96,7 +96,7 @@ async fn a_topic_is_compacted_or_not() {
     }
 }
 
-/// The first release's `hark` command fails on any setting other than these two.
+/// The first release's `hark` command sends no user agent, and fails on topic settings that it does not know.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_release_gets_only_settings_that_it_knows() {
     let node = node().await;

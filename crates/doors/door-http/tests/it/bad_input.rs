@@ -569,8 +569,7 @@ async fn bodies_too_large_too_slow_or_without_end() {
     ]).await;
 }
 
-/// Request smuggling: with both `content-length` and chunked encoding, the chunks win and the connection closes
-/// afterwards.
+/// Request smuggling: chunked encoding overrides `content-length`, and the connection closes afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ambiguous_framing_cannot_smuggle_a_request() {
     let node = node_with(options()).await;

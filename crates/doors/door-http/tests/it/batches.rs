@@ -277,7 +277,7 @@ fn patched(batch: &Bytes, at: usize, with: &[u8]) -> Bytes {
     bytes.into()
 }
 
-/// Covers the control flag too: a message in a control batch would be invisible to readers.
+/// Bit 4 marks a transactional batch. Bit 5 marks a control batch, whose messages readers would never see.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_are_refused() {
     let node = node().await;

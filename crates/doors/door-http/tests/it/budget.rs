@@ -62,7 +62,6 @@ async fn a_request_without_memory_waits_and_is_refused_in_the_end() {
     assert_eq!(refused.status(), 503);
     assert_eq!(refused.headers()["retry-after"], "1");
     assert!(refused.text().await.unwrap().contains("\"busy\""));
-    // Small requests are still served.
     assert_eq!(node.get("/status").await.0, 200);
     node.store.set(StoreMode::Healthy);
     assert_eq!(served.await.unwrap().unwrap().status(), 200);

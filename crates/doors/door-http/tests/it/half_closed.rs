@@ -16,7 +16,6 @@ async fn send_and_half_close(node: &Node, line: &str, rest: &str) -> TcpStream {
     stream
 }
 
-/// Reads until the response contains `wanted`. Panics if the connection ends first.
 async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
     let (mut bytes, started) = (Vec::new(), Instant::now());
     loop {

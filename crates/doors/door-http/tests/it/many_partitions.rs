@@ -30,8 +30,7 @@ async fn readers_of_ten_thousand_partitions_come_to_the_end() {
     let (status, end) = node.get(&format!("/poll?{}", after(&second))).await;
     assert_eq!((status, messages(&end).len()), (200, 0), "{end:.200}");
 
-    // A cursor that is longer than a request head must be parsed. Its offsets are past the end, so the node reports
-    // that.
+    // This cursor is too long for a query. Its offsets are past the end, so a range error proves it was parsed.
     let topic = cursor(&end).parse::<Cursor>().unwrap().topic();
     let far = |index: u32| Offset::new(u64::from(index).pow(3) + 9).unwrap();
     let far = (0..PARTITIONS_PER_TOPIC_MAX).map(|index| (PartitionIndex(index), far(index)));

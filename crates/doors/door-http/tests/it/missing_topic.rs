@@ -48,7 +48,7 @@ async fn a_poll_waits_for_the_topic_and_gets_all_of_it() {
         let (_, polled) = waiting.await.unwrap();
         assert_eq!(messages(&polled), ["first"], "{from}");
         node.publish(&topic, "second").await;
-        // A cursor from before the topic existed misses nothing either.
+        // A cursor obtained before the topic existed also reads it from its first message.
         let (_, later) = node
             .get(&format!("/poll?topic={topic}&cursor={}", cursor(&first)))
             .await;
@@ -116,7 +116,7 @@ async fn members_of_a_group_join_before_their_topic() {
         let mut polled = poll("").await.1;
         for _ in 0..3 {
             if messages(&polled).is_empty() {
-                // The group first had to rebalance to assign the new topic.
+                // An empty response only reports the rebalance that assigns the new topic, so poll again.
                 polled = poll(&format!("&cursor={}", cursor(&polled))).await.1;
             }
         }

@@ -211,7 +211,6 @@ pub(crate) fn cursor(response: &Value) -> &str {
         .unwrap_or_else(|| panic!("no cursor: {response}"))
 }
 
-/// Waits until at least `count` polls are waiting in the broker.
 pub(crate) async fn waiting_polls(node: &Node, count: u64) {
     until(node, |counters| counters.polls_waiting >= count).await;
 }

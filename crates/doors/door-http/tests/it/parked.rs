@@ -31,7 +31,6 @@ async fn send(node: &Node, request: &str) -> TcpStream {
     stream
 }
 
-/// Reads until the response contains `until`, or until the connection ends.
 async fn read(stream: &mut TcpStream, until: Option<&str>) -> String {
     let mut bytes = Vec::new();
     let read = async {

@@ -157,7 +157,7 @@ async fn clients_that_wait_leave_connections_to_others() {
     };
     let there = tokio::time::timeout(TIMEOUT, there).await.unwrap();
     assert_eq!((there.0, messages(&there.1)), (200, vec!["old"]));
-    // Retry: the client may open a second connection before the first is back in its pool.
+    // Retry: the client may open a second connection, which exceeds the connection limit and is refused.
     let news = serde_json::json!({"topic": "t", "message": "news"});
     let published = async { while node.post("/publish", news.clone()).await.0 != 200 {} };
     tokio::time::timeout(TIMEOUT, published).await.unwrap();

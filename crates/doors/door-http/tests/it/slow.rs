@@ -113,7 +113,6 @@ async fn slow_clients_share_little_memory_and_get_everything() {
         let lost = |lost| lost > before;
         until(&node, "hark_http_answers_read_again_total", lost).await;
         assert!(metric(&node, "hark_http_answer_bytes").await <= ANSWER_BYTES_MAX);
-        // Other clients are still served.
         node.publish("other", "small").await;
 
         for client in clients {
@@ -156,7 +155,7 @@ async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
     );
 }
 
-/// An ordinary read subscribes the node to a gossip topic. Reading evicted records again for an image must not.
+/// A read for an `<img>` must not subscribe the node to a gossip topic, even when it rereads evicted records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_image_subscribes_no_node() {
     let node = node_with(room_for_one_response()).await;

@@ -15,7 +15,6 @@ use wire::Batch;
 pub(crate) struct FaultyStore {
     log: LogStore,
     mode: AtomicU8,
-    /// The delayed appends, in order.
     held: Mutex<Vec<(PartitionId, Batch, Done)>>,
 }
 

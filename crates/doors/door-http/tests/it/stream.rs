@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use crate::node::{Node, TIMEOUT, messages, node, node_with};
 
-/// An event as a browser would see it.
 #[derive(Debug, Default, Clone, PartialEq)]
 struct Event {
     id: Option<String>,

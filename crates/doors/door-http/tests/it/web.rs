@@ -40,7 +40,6 @@ fn routes() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-/// Sends a raw request, and returns the status, headers and body of the response.
 async fn exchange(node: &Node, request: &str) -> (u16, BTreeMap<String, String>, String) {
     exchange_at(node.address, request).await
 }
@@ -332,7 +331,7 @@ async fn compressed_bodies_are_read_within_the_limit() {
     assert_eq!(messages(&polled).len(), 5000);
 }
 
-/// Clients and proxies normalize `..` in a path.
+/// Clients and proxies normalize `..` in a path, so a group with that name must be reachable by query.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_with_path_like_names_can_be_described_reset_and_deleted() {
     let node = node().await;

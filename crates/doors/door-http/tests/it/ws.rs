@@ -147,8 +147,7 @@ async fn a_listener_survives_a_pause_after_a_busy_time() {
     tokio::join!(publish, listen);
 }
 
-/// Neither client can respond to a ping: the reader has a backlog before the ping, and the writer is in the middle of a
-/// frame.
+/// Neither client can answer a ping: one has unread records before it, the other is in the middle of a frame.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_readers_and_slow_writers_stay_connected() {
     const HEARTBEAT: Duration = Duration::from_millis(300);
@@ -230,7 +229,6 @@ async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
     assert_eq!(receipt(&mut second).await["offset"], 2);
 }
 
-/// Returns the next receipt, skipping records.
 async fn receipt(socket: &mut Socket) -> Value {
     loop {
         let mut frame = next(socket).await;

@@ -10,7 +10,6 @@ use httlib_huffman::DecoderSpeed;
 use hyper::http::uri::Authority;
 
 const NAME: &[u8] = b":authority";
-/// The index of `:authority` in the HPACK static table.
 const NAME_INDEX: usize = 1;
 
 /// A string literal (section 5.2).

@@ -16,10 +16,8 @@ const HEADERS: u8 = 1;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 
-/// The filter for the input of one HTTP/2 connection, starting at the preface.
 #[derive(Debug)]
 pub struct FrameFilter {
-    /// Remaining bytes of the current frame.
     left: usize,
 }
 

@@ -10,8 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// If no streaming call has started for this long, the running calls are assumed to be long-lived, and waiting calls
-/// are refused.
+/// If no streaming call has started for this long, no slot is expected to free up, so waiting calls are refused.
 const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum wait for a slot: a call that the client has just cancelled may still hold one.
 const SLOT_WAIT_MIN: Duration = Duration::from_millis(50);
@@ -27,8 +26,7 @@ struct StreamingCalls {
     last_start: Mutex<Instant>,
 }
 
-/// A guard for a request in progress. It is dropped once the body has arrived and the response is written to the
-/// socket.
+/// A guard for a request in progress, dropped once its body has arrived and its response is written.
 #[derive(Debug)]
 pub(super) struct RequestGuard {
     count: watch::Sender<usize>,
@@ -43,8 +41,7 @@ pub(super) struct RequestGuard {
 pub struct StreamingSlot(pub(super) Arc<RequestGuard>);
 
 impl StreamingSlot {
-    /// Holds one of the connection's streaming slots until the request ends. Keeps waiting as long as slots are being
-    /// freed.
+    /// Holds one of the connection's streaming slots until the request ends. Waits while other calls free slots.
     pub async fn acquire(self) -> Result<(), LimitError> {
         let calls = &self.0.streaming;
         let earliest = Instant::now() + SLOT_WAIT_MIN;
@@ -78,7 +75,7 @@ impl Requests {
         }
     }
 
-    /// Counts a request until its ticket is dropped.
+    /// Counts a request until the guard is dropped.
     pub(super) fn begin(&self) -> RequestGuard {
         self.count.send_modify(|count| *count += 1);
         RequestGuard {

@@ -1,5 +1,4 @@
-//! Frame patterns of well-behaved HTTP/2 clients. Frames are written in one burst, as they arrive after a stall of the
-//! node.
+//! Frame patterns of well-behaved HTTP/2 clients, written in one burst as a node sees them after a stall.
 
 use std::future::pending;
 use std::net::SocketAddr;

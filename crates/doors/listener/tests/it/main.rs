@@ -99,7 +99,6 @@ async fn until_no_connections(listener: &Listener) {
         .unwrap();
 }
 
-/// Writes a self-signed certificate and its key.
 fn identity(directory: &Path, name: &str) -> Identity {
     let pair = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();

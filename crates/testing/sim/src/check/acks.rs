@@ -1,4 +1,4 @@
-//! Checks S1, S4 and S6 by matching acks against the disk's operation log.
+//! Checks acks against the disk's operation log: the data (S1) and file name (S6) are durable, and no I/O failed (S4).
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -18,8 +18,7 @@ struct WriteAndSync {
     inode: u64,
 }
 
-/// Checks S1: every ack follows a write of the whole batch and a sync of that file which succeeded on the first
-/// attempt.
+/// Checks S1: every ack follows a write of the whole batch and a sync of that file that succeeded at once.
 pub(crate) fn s1_acked_bytes_were_synced(ops: &[Op], history: &History) -> Result<(), Violation> {
     let covers = covers(ops, history);
     for ack in &history.acks {

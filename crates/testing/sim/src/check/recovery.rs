@@ -1,4 +1,4 @@
-//! Checks S2, S3 and S7 by comparing a recovered store with the history.
+//! Checks a recovered store against the history of appends and acks.
 
 use model::{Offset, PartitionId};
 use seglog::{Bounds, Disk, ReadError};
@@ -22,7 +22,7 @@ pub(crate) struct PartitionContents {
 }
 
 impl StoreContents {
-    /// Reads every partition. A read error violates S3, because no corruption was injected.
+    /// Reads every partition. Any read error is a violation, because no corruption was injected.
     pub(crate) fn read(log: &Log) -> Result<Self, Violation> {
         let ids = log.partitions();
         let partitions = ids.into_iter().map(|id| PartitionContents::read(log, id));

@@ -5,7 +5,6 @@ use std::time::Duration;
 use control::Timings;
 use model::{Instant, Timestamp};
 
-/// Wall-clock time at the start of a simulation.
 const EPOCH_MS: i64 = 1_800_000_000_000;
 /// Denominator of a clock rate: drift is given in thousandths.
 const PARTS: u64 = 1000;
@@ -21,7 +20,6 @@ pub(super) struct Clocks {
 }
 
 impl Clocks {
-    /// Resets the monotonic clock and sets its drift, in thousandths.
     pub(super) const fn reset(&mut self, drift: i64) {
         self.drift = drift;
         self.jumped = Duration::ZERO;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use catalog::{Catalog, Command, TopicChanges, TopicSettings};
 use model::{Incarnation, Mode, NodeId, PartitionId, PartitionIndex, Rng, Timestamp, TopicId};
 
-/// Number of recent commands kept for replay.
 const REPLAY_BUFFER: usize = 12;
 /// Topic count at which deletions start to outnumber creations.
 const TOPICS: usize = 12;
@@ -27,7 +26,7 @@ impl CommandGenerator {
         }
     }
 
-    /// Returns a random command from a client that has seen the catalog `seen`.
+    /// Returns a random command from a client whose possibly stale catalog is `seen`.
     pub(super) fn command(&mut self, seen: &Catalog) -> Command {
         if self.rng.chance(15)
             && let Some(command) = self.again()

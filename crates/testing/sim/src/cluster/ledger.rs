@@ -1,5 +1,4 @@
-//! Applies each committed command to a reference catalog and checks the transition. The checks are independent of the
-//! catalog's implementation.
+//! Applies each committed command to a reference catalog, and checks the transition by independent rules.
 
 mod nodes;
 mod topics;
@@ -16,7 +15,6 @@ use crate::check::ensure;
 /// Number of commands between encode/decode round trips of the catalog.
 const SNAPSHOT_INTERVAL: u64 = 16;
 
-/// The reference catalog, and the history needed to check its transitions.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     catalog: Catalog,
@@ -36,7 +34,6 @@ pub(super) struct Ledger {
     next_producer_id: u64,
 }
 
-/// The true history of a boot.
 #[derive(Debug, Clone)]
 pub(super) struct BootHistory {
     /// Earlier boots on this disk, or on the disk that it was copied from.
@@ -59,7 +56,6 @@ impl Ledger {
         self.starts.insert(boot, start);
     }
 
-    /// Applies the next committed command and checks the transition.
     pub(super) fn apply(
         &mut self,
         command: &Command,

@@ -10,7 +10,6 @@ use model::Rng;
 
 pub(super) type Machine = usize;
 
-/// Loss, duplication and delay on links that are not cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Quality {
     /// Lost datagrams per thousand.

@@ -82,7 +82,6 @@ impl GossipNetwork {
         self.wake(now, process);
     }
 
-    /// Announces a graceful leave to the other members.
     pub(super) fn leave(&mut self, now: Instant, process: Process, links: &mut Links) {
         self.input(now, process, Input::Leave, links);
     }
@@ -105,7 +104,6 @@ impl GossipNetwork {
         }
     }
 
-    /// Resumes a paused process and delivers its buffered inputs.
     pub(super) fn resume(&mut self, now: Instant, process: Process, links: &mut Links) {
         let gossiper = self.running.get_mut(&process);
         let waiting = gossiper.and_then(|gossiper| gossiper.paused.take());
@@ -115,7 +113,6 @@ impl GossipNetwork {
         self.wake(now, process);
     }
 
-    /// Sets a process's member list to the nodes in `catalog`.
     pub(super) fn set_members(
         &mut self,
         now: Instant,
@@ -178,7 +175,7 @@ impl GossipNetwork {
             .unwrap_or_default()
     }
 
-    /// Converts a process's view of the members as a real node does for `control`.
+    /// Returns a process's SWIM view of each node, in the form that `control` consumes.
     pub(super) fn liveliness(&self, of: Process) -> impl Iterator<Item = (NodeId, Liveliness)> {
         let rows = self.rows(of).into_iter();
         let seen = rows.filter(|row| row.liveness != Liveness::NeverSeen);
@@ -225,7 +222,6 @@ impl GossipNetwork {
         }
     }
 
-    /// Schedules a wake-up unless an earlier one is pending.
     fn wake(&mut self, at: Instant, process: Process) {
         let Some(gossiper) = self.running.get_mut(&process) else {
             return;

@@ -20,9 +20,7 @@ const FAULT_PHASE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PureReport {
-    /// Committed commands.
     pub commands: u64,
-    /// Process starts.
     pub starts: u64,
     /// Elections and leadership transfers.
     pub terms: u64,
@@ -36,7 +34,6 @@ pub fn run(seed: u64) -> Result<PureReport, Violation> {
     Ok(world.report)
 }
 
-/// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     let mut world = World::new(seed);
     let end = live(&mut world).map_or_else(|violation| violation.to_string(), |()| String::new());

@@ -44,18 +44,13 @@ const FAULT_PHASE: Duration = Duration::from_secs(40);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     pub starts: u64,
-    /// Acknowledged batches.
     pub acknowledged: u64,
-    /// Partition leader changes.
     pub leaders: u64,
     /// Leader changes requested by the operator.
     pub handovers: u64,
     pub removed: u64,
-    /// Disks replaced with empty ones.
     pub replaced: u64,
-    /// Successful `delete_records` calls.
     pub deletions: u64,
-    /// Acknowledged offset commits.
     pub commits: u64,
     /// Provisional topics that were merged into another topic.
     pub merged: u64,
@@ -77,7 +72,6 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Replicated, live).0
 }
 
-/// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Replicated, live))
 }
@@ -96,8 +90,7 @@ fn simulate(
         Ok(runtime) => runtime,
         Err(error) => return (Err(Violation::new(HARNESS, error)), String::new()),
     };
-    // Prefer tmpfs, because hark.db is synced often. The directory is removed after each seed, even if files are still
-    // open.
+    // Prefer tmpfs, because hark.db is synced often.
     let files = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let files = match files {
         Ok(files) => files,
@@ -145,7 +138,6 @@ async fn live(world: &World) -> Result<(), Violation> {
 }
 
 impl World {
-    /// Creates the workload's topic as soon as enough nodes are up.
     async fn create_workload_topic(&self) -> Result<Topic, Violation> {
         let partitions = 1 + self.lock().rng.below(3) as u32;
         let name: TopicName = "t"

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use model::{Instant, Rng};
 
-/// A timer, holding its next deadline.
 #[derive(Debug)]
 pub(super) struct RandomTimer(Instant);
 

@@ -33,7 +33,6 @@ use world::World;
 use super::check;
 
 const FAULT_PHASE: Duration = Duration::from_secs(45);
-/// Time allowed for the initial cluster to form.
 const FORM: Duration = Duration::from_secs(6);
 const CLIENTS: u64 = 3;
 
@@ -42,11 +41,9 @@ pub struct WholeReport {
     pub starts: u64,
     /// Processes that the cluster rejected.
     pub refused: u64,
-    /// Control plane requests and responses.
     pub messages: u64,
     /// Committed Raft entries.
     pub agreed: u64,
-    /// Commands acknowledged to clients.
     pub acknowledged: u64,
     /// Distinct leaders, by term and node.
     pub leaders: u64,
@@ -66,7 +63,6 @@ pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
     played.map_err(|violation| violation.at(script.name))
 }
 
-/// Returns the events and messages of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     super::format_trace(simulate(seed, 3, true, live))
 }

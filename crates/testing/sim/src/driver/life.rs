@@ -29,7 +29,6 @@ impl Driver {
         self.open()
     }
 
-    /// Checks the acks so far, then drops the log without closing it.
     pub(crate) fn kill_process(&mut self) -> Result<(), Violation> {
         self.check_acks()?;
         self.log = None;
@@ -67,8 +66,6 @@ impl Driver {
         Ok(())
     }
 
-    // -- checks ----------------------------------------------------------------
-
     /// Checks that the store holds exactly the acked records.
     pub(crate) fn check_now(&self) -> Result<Option<StoreContents>, Violation> {
         let Some(log) = &self.log else {
@@ -99,7 +96,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Checks S1, S4 and S6 against the disk's operation log.
+    /// Checks that each ack followed a sync of its data (S1) and file name (S6), and no failed write (S4).
     pub(crate) fn check_acks(&self) -> Result<(), Violation> {
         let ops = self.disk.ops_since(0);
         let history = self.history.lock();
@@ -133,7 +130,7 @@ impl Driver {
             records: 1,
             value_bytes: 100,
         })?;
-        // The journal file may be full, and only a checkpoint frees the next one.
+        // Run the background steps too: if the journal is full, the append waits for a checkpoint.
         self.drain_queue()?;
         let after = self.history.lock().acks.len();
         ensure(after > before, S10, || {
@@ -156,7 +153,6 @@ impl Driver {
         Ok(())
     }
 
-    /// Runs [`Driver::check_now`] unless the disk has pending faults.
     pub(crate) fn check_now_if_readable(&self) -> Result<(), Violation> {
         if self.disk.has_faults() {
             Ok(())

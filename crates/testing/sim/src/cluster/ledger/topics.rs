@@ -82,7 +82,7 @@ fn fit_for_partitions(catalog: &Catalog) -> Vec<NodeId> {
     fit.map(|node| node.id).collect()
 }
 
-/// Checks M9, and that partition epochs only increase.
+/// Checks that a partition changes only if the command expects its current epoch (M9), and that epochs increase.
 pub(super) fn m9_changes_match_expected_epoch(step: &Step<'_>) -> Result<(), Violation> {
     for (topic, index, after) in step.after.partitions() {
         let id = PartitionId {

@@ -1,5 +1,4 @@
-//! A mock of Raft: one shared log. A leader must be connected to a majority of the voters, and only a node with the
-//! complete log can be elected.
+//! A mock of Raft: one shared log. A leader needs the complete log and links to a majority of the voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,12 +24,10 @@ pub(super) struct MockRaft {
     pub(super) voters: BTreeSet<RaftId>,
     pub(super) learners: BTreeSet<RaftId>,
     lost_at: Instant,
-    /// Time of the last leadership transfer.
     handed_at: Option<Instant>,
     transfer_seen: Option<Instant>,
     /// Set while a leadership transfer is incomplete. The leader then rejects commands.
     transfer_pending: bool,
-    /// The current leader's view of its followers.
     heard: BTreeMap<RaftId, FollowerProgress>,
 }
 
@@ -42,8 +39,7 @@ struct FollowerProgress {
 }
 
 impl World {
-    /// Proposes a command to the leader. Returns `None` if `from` cannot reach a working leader or the response is
-    /// lost.
+    /// Proposes a command. Returns `None` if `from` cannot reach a working leader or the response is lost.
     pub(super) fn propose(
         &mut self,
         from: Process,
@@ -140,7 +136,7 @@ impl World {
         };
         let news = process.applied < self.agreement.log.len();
         for command in &self.agreement.log[process.applied..] {
-            // The proposer has already received any refusal.
+            // Ignore refusals: the proposer received them when the command was committed.
             let _ = process.catalog.apply(command);
         }
         process.applied = self.agreement.log.len();
@@ -265,9 +261,8 @@ impl World {
         Ok(())
     }
 
-    /// Changes the voter set and checks B3. Raft cannot abort a change that lacks a majority of the new voters, so the
-    /// controller may start one only if such a majority responded recently. If that majority has just failed, the mock
-    /// drops the change.
+    /// Changes the voter set. Raft cannot abort a change that lacks a majority of the new voters, so this checks that
+    /// such a majority responded recently (B3). If that majority has just failed, the mock drops the change.
     fn change_voters(
         &mut self,
         leader: Process,

@@ -155,7 +155,7 @@ impl World {
         voters.iter().filter(there).count() * 2 > voters.len()
     }
 
-    /// Returns whether `disk` is its node's current disk, has lost no entries and was not retired.
+    /// Returns whether `disk` is its node's current disk, has lost no entries and was not declared lost.
     fn counts(&self, disk: &Disk) -> bool {
         let node = self.ledger.catalog().node_of_storage(disk.storage);
         let is_its = node.is_some_and(|it| !it.awaits_disk && disk.ancestors.contains(&it.boot));
@@ -195,13 +195,12 @@ impl World {
         self.copy_disk(machine, rng);
     }
 
-    /// Returns whether a machine is idle and either has no node or is retired.
+    /// Returns whether a machine runs no process, and either never joined or will not be restarted.
     fn is_unused(&self, machine: Machine) -> bool {
         let place = &self.machines[machine];
         self.process_on(machine).is_none() && (place.disk.member.is_none() || place.retired)
     }
 
-    /// Backs up a machine's data directory, or restores an earlier backup.
     fn back_up_or_restore(&mut self, machine: Machine, rng: &mut Rng) {
         let place = &mut self.machines[machine];
         let member = place.disk.member;
@@ -234,7 +233,7 @@ impl World {
         self.start(machine);
     }
 
-    /// Performs a random operator action: remove, drain or reactivate a node, or retire its disk.
+    /// Performs a random operator action: remove, drain or reactivate a node, or declare its disk lost.
     fn operate(&mut self, machine: Machine, rng: &mut Rng) -> Result<(), Violation> {
         let Some(raft_id) = self.machines[machine].disk.member else {
             return self.replace_disk(machine);

@@ -94,7 +94,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks V6, and that exactly the stopped nodes are fenced.
+    /// Checks that membership reports each node's true liveness (V6), and that exactly the stopped nodes are fenced.
     fn v6_membership_is_accurate(
         &self,
         serving: &BTreeMap<NodeId, Process>,

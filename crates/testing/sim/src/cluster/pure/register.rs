@@ -10,7 +10,6 @@ use super::world::World;
 use crate::Violation;
 
 impl World {
-    /// Makes one attempt to register a process.
     pub(super) fn register(&mut self, id: Process) -> Result<(), Violation> {
         let Some(process) = self.processes.get(&id) else {
             return Ok(());
@@ -104,7 +103,6 @@ impl World {
     }
 
     fn refused(&mut self, id: Process, refusal: &Refusal) {
-        // Transient refusals are retried.
         let for_now = matches!(refusal, Refusal::Limit(_) | Refusal::NoPlace);
         if !for_now {
             self.retire(id, refusal);

@@ -22,7 +22,6 @@ use crate::check::ensure;
 
 /// Tick interval for everything except gossip, which is event-driven.
 const STEP: Duration = Duration::from_millis(50);
-/// Number of nodes in the initial cluster.
 const FIRST: u64 = 3;
 const MACHINES: u64 = 8;
 
@@ -108,7 +107,7 @@ impl World {
         let until = self.now.after(STEP);
         while let Some(at) = self.gossips.next().filter(|at| *at <= until) {
             self.now = at.max(self.now);
-            // Gossip is always accepted here. `greet` detects rejected processes.
+            // Skip the admission check for gossip: `greet` finds the processes that the cluster rejects.
             self.gossips.run(self.now, &mut self.links, |_, _| true);
         }
         self.now = until;
@@ -140,7 +139,7 @@ impl World {
         Ok(())
     }
 
-    /// Simulates a handshake with the leader, and retires the process if it is rejected.
+    /// Simulates a handshake with the leader. A rejected process is killed and never restarted.
     fn greet(&mut self, id: Process) {
         let Some(leader) = self
             .agreement

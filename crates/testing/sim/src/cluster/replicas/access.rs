@@ -28,19 +28,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Clients use the tokens of this many users, of which only the last one may have rights.
 const TOKENS_IN_USE: usize = 3;
 
-/// Every token issued so far, with its user's number.
 type Tokens = Arc<Mutex<Vec<(u64, Token)>>>;
 
 pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Access, live).0
 }
 
-/// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Access, live))
 }
 
-/// Checks a command that was applied to the catalog `before`.
+/// Checks A1: a command that took effect was authorized by the catalog `before` it.
 pub(super) fn a1_a_change_is_authorized(
     before: &Catalog,
     command: &Command,
@@ -124,8 +122,7 @@ impl World {
         }
     }
 
-    /// Retries a change on random nodes. Returns `None` if it is refused, for example because an earlier attempt
-    /// succeeded.
+    /// Retries a change on random nodes. Returns `None` if refused, as when an earlier attempt succeeded.
     async fn as_owner<T, F>(&self, change: impl Fn(Broker) -> F) -> Option<T>
     where
         F: Future<Output = Result<T, AccessError>>,

@@ -1,5 +1,4 @@
-//! A mock of Raft: one shared catalog, which accepts commands while the controller reaches a majority. Updates reach
-//! each node late or not at all.
+//! A mock of Raft: one catalog that commits while the controller has a majority, and reaches nodes late or never.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +42,6 @@ impl MockRaft {
 }
 
 impl World {
-    /// Runs elections, fencing and catalog propagation forever.
     pub(super) async fn run_controller(self) {
         loop {
             sleep(BEAT).await;
@@ -60,7 +58,6 @@ impl World {
         }
     }
 
-    /// Sends the latest catalog to a node, with network delay.
     pub(super) fn send_catalog(&self, machine: Machine) {
         let (delay, catalog, process) = {
             let mut state = self.lock();
@@ -222,7 +219,6 @@ impl State {
         }
     }
 
-    /// Returns the machines whose catalog is out of date.
     fn late(&self) -> Vec<Machine> {
         let newest = self.agreement.newest.revision();
         let is_late = |machine: &Machine| {

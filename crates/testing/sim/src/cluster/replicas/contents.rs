@@ -20,7 +20,6 @@ pub(super) type BatchNumber = u64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StoredBatch {
     pub(super) base: Offset,
-    /// Exclusive end offset.
     pub(super) end: Offset,
     pub(super) epoch: LeaderEpoch,
     pub(super) number: BatchNumber,
@@ -39,7 +38,6 @@ pub(super) struct ReplicaContents {
     pub(super) truncated: Vec<StoredBatch>,
 }
 
-/// The replicas on one disk.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     /// Incremented each time the disk is opened or replaced.
@@ -48,7 +46,7 @@ pub(super) struct Contents {
     pub(super) violation: Option<Violation>,
 }
 
-/// Cluster-wide records against which each newly durable batch is checked.
+/// One machine's handle to the batches written on all disks, against which its new batches are checked.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Witness {
     machine: Machine,
@@ -63,7 +61,6 @@ struct Epochs(Arc<Mutex<BTreeMap<BatchKey, BatchNumber>>>);
 type BatchKey = (PartitionId, LeaderEpoch, Offset);
 
 impl StoredBatch {
-    /// Returns `None` if the batch is not a workload batch.
     pub(super) fn of(batch: &Batch) -> Option<Self> {
         let header = batch.header();
         Some(Self {

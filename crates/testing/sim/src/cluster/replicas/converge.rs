@@ -36,8 +36,7 @@ impl World {
         }
     }
 
-    /// Reads the topic through random nodes and checks that every committed record is there. Call after stopping the
-    /// clients.
+    /// Reads the topic through random nodes, and checks that no committed record is missing. Stop the clients first.
     pub(super) async fn read_all(&self, topic: &Topic) -> Result<(), Violation> {
         self.wait_until_equal(topic).await?;
         let known: BTreeMap<PartitionId, Offset> = {

@@ -27,7 +27,6 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::Gossip, live).0
 }
 
-/// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::Gossip, live))
 }

@@ -94,7 +94,7 @@ impl World {
                 Ok(Some(Err(error))) => {
                     let text = format_args!("member {number} through {machine}: {error}");
                     self.lock().detail(text);
-                    // The member may have been evicted, so resume from the committed offsets.
+                    // The member may have been removed from the group, so resume from the committed offsets.
                     done = None;
                 }
                 _ => {}

@@ -22,12 +22,10 @@ pub(super) struct PartitionHistory {
     pub(super) committed: BTreeMap<Offset, CommittedBatch>,
     /// Base offsets that have not been checked against the replicas yet.
     pub(super) unchecked: Vec<Offset>,
-    /// Each replica's open count and truncation count when last checked. While these stay the same, only new batches
-    /// need checking.
+    /// Each replica's open count and truncation count at the last check. If unchanged, only new batches are checked.
     pub(super) checked: BTreeMap<NodeId, (u64, u64)>,
     /// Records below this offset may be deleted.
     pub(super) deleted: Offset,
-    /// Offsets delivered to group members.
     pub(super) delivered: BTreeSet<Offset>,
     places: BTreeMap<BatchNumber, Offset>,
 }
@@ -36,7 +34,6 @@ pub(super) struct PartitionHistory {
 pub(super) struct History {
     pub(super) partitions: BTreeMap<PartitionId, PartitionHistory>,
     pub(super) acknowledged: u64,
-    /// The last offset that the client tried to commit.
     pub(super) commit_tried: u64,
     pub(super) commit_acknowledged: u64,
     /// Commits with unknown outcome. Each may still take effect.
@@ -62,7 +59,7 @@ impl PartitionHistory {
         last.map_or(Offset::ZERO, |last| last.end)
     }
 
-    /// Records that a client saw batch `number` committed from `base` to `end`, and checks L2 and L3.
+    /// Records that a client saw batch `number` committed at `base..end`. Fails if it moved or replaced another batch.
     pub(super) fn learn(
         &mut self,
         base: Offset,

@@ -11,7 +11,7 @@ use super::history::PartitionHistory;
 use super::world::State;
 use crate::check::{Violation, ensure};
 
-/// Checks L1 and L6. Any in-sync replica may become leader, so each must have every committed record.
+/// Checks that every in-sync replica has every committed record (L1), unless it was deleted on request (L6).
 pub(super) fn l1_in_sync_replicas_have_what_was_committed(
     state: &mut State,
 ) -> Result<(), Violation> {

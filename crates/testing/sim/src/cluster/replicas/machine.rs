@@ -36,7 +36,6 @@ pub(super) struct SimMachine {
     pub(super) contents: Arc<Mutex<Contents>>,
     pub(super) process: Option<Process>,
     pub(super) is_removed: bool,
-    /// Mean sync latency.
     pub(super) sync_us: u64,
     /// Set while the machine is cut off from the controller. Broker traffic is unaffected.
     pub(super) is_cut_off: bool,
@@ -48,7 +47,6 @@ pub(super) struct Process {
     pub(super) view: View,
     pub(super) store: Arc<SimStore>,
     pub(super) is_registered: Arc<AtomicBool>,
-    /// `None` until the broker has opened.
     pub(super) broker: Option<Broker>,
 }
 
@@ -72,8 +70,7 @@ impl SimMachine {
         }
     }
 
-    /// Creates the next process's directory as a copy of the current one, so that late writes by a killed process have
-    /// no effect.
+    /// Copies the current directory for the next process, which so never sees late writes of the killed one.
     pub(super) fn next_files(&mut self) -> io::Result<PathBuf> {
         self.starts += 1;
         let next = self.root.join(format!("{}-{}", self.id, self.starts));

@@ -22,7 +22,6 @@ use super::world::World;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One process's handle to the simulated cluster.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
     world: World,
@@ -67,7 +66,6 @@ impl Member {
                 && this.life.wait_while_paused().await
             {
                 this.view.install(&catalog);
-                // The caller may have timed out.
                 let _ = answer.send(outcome);
             }
         }));

@@ -33,7 +33,6 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
     simulate(seed, false, Scenario::NewTopics, live).0
 }
 
-/// Returns the events of one seed, one per line. The trace is deterministic.
 pub fn trace(seed: u64) -> String {
     format_trace(simulate(seed, true, Scenario::NewTopics, live))
 }
@@ -111,7 +110,7 @@ impl World {
         topic.is_some_and(|topic| topic.mode == Mode::Leader)
     }
 
-    /// Tries to create each name before the publishers do, with an id of its own.
+    /// Races the publishers by creating each name explicitly, which gives the topic a different id than theirs.
     async fn create_rivals(self) {
         let mut last = None;
         while let Some(name) = self.current_name() {

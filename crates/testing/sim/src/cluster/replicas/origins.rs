@@ -26,7 +26,6 @@ struct OriginLogs {
 }
 
 impl Origins {
-    /// Selects the topic to track.
     pub(super) fn watch(&self, topic: TopicId) {
         self.0.lock().topic = Some(topic);
     }
@@ -94,7 +93,6 @@ impl Origins {
         Some((from.max(batch.base), *batch))
     }
 
-    /// Returns the number of batches in each non-empty log.
     pub(super) fn counts(&self) -> BTreeMap<PartitionIndex, usize> {
         let written = self.0.lock();
         let logs = written.logs.iter();

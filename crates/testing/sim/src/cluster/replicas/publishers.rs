@@ -45,7 +45,6 @@ impl World {
         Some((machine, process.life.clone(), process.broker.clone()?))
     }
 
-    /// Publishes idempotently, retrying each batch until it is acknowledged.
     pub(super) async fn publish_idempotently(self, topic: Topic) {
         let grant = self.grant().await;
         let mut sequences = vec![Sequence::ZERO; topic.partitions as usize];
@@ -72,7 +71,6 @@ impl World {
         }
     }
 
-    /// Publishes without idempotence or retries.
     pub(super) async fn publish_plainly(self, topic: Topic) {
         loop {
             let (index, number) = {
@@ -197,7 +195,6 @@ pub(super) fn batch_of(record: &Record, at: Offset) -> Option<(BatchNumber, Offs
     Some((number, base))
 }
 
-/// Appends a batch to the topic with this id, and waits for its receipt.
 pub(super) async fn append(
     broker: &Broker,
     topic: &TopicName,

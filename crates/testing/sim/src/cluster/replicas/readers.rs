@@ -47,8 +47,7 @@ impl World {
         polled.ok()
     }
 
-    /// Checks that polled records are in order, skip only deleted offsets and match the history. Records them as
-    /// committed.
+    /// Checks that polled records are ordered, skip only deleted offsets and match the history, then adds them to it.
     pub(super) fn seen(
         &self,
         topic: &Topic,

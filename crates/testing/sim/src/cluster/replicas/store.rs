@@ -63,7 +63,6 @@ impl SimStore {
         Ok(store)
     }
 
-    /// Reads all recovered batches.
     fn found(&self) -> Result<Contents, ReadError> {
         let mut contents = Contents::default();
         for partition in self.partitions() {
@@ -101,7 +100,7 @@ impl SimStore {
         Some(progress)
     }
 
-    /// Runs the log's idle work.
+    /// Flushes the journal to segments and records its durable end, as the log does when appends pause.
     pub(super) fn rest(&self) {
         if let Some(log) = self.log() {
             log.flush_step();

@@ -114,8 +114,7 @@ impl World {
         }));
     }
 
-    /// Cuts random nodes off from the controller, each for a random time. They keep replicating from the leaders in
-    /// their stale catalogs.
+    /// Cuts random nodes off from the controller for a while. They keep following the leaders in their stale catalogs.
     fn cut_off_some(&self, machines: usize, rng: &mut Rng) {
         for machine in (0..machines).filter(|_| rng.chance(50)).collect::<Vec<_>>() {
             let time = Duration::from_millis(500 + rng.below(9_000));

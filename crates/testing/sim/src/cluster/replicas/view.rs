@@ -35,7 +35,6 @@ impl View {
         receiver
     }
 
-    /// Installs `catalog` if it is newer than the current one.
     pub(super) fn install(&self, catalog: &Arc<Catalog>) {
         {
             let mut newest = self.0.newest.lock();

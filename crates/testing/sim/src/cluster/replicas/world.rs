@@ -47,7 +47,6 @@ pub(super) struct State {
 }
 
 impl World {
-    /// Creates stopped machines with empty disks.
     pub(super) fn new(seed: u64, is_verbose: bool, files: &Path, scenario: Scenario) -> Self {
         let mut rng = Rng::new(seed);
         let machines = *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3);
@@ -114,7 +113,6 @@ impl World {
 }
 
 impl State {
-    /// Appends a line to the trace.
     pub(super) fn note(&mut self, event: fmt::Arguments<'_>) {
         let _ = writeln!(self.trace, "{:?} {event}", self.origin.elapsed());
     }

@@ -112,7 +112,6 @@ pub(super) fn snapshot_end(bytes: &[u8]) -> Option<u64> {
     Some(Reader::new(bytes).get::<Option<Position>>().ok()??.1)
 }
 
-/// Decodes the stored index of the last purged entry.
 pub(super) fn purged(bytes: &[u8]) -> Option<u64> {
     Some(Reader::new(bytes).get::<Position>().ok()?.1)
 }

@@ -18,9 +18,9 @@ use crate::check::ensure;
 const AVAILABLE: Duration = Duration::from_secs(10);
 /// Time for which a leader may still treat an unreachable node as responsive.
 const ANSWERED: Duration = Duration::from_secs(2);
-/// Delay after which the leader may change only by transfer.
+/// Time after healing from which every new leader must result from a transfer, not from an election timeout.
 const SETTLE_DELAY: Duration = Duration::from_secs(15);
-/// Time for failure detection, fencing and voter changes, plus two transfer delays.
+/// Time for failure detection, fencing and voter changes, plus two intervals between leadership transfers.
 const SETTLE_TIME: Duration = Duration::from_secs(115);
 /// Time within which the target of a successful transfer becomes leader.
 const FOLLOWED: Duration = Duration::from_secs(2);
@@ -86,7 +86,7 @@ impl World {
         })
     }
 
-    /// Checks V1 and the first part of V2.
+    /// Checks that a proposal succeeds (V1) and that `machines` agree on a controller (V2), within `AVAILABLE`.
     async fn check_available(&self, machines: &[Machine]) -> Result<(), Violation> {
         let until = self.now().after(AVAILABLE);
         let mut left = AVAILABLE;
@@ -283,7 +283,7 @@ impl State {
         Ok(())
     }
 
-    /// Checks V3, and E6: the checker has seen every entry that any node holds.
+    /// Checks that every node has caught up (V3), and that the checker has seen every entry that any node holds (E6).
     fn v3_all_nodes_catch_up(&self) -> Result<(), Violation> {
         for (id, _, control) in self.serving() {
             let status = control.status();

@@ -54,7 +54,6 @@ impl WholeDisk {
         })
     }
 
-    /// Simulates a power cut.
     pub(super) fn crash(&self, keep_pending: bool) {
         self.disk.crash(keep_pending);
         self.read_again();
@@ -69,7 +68,6 @@ impl WholeDisk {
         };
     }
 
-    /// Returns an independent disk with the same contents.
     pub(super) fn copy(&self, sync: Duration) -> Self {
         let disk = self.disk.copy();
         disk.set_sync_time(sync);

@@ -8,7 +8,6 @@ use super::super::links::{Machine, NetworkFault};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     Killed,
-    /// All machines lost power at once.
     PowerCut,
     /// A process shut down gracefully.
     Stopped,
@@ -19,19 +18,17 @@ pub enum Fault {
     ArrivedLate,
     /// A request was dropped because a paused process's queue was full.
     QueueFull,
-    /// A disk's sync latency changed.
     SlowDisk,
     FailedDisk,
     LostDisk,
     /// A data directory was restored from an old backup.
     OldDisk,
-    /// A machine with an empty disk joined.
     Joined,
     /// A joining machine requested the id of a live node.
     TakenId,
     Removed,
     Drained,
-    /// A node's disk was retired with `ForgetDisk`.
+    /// The operator declared a node's disk lost.
     ForgottenDisk,
     /// The network was partitioned into two sides.
     Halves,

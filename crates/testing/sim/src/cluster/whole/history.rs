@@ -13,7 +13,6 @@ use crate::check::ensure;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The responses that clients received.
 #[derive(Debug, Default)]
 pub(super) struct History {
     /// Acknowledged commands not yet checked, each with the node's applied index at the time of the response.

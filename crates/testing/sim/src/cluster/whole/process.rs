@@ -30,13 +30,11 @@ pub(super) struct WholeProcess {
     pub(super) control: Option<Control>,
     /// The registered identity, or `None` before registration.
     pub(super) serves: Option<(NodeId, Incarnation)>,
-    /// Set during a graceful shutdown.
     pub(super) stops: bool,
     /// Set once the process must exit.
     pub(super) ends: Option<End>,
     /// Pauses the tasks that the simulator runs for this process. `Control` has a separate pause switch.
     pub(super) pause: Pause,
-    /// Number of requests queued while the process is paused.
     pub(super) waiting: usize,
     tasks: Vec<AbortHandle>,
 }

@@ -93,7 +93,7 @@ impl Script {
 }
 
 impl World {
-    /// Forces a retry by dropping the leader's response. E6 and M1 detect a command that is applied twice.
+    /// Drops the leader's response to force a retry. The history and catalog checks would detect a double apply.
     async fn ask_again(&self, leader: Machine, other: Machine) -> Result<(), Violation> {
         self.lock().links.cut(leader, other);
         self.ask_once(other);
@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    /// Checks B2.
+    /// Checks that one of `others` replaces the impaired leader in time, and stays leader for 20 seconds (B2).
     async fn replaced(&self, old: Machine, others: &[Machine]) -> Result<(), Violation> {
         self.pass(REPLACED).await?;
         let new = self.lock().leading_among(others);

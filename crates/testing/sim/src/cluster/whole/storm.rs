@@ -144,7 +144,7 @@ impl World {
         }
     }
 
-    /// Performs a random operator action: remove, drain or reactivate a node, or retire its disk.
+    /// Performs a random operator action: remove, drain or reactivate a node, or declare its disk lost.
     fn operate(&self, machine: Machine, rng: &mut Rng) {
         let command = self.lock().order(machine, rng);
         let who = self

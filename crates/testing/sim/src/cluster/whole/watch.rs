@@ -23,7 +23,6 @@ pub(super) struct Watch {
     pub(super) agreed: Vec<CommittedEntry>,
     /// Ids of applied proposals, for deduplication.
     proposals: BTreeSet<[u8; 16]>,
-    /// The encoded committed commands.
     pub(super) commands: BTreeSet<Vec<u8>>,
     /// The last committed voter set, or both sets during joint consensus.
     pub(super) voters: Vec<BTreeSet<RaftId>>,
@@ -32,7 +31,6 @@ pub(super) struct Watch {
     /// The process behind each leader of a term.
     leaders: BTreeMap<Origin, Process>,
     seen: BTreeMap<Process, ProcessObservation>,
-    /// The highest catalog revision observed on any node.
     pub(super) newest_revision: u64,
     /// Leadership transfers, keyed by the outgoing leader.
     transfers: BTreeMap<Origin, Transfer>,
@@ -80,7 +78,6 @@ struct ProcessObservation {
     differs_since: Option<Instant>,
     /// The time since which the applied index has exceeded the reported last index.
     ahead_since: Option<Instant>,
-    /// A cached catalog revision and its fingerprint.
     fingerprint: Option<(u64, u64)>,
 }
 
@@ -89,7 +86,7 @@ impl Watch {
         self.ledger.note_start(boot, BootHistory { ancestors });
     }
 
-    /// Restarts the grace periods of a process that resumes after a pause.
+    /// Restarts the timers that bound how long a process's disk may lag its status, because the process was paused.
     pub(super) fn note_resumed(&mut self, process: Process) {
         if let Some(seen) = self.seen.get_mut(&process) {
             (seen.differs_since, seen.ahead_since) = (None, None);
@@ -110,7 +107,6 @@ impl Watch {
         leaders.len()
     }
 
-    /// Returns the number of distinct leaders seen, by term and node.
     pub(super) fn terms(&self) -> usize {
         self.leaders.len()
     }

@@ -1,4 +1,4 @@
-//! Implements `control`'s `Network` trait on the simulated links, and checks each response (M5, M6).
+//! Implements `control`'s `Network` trait on the simulated links. Checks each response's sender and durability.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -35,7 +35,6 @@ pub(super) struct World(Arc<WorldInner>);
 struct WorldInner {
     state: Mutex<State>,
     origin: tokio::time::Instant,
-    /// Notified when a gossip event is queued.
     gossip: Notify,
 }
 
@@ -59,7 +58,6 @@ pub(super) struct State {
     pub(super) are_clocks_off: bool,
     pub(super) report: WholeReport,
     pub(super) trace: String,
-    /// Enables tracing of every message.
     pub(super) is_verbose: bool,
     violation: Option<Violation>,
 }
@@ -123,7 +121,6 @@ impl World {
         handle
     }
 
-    /// Drives the membership state machines forever.
     pub(super) async fn run_gossip(self) {
         loop {
             let next = {
@@ -138,7 +135,6 @@ impl World {
         }
     }
 
-    /// Wakes the gossip task after an event was queued.
     pub(super) fn notify(&self) {
         self.0.gossip.notify_one();
     }
@@ -197,7 +193,6 @@ impl State {
         }
     }
 
-    /// Schedules a process to exit at the next check.
     pub(super) fn end_soon(&mut self, process: Process, end: End) {
         if let Some(process) = self.processes.get_mut(&process) {
             process.ends.get_or_insert(end);

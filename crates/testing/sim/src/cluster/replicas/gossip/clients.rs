@@ -20,15 +20,13 @@ use crate::cluster::replicas::publishers::append;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// A timeout so short that the client retries while its first attempt is still in flight.
 const SHORT_TIMEOUT: Duration = Duration::from_micros(300);
-/// The longest time that a node may reject batches, for example because it does not know the topic yet or its disk is
-/// slow.
+/// The longest time that a node may reject batches, as when it does not know the topic yet or its disk is slow.
 const REFUSING_MAX: Duration = Duration::from_secs(8);
 
 /// The time since which a running node has rejected every batch.
 type RejectingSince = Option<Instant>;
 
 impl World {
-    /// Publishes idempotently, retrying each batch until it is acknowledged.
     pub(super) async fn publish_with_retries(self, topic: Topic, machine: Machine) {
         let grant = self.grant().await;
         let (mut next, mut refusing) = (Sequence::ZERO, None);

@@ -56,7 +56,6 @@ impl World {
 }
 
 impl State {
-    /// Clears a disk's failure and keeps its contents.
     fn repair_disk(&mut self, machine: Machine) {
         self.kill_on(machine, false);
         let sync = self.sync;
@@ -118,7 +117,7 @@ impl State {
         true
     }
 
-    /// Returns the idle machines that have no node or are retired.
+    /// Returns the machines that run no process, and either never joined or will not be restarted.
     fn unused(&self) -> Vec<Machine> {
         let machines = self.machines.iter().enumerate();
         let unused = machines.filter(|(machine, place)| {

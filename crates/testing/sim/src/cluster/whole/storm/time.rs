@@ -27,7 +27,6 @@ impl World {
         });
     }
 
-    /// Resumes a paused process and delivers its queued messages.
     pub(in super::super) fn resume(&self, process: Process) {
         self.lock().resume(process);
         self.notify();
@@ -40,7 +39,6 @@ impl World {
         }
     }
 
-    /// Jumps either the wall clock or the monotonic clock of a machine.
     pub(super) fn jump(&self, machine: Machine, rng: &mut Rng) {
         if rng.chance(50) {
             self.lock().jump_wall_clock(machine, rng);

@@ -1,4 +1,4 @@
-//! Checks Raft safety (E1 to E5) and M1 against each process's status and disk.
+//! Checks Raft safety, and that catalogs at the same index are equal, against each process's status and disk.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -185,8 +185,8 @@ impl Watch {
         })
     }
 
-    /// Checks E3 and E2 for committed entries. After a snapshot is installed, the commit index can be briefly ahead of
-    /// the disk, so only a lasting difference is a violation.
+    /// Checks that a disk's committed entries match the observed log (E2, E3). Installing a snapshot can briefly put
+    /// the commit index ahead of the disk, so only a lasting difference is a violation.
     fn e3_committed_entries_never_change(
         &mut self,
         id: Process,

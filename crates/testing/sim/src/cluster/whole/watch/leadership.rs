@@ -106,8 +106,7 @@ impl State {
         })
     }
 
-    /// Checks the transfer rate limit and the target's uptime, on the leader's clock. Only voluntary transfers that the
-    /// leader knows of count.
+    /// Checks, on the leader's clock, the target's uptime and the rate of the voluntary transfers that it knows of.
     fn b1_rate_limited_and_target_stable(
         &self,
         leader: Process,
