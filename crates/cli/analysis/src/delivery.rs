@@ -21,8 +21,8 @@ pub(crate) struct Delivery {
     /// Received messages that are absent from the sender's complete log.
     pub never_sent: u64,
     pub first_missing: Option<Number>,
-    /// True if the logs show which messages the receiver had to get, or that it got all. Otherwise only gaps can be
-    /// detected.
+    /// True if the logs show which messages the receiver had to get, or that it got all of them. If false, only gaps
+    /// between received messages count as missing.
     pub is_checked: bool,
 }
 

@@ -14,7 +14,6 @@ pub const FORMAT: u32 = 1;
 pub enum Event {
     Start(Start),
     Sender {
-        /// The sender's id within the run.
         sender: u32,
         /// The first node that the sender tries.
         node: String,
@@ -46,7 +45,7 @@ pub enum Event {
         at: u64,
         what: String,
     },
-    /// The run detected a problem of its own.
+    /// The run reported a failure that the other events do not show.
     Problem {
         what: String,
     },
@@ -55,12 +54,10 @@ pub enum Event {
     },
 }
 
-/// The first event of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
     pub format: u32,
     pub at: u64,
-    /// The run id, which every message of the run contains.
     pub run: u32,
     /// `load` or `verify`.
     pub command: String,
@@ -72,7 +69,6 @@ pub struct Start {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
     pub at: u64,
-    /// The receiver's id within the run.
     pub receiver: u32,
     pub name: String,
     pub duty: Duty,
@@ -82,13 +78,13 @@ pub struct Receiver {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Duty {
-    /// Only its own run's messages.
+    /// Only the messages of the receiver's own run.
     Own,
     /// Like `Own`, but redelivery is allowed, because the receiver is a consumer group.
     Group,
-    /// Also the messages that other runs publish while it reads.
+    /// Its own run's messages, and those that other runs publish while the receiver reads.
     New,
-    /// Also all messages that other runs published before it stopped.
+    /// Its own run's messages, and all that other runs published before the receiver stopped.
     All,
 }
 
@@ -99,9 +95,7 @@ pub struct Acknowledged {
     pub since: u64,
     pub sender: u32,
     pub partition: u32,
-    /// Sequence number of the batch's first message.
     pub first: u64,
-    /// Offset of the batch's first message.
     pub offset: u64,
     pub bytes: u64,
     /// True if the cluster deduplicated the batch as a retry.
@@ -114,7 +108,6 @@ pub struct Acknowledged {
 pub struct Received {
     pub at: u64,
     pub receiver: u32,
-    /// The run that sent the messages.
     pub run: u32,
     /// The sender's id within that run.
     pub sender: u32,
@@ -122,7 +115,6 @@ pub struct Received {
     pub partition: u32,
     /// The partition that the messages were read from. In a gossip topic, this is an origin log.
     pub log: u32,
-    /// Sequence number of the first message.
     pub first: u64,
     pub count: u64,
     /// Each message's latency from creation to delivery. Empty for a receiver that reads old messages.
@@ -135,7 +127,7 @@ pub struct Strange {
     /// True if the messages have the test prefix but fail validation, and false if another program published them.
     pub is_corrupted: bool,
     pub count: u64,
-    /// Partition of the first message, which serves as the example.
+    /// Partition of the first such message. The report shows that message as an example.
     pub partition: u32,
     pub offset: u64,
     /// The example's key, truncated.

@@ -14,7 +14,6 @@ const LINE_BYTES_MAX: u64 = 16 << 20;
 pub enum LogError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The input does not begin with a `Start` event.
     #[error("it is no log that hark load or hark verify has written with --log")]
     NoLog,
     #[error("it has format {0}, and this release reads format {FORMAT}")]

@@ -37,7 +37,6 @@ pub(crate) struct Axis {
 }
 
 impl Axis {
-    /// Creates an axis from 0 to `most`, with ticks at round numbers.
     pub(crate) fn linear(most: f64, unit: &str) -> Self {
         let end = most.max(0.01);
         let power = 10_f64.powf((end / 8.0).log10().floor());
@@ -67,7 +66,6 @@ impl Axis {
         }
     }
 
-    /// Creates an axis with these labels at positions 0, 1, 2 and so on.
     pub(crate) fn named(names: &[&str]) -> Self {
         let ticks = (0_u8..)
             .zip(names)

@@ -29,12 +29,10 @@ impl Ranges {
         self.runs().map(|run| run.end - run.start).sum()
     }
 
-    /// Returns the ranges in ascending order.
     pub fn runs(&self) -> impl DoubleEndedIterator<Item = Range<u64>> {
         self.0.iter().map(|(first, past)| *first..*past)
     }
 
-    /// Returns the numbers below `end`.
     pub(crate) fn below(&self, end: u64) -> Self {
         let runs = self.0.range(..end);
         Self(runs.map(|(first, past)| (*first, end.min(*past))).collect())

@@ -9,7 +9,6 @@ use crate::latency::{LatencyHistogram, Percentiles};
 use crate::tally::{Id, Receiver, Sender, Tally};
 use crate::timeline::Point;
 
-/// The combined results of one or more runs.
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub verdict: Verdict,
@@ -30,7 +29,6 @@ pub struct Report {
     pub(crate) receivers: Vec<ReceiverRow>,
     pub(crate) deliveries: Vec<Delivery>,
     pub(crate) problems: Vec<String>,
-    /// Descriptions of the parts that could not be checked.
     pub(crate) unchecked: Vec<String>,
     pub(crate) strange: Vec<Strange>,
     pub(crate) step_ms: u64,

@@ -17,7 +17,6 @@ pub struct Section {
 }
 
 impl Report {
-    /// Returns the verdict as a sentence.
     pub fn headline(&self) -> String {
         match self.verdict {
             Verdict::Correct => "Correct: no message is missing, duplicated, reordered or corrupted.".to_owned(),
@@ -309,7 +308,6 @@ fn seconds(millis: u64) -> String {
     format!("{:.1} s", millis as f64 / 1000.0)
 }
 
-/// Formats a number with thousands separators.
 pub(crate) fn grouped(count: u64) -> String {
     match count {
         0..1000 => count.to_string(),

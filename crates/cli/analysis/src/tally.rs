@@ -39,7 +39,6 @@ pub struct Tally {
 pub(crate) struct Run {
     pub log: String,
     pub start: Start,
-    /// Time of the run's last event.
     pub last: u64,
     pub has_ended: bool,
 }
@@ -103,7 +102,6 @@ impl Tally {
         self.current = None;
     }
 
-    /// Adds the next event of the current log.
     pub fn take(&mut self, event: &Event) -> Result<(), LogError> {
         if let Event::Start(start) = event {
             self.on_start(start)?;
@@ -194,7 +192,7 @@ impl Tally {
             acknowledged: batch.at,
             numbers,
         };
-        // The last sample is always the latest batch.
+        // Overwrite the last sample until a new one is due, so that the samples always end with the latest batch.
         match series.marks.as_mut_slice() {
             [.., before, last] if !is_due(before) => *last = mark,
             _ => series.marks.push(mark),
@@ -295,7 +293,7 @@ impl Receiver {
                 first.numbers.start
             }
         };
-        // No margin is needed if the sender finished before the receiver stopped.
+        // If the sender finished before the receiver stopped, its messages are expected without the allowance `MARGIN`.
         let has_finished = series.marks.last()?.acknowledged <= stopped;
         let until = stopped.saturating_sub(if has_finished { 0 } else { MARGIN });
         let before = marks.filter(|it| it.acknowledged <= until);

@@ -112,7 +112,7 @@ fn each_kind_of_error_is_counted() {
         (Duty::Own, &[(0, 0, 40), (0, 42, 100)], (Wrong, [2, 0, 0])),
         (Duty::Own, &[(0, 0, 40), (0, 35, 100)], (Wrong, [0, 5, 0])),
         (Duty::Own, &[(0, 10, 100), (0, 0, 12)], (Wrong, [0, 2, 10])),
-        // The numbers before a message that was never sent are not missing.
+        // Message 120 was never sent, which is wrong, but 100 to 119 do not count as missing.
         (Duty::Own, &[(0, 0, 100), (0, 120, 121)], (Wrong, [0, 0, 0])),
         // Order is not guaranteed across the origin logs of a gossip topic.
         (Duty::Own, &[(1, 50, 100), (0, 0, 50)], (Correct, [0, 0, 0])),

@@ -12,7 +12,6 @@ use crate::FleetArgs;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Host {
     pub name: String,
-    /// The destination argument of `ssh`.
     pub destination: String,
     /// Options as `NAME=VALUE`. For a repeated name, `ssh` uses the first.
     pub ssh_options: Vec<String>,
@@ -51,7 +50,6 @@ enum EnvValue {
     Switch(bool),
 }
 
-/// Reads the hosts, sorted by name.
 pub(crate) fn read(args: &FleetArgs) -> Outcome<Vec<Host>> {
     let wrong = |why| Failure::config(format!("fleet file {}: {why}", args.file.display()));
     let (file, peers) = hand_written::read(&args.file, parse).map_err(wrong)?;

@@ -14,7 +14,6 @@ use crate::step_result::{StepResult, check_results};
 #[derive(Debug)]
 pub(crate) struct Session<'a> {
     pub all: Vec<&'a Host>,
-    /// The hosts selected with `--only`, or all hosts.
     pub selected: Vec<&'a Host>,
     pub is_dry: bool,
     pub timeout: Span,
@@ -50,7 +49,6 @@ impl<'a> Session<'a> {
         self.run_and_print(&self.selected.clone(), step)
     }
 
-    /// Runs a step, and prints a line for each host when it is done.
     pub(crate) fn run_and_print(&mut self, hosts: &[&'a Host], step: &Step) -> Outcome {
         check_results(&self.run_step(hosts, step, |_| true)?)
     }
@@ -106,7 +104,6 @@ impl<'a> Session<'a> {
         self.out.flush()
     }
 
-    /// Returns the padded host name that prefixes each output line.
     pub(crate) fn label(&self, host: &Host) -> String {
         let width = self
             .all

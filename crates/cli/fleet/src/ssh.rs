@@ -21,10 +21,9 @@ pub(crate) enum Stream {
     Err,
 }
 
-/// Progress on one machine.
 #[derive(Debug)]
 pub(crate) enum Event<'a> {
-    /// An output line, with its newline. It is added to the result unless the observer empties it.
+    /// An output line, with its newline. The `observe` callback may clear it to keep it out of the host's result.
     Line(&'a Host, Stream, &'a mut Vec<u8>),
     /// The last event of a host.
     Ended(&'a StepResult<'a>),

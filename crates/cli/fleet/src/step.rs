@@ -22,7 +22,6 @@ const STEPS: &str = include_str!("scripts/steps.sh");
 pub(crate) enum Step {
     Status,
     Start,
-    /// Waits until the node is ready and in sync.
     Wait(Span),
     Stop,
     Restart,
@@ -80,7 +79,6 @@ impl Step {
         format!("{{\n{script}{STEPS}{}\n}}", self.call())
     }
 
-    /// Returns the file that is the step's standard input.
     pub(crate) fn input(&self) -> Option<&Path> {
         match self {
             Self::Upload(upload) => Some(&upload.file),
@@ -121,7 +119,6 @@ impl Step {
         }
     }
 
-    /// Describes the step for `--dry-run`.
     pub(crate) fn described(&self, host: &Host) -> String {
         let node = match &host.dir {
             Some(dir) => format!("the node in {dir}"),

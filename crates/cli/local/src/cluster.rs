@@ -17,7 +17,7 @@ use super::{DIR_DEFAULT, variables};
 
 const FILE: &str = "local.json";
 const NODES_DEFAULT: u16 = 3;
-/// More nodes would not run well on one machine.
+/// The largest local cluster. More nodes would not run well on one machine.
 const NODES_MAX: u16 = 64;
 const BASE_PORT_DEFAULT: u16 = 7070;
 /// The offset from a node's HTTP port to its peer port: 7070 and 7946.
@@ -35,7 +35,6 @@ pub struct LocalCluster {
 #[serde(deny_unknown_fields)]
 struct StateFile {
     nodes: Vec<LocalNode>,
-    /// Options for `hark serve` of every node.
     serve: Vec<String>,
 }
 
@@ -99,7 +98,6 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// Returns the nodes that have not been removed, sorted by id.
     pub fn nodes(&self) -> impl Iterator<Item = &LocalNode> {
         self.content.nodes.iter().filter(|node| !node.removed)
     }
@@ -124,7 +122,6 @@ impl LocalCluster {
         self.dir.join(&node.data)
     }
 
-    /// Starts a node, and records its process.
     pub fn start(&mut self, id: NodeId) -> Outcome {
         let node = self.node(id)?;
         let mut program = Program::current()?;
@@ -162,7 +159,7 @@ impl LocalCluster {
             ignore_not_found(fs::remove_file(self.output_file(node)))?;
         }
         ignore_not_found(fs::remove_file(self.dir.join(FILE)))?;
-        // This fails, as intended, if the directory holds other files.
+        // `remove_dir` fails, as intended, if the directory still holds files of the user.
         drop(fs::remove_dir(&self.dir));
         Ok(())
     }

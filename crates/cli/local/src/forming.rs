@@ -28,7 +28,8 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
             return Ok(());
         };
         if let Some(node) = cluster.nodes().find(|node| !node.is_running()) {
-            // The node may have exited because it was removed. Fail only once a running node could have confirmed that.
+            // A node that was removed from the cluster exits too. Report the exit as a failure only when a running
+            // node's status is recent enough to rule that out, or no node runs.
             let is_known = statuses.values().any(|it| is_current(&it.cluster));
             if is_known || !cluster.nodes().any(LocalNode::is_running) {
                 return Err(ended(cluster, node));
@@ -49,7 +50,6 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
     }
 }
 
-/// Finds a stopped node that has been removed from the cluster.
 fn removed(cluster: &LocalCluster, statuses: &BTreeMap<u16, StatusAnswer>) -> Option<NodeId> {
     let mut ended = cluster.nodes().filter(|node| !node.is_running());
     let is_removed = |id: NodeId| {

@@ -226,7 +226,7 @@ fn start_one(args: &NodeArgs, settings: &Settings, out: &mut Out) -> Outcome {
             format!("node {} is already running", args.node),
         ));
     }
-    // Otherwise another program on this port could be mistaken for the node.
+    // Check the ports first, or another program that listens there could be mistaken for the started node.
     let free = cluster.node(args.node)?.check_ports(OTHER_PORTS);
     free.map_err(|failure| Failure::failed(failure.message))?;
     cluster.start(args.node)?;

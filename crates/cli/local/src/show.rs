@@ -23,7 +23,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_LINES: usize = 40;
 
-/// The JSON output of `hark local status`.
 #[derive(Debug, Serialize)]
 struct LocalAnswer {
     controller: Option<u16>,
@@ -43,7 +42,6 @@ struct LocalNodeAnswer {
     cluster: Option<NodeAnswer>,
 }
 
-/// Waits until the cluster has formed, and prints commands to try.
 pub(crate) fn formed(cluster: &mut LocalCluster, timeout: Duration, out: &mut Out) -> Outcome {
     let begun = Instant::now();
     block_on(forming::wait(cluster, timeout))?;
@@ -175,7 +173,6 @@ fn newest_log(cluster: &LocalCluster, node: &LocalNode) -> Outcome<Option<std::p
     Ok(logs.into_iter().max().map(|(_, path)| path))
 }
 
-/// Returns the status of every running node that responds, by id.
 pub(crate) async fn fetch_statuses(cluster: &LocalCluster) -> BTreeMap<u16, StatusAnswer> {
     let asked = cluster.nodes().filter(|node| node.is_running());
     let asked = asked.map(async |node| Some((node.id().0, ask(cluster, node).await?)));
@@ -218,7 +215,6 @@ pub fn try_out(cluster: &LocalCluster, took: Duration) -> String {
         took.as_secs_f64()
     );
     for node in cluster.nodes() {
-        // Writing to a string does not fail.
         let _ = writeln!(text, "  node {}  http://{}", node.id(), node.http);
     }
     let last = others.last().unwrap_or(&first);

@@ -26,7 +26,6 @@ pub struct AnalyzeArgs {
     html: Option<PathBuf>,
 }
 
-/// Runs the command. The exit code is 1 if the report finds an error.
 pub fn run(args: &AnalyzeArgs, format: Format) -> Outcome {
     if args.html.as_deref().is_some_and(is_log) {
         return Err(Failure::usage("--html names a log, and would overwrite it"));

@@ -216,7 +216,6 @@ fn rate(bytes_per_second: f64) -> String {
     format!("{}/s", Size(bytes_per_second as u64))
 }
 
-/// Creates a progress bar that counts bytes. It is drawn only on a terminal.
 fn byte_bar(what: &str, bytes: u64) -> indicatif::ProgressBar {
     let template = "{msg:12} {wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
     bar(template, what, bytes)

@@ -41,10 +41,10 @@ struct Run {
     traffic: Traffic,
     log: RefCell<Log>,
     tally: RefCell<Tally>,
-    /// One past the last acknowledged number of each series.
+    /// One past the last acknowledged sequence number, for each sender and partition.
     ends: RefCell<BTreeMap<Series, u64>>,
     acknowledged: Cell<u64>,
-    /// Total over all receivers.
+    /// The number of messages received, summed over all receivers.
     received: Cell<u64>,
 }
 

@@ -104,7 +104,6 @@ pub struct SimulateArgs {
 #[derive(Debug, Serialize)]
 struct Report {
     nodes: u32,
-    /// Number of nodes that were not killed.
     alive: u64,
     seed: u64,
     messages: Vec<Message>,
@@ -117,7 +116,7 @@ struct Message {
     reached: u64,
     /// Time until the last node received it.
     last_ms: u64,
-    /// Length of the longest path.
+    /// The most hops that the message took to reach any node.
     hops: u32,
     /// Transmissions per delivery, minus one.
     redundancy: f64,
@@ -237,7 +236,6 @@ impl SimulateArgs {
     /// Picks a pseudo-random publisher for message `number`. The node may be dead.
     fn origin(&self, seed: u64, number: u32) -> u32 {
         let mixed = (seed ^ u64::from(number)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        // The result is below `nodes`, so the cast is lossless.
         ((mixed >> 32) % u64::from(self.nodes)) as u32
     }
 

@@ -75,7 +75,6 @@ impl Traffic {
         Duration::from_micros(time.saturating_sub(self.began_at))
     }
 
-    /// Returns the first event of the run's log.
     pub(crate) fn start(&self, command: &str, setup: String) -> Event {
         Event::Start(Start {
             format: FORMAT,

@@ -62,7 +62,6 @@ pub(crate) fn any_seed() -> u64 {
     random().into()
 }
 
-/// Creates the topic, runs the test, prints the report and cleans up.
 async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> Outcome {
     let nodes = nodes::find(&context.client).await?;
     let log = Log::create(args.log.as_deref())?;
@@ -162,7 +161,7 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
         partitions: args.partitions_to_choose(),
         is_gossiped: args.is_gossiped(),
         replication_factor: match args.is_gossiped() {
-            // Every node is a reader, and so holds a replica.
+            // The run reads a gossip topic through every node, so every node holds a replica.
             true => u16::try_from(nodes.len()).unwrap_or(u16::MAX),
             false => topic.replication_factor,
         },

@@ -157,7 +157,6 @@ pub async fn publish_records(
     sender::run(topic, &PublishArgs::default(), None, context, records).await
 }
 
-/// Reads a whole file, or standard input for `-`, as one message.
 fn read_whole(path: &Path) -> Outcome<Bytes> {
     let doing = || format!("read {}", path.display());
     let input: Box<dyn Read> = match path.as_os_str() == "-" {

@@ -10,7 +10,6 @@ use terminal::output::note;
 
 /// The size limit of a key file, enough for 2,000 keys with comments.
 pub(crate) const FILE_BYTES_MAX: usize = 256 * 1024;
-/// The minimum interval between reloads.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -53,7 +52,7 @@ pub(crate) struct OpeningKeys {
     files: Vec<PathBuf>,
     opener: Opener,
     unopened: Unopened,
-    /// The error and time of the last reload. The same error triggers another reload only after an interval.
+    /// The decryption error that caused the last reload of the key files, and its time. Used to rate-limit reloads.
     last_reload: Option<(OpenError, Instant)>,
 }
 
@@ -62,7 +61,7 @@ pub(crate) enum OpenResult {
     Message(Vec<u8>),
     Unchanged,
     Skipped,
-    /// The message belongs in the failed topic.
+    /// The message cannot be decrypted, and the caller must publish it to `--failed-topic`.
     Unopenable(OpenError),
 }
 
@@ -117,7 +116,6 @@ impl OpenArgs {
 }
 
 impl OpeningKeys {
-    /// Loads the secret keys. Returns `None` without `--open`.
     pub(crate) fn new(args: &OpenArgs) -> Outcome<Option<Self>> {
         if args.open.is_empty() {
             return Ok(None);
@@ -185,7 +183,6 @@ pub(crate) fn read_keys(path: &Path) -> Outcome<Keys> {
     Ok(keys)
 }
 
-/// Reads a key file that must contain secret keys.
 pub(crate) fn read_secret_keys(path: &Path) -> Outcome<Vec<SecretKey>> {
     match read_keys(path)?.secret {
         none if none.is_empty() => Err(unusable(

@@ -124,7 +124,6 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
 }
 
 impl Subscription {
-    /// Fetches a topic's end offsets if `--until end` is given.
     async fn ends(&self, topic: &TopicName) -> Outcome<Option<Ends>> {
         let Some(Until::End) = self.args.until else {
             return Ok(None);
@@ -134,7 +133,6 @@ impl Subscription {
         ends.await.map(Some)
     }
 
-    /// Installs the signal handlers for a graceful shutdown.
     fn stop_events(&self) -> Outcome<StopEvents> {
         end_in_any_case(
             match self.args.exec.is_some() || self.args.group.is_some() {

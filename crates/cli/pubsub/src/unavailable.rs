@@ -49,7 +49,6 @@ pub struct UnavailablePartitions {
 }
 
 impl UnavailablePartitions {
-    /// Creates a tracker whose warnings name the topic.
     pub fn of(topic: &TopicName) -> Self {
         Self {
             prefix: format!("topic '{topic}': "),
@@ -57,7 +56,6 @@ impl UnavailablePartitions {
         }
     }
 
-    /// Updates the list from a response, and warns if due.
     pub fn update(&mut self, unavailable: Vec<UnavailableAnswer>) {
         self.now = unavailable;
         self.warn_if_due();

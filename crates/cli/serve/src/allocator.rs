@@ -18,7 +18,7 @@ const ARENA_MAX: &str = "MALLOC_ARENA_MAX";
 /// Prevents an exec loop when the dynamic linker removes [`ARENA_MAX`], as it does for a program with file
 /// capabilities.
 const RESTARTED: &str = "_HARK_RESTARTED";
-/// With this much memory, the arenas do not matter.
+/// With at least this much memory, the process is not restarted to limit glibc's `malloc` arenas.
 const AMPLE_BYTES: u64 = 4 << 30;
 
 /// Restarts the process with a single `malloc` arena if its memory is limited. Returns if that is unnecessary or fails.

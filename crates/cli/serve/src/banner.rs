@@ -22,7 +22,6 @@ const CLUSTER_DIGITS: usize = 8;
 pub(crate) struct Banner {
     node: String,
     version: String,
-    /// The bound address of the client port.
     address: SocketAddr,
     /// The URL for clients on this machine.
     http: String,
@@ -33,7 +32,6 @@ pub(crate) struct Banner {
     data: PathBuf,
     /// `log` or `sqlite`.
     store: String,
-    /// True if records are encrypted at rest.
     encrypted: bool,
     id: u16,
     cluster: String,

@@ -18,7 +18,8 @@ use crate::exit_code::failure;
 /// `running` is the process id of the node that is to be replaced.
 pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Format) -> Outcome {
     check_directory(&plan)?;
-    // Without a configured id, choosing among several certificates needs the id in the locked data directory.
+    // With several node certificates and no `--id`, skip this check: the id that selects one is in the data directory,
+    // which the running node has locked.
     let directory = plan.cluster.directory.as_ref();
     let needs_id =
         directory.is_some_and(|it| !it.join("node.crt").exists() && it.join("ca.crt").exists());

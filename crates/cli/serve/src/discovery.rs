@@ -58,7 +58,6 @@ pub struct DiscoveryArgs {
     file: PathBuf,
 }
 
-/// Runs the service until a signal stops it.
 pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
     let (listen, hosts) = (&args.listen, &args.allow_host);
     let runtime = tokio::runtime::Builder::new_current_thread()

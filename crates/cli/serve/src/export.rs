@@ -28,7 +28,6 @@ use crate::plan::{KEY_VARIABLE, read_keys};
 use crate::{ServeOptions, lock_directory};
 
 const CHUNK_RECORDS: usize = 1000;
-/// The number of chunks to read ahead of the publisher.
 const CHUNKS_WAITING_MAX: usize = 8;
 
 type Records = mpsc::Receiver<Outcome<Vec<model::Record>>>;

@@ -80,7 +80,7 @@ fn filter(text: &str) -> Result<Targets, String> {
             Some("hark") => targets
                 .with_target("node", level)
                 .with_target("terminal", level),
-            // The HTTP modules of `listener` are in their own crate.
+            // A filter for `listener` must also cover its HTTP modules, which are in the crate `listener_http`.
             Some("listener") => targets
                 .with_target(module, level)
                 .with_target(module.replacen("listener", "listener_http", 1), level),

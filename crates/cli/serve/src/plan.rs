@@ -42,7 +42,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         None => id,
     });
     let name = options.node_name.or(id);
-    // The decimal id is redundant as a name. A binary id, as in the peers file of a hypercube, counts as a name.
+    // Without `--node-name`, the text of `--id` names the node, unless that text is just the decimal id.
     let is_own_id = |name: &String| cluster.wanted.is_some_and(|id| id.to_string() == *name);
     let node_name = name.clone().filter(|name| !is_own_id(name));
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
@@ -97,7 +97,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     })
 }
 
-/// Parses `--advertise-http`. The port is required, because the default is the peer port.
+/// Parses `--advertise-http`. The port is required, because `PeerAddress` would default to the peer port.
 fn client_address(text: &str) -> Outcome<PeerAddress> {
     let has_port = |it: &PeerAddress| it.to_string().eq_ignore_ascii_case(text.trim());
     let address = text.parse().ok().filter(has_port);

@@ -9,7 +9,6 @@ use std::net::{IpAddr, SocketAddr};
 const LISTENING: &str = "0A";
 const UNCONNECTED: &str = "07";
 
-/// The addresses on which a node's process listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProcessPorts {
     /// The client port's addresses. Empty early during startup.

@@ -16,7 +16,7 @@ use crate::exit_code::with_export;
 use crate::plan::{KEY_VARIABLE, plan};
 use crate::{ServeOptions, logging};
 
-/// `--log-level node=…` must select this file's lines too.
+/// The log target of this file, chosen so that `--log-level node=…` selects its lines too.
 const TARGET: &str = "node::serve";
 /// A node cannot finish starting with a lower limit on open files.
 const OPEN_FILES_MIN: u64 = 64;

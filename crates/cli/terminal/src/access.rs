@@ -66,7 +66,6 @@ struct SecretFile {
 }
 
 impl AccessOptions {
-    /// Fills unset options from the settings `file`.
     #[must_use]
     pub fn over(self, file: Self) -> Self {
         Self {
@@ -80,7 +79,6 @@ impl AccessOptions {
         }
     }
 
-    /// Returns true if a server URL without a scheme should use TLS.
     pub const fn prefers_tls(&self) -> bool {
         self.ca.is_some() || self.client_cert.is_some()
     }
@@ -151,7 +149,7 @@ impl AccessOptions {
         let best = offered
             .filter_map(|(origin, method)| Some((origin?, method)))
             .max();
-        // With no other login, choose a password that lacks a user, so that the mistake is reported.
+        // If the only login is a password without a user, select it, so that the missing user is reported as an error.
         best.or_else(|| Some((password?, Method::Password)))
     }
 

@@ -13,10 +13,8 @@ pub const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
 /// The default server when `--ca` or `--client-cert` is given.
 pub const SERVER_DEFAULT_WITH_TLS: &str = "https://127.0.0.1:7070";
 
-/// The settings merged from options, the environment and the settings file.
 #[derive(Debug, Default)]
 pub struct Settings {
-    /// The server URLs, separated by commas.
     pub server: UrlText,
     /// Set only if `--server` was on the command line. Dangerous commands use this, so that they never hit a default
     /// from the environment or settings file.

@@ -33,7 +33,6 @@ pub enum Exit {
     Interrupted = 130,
 }
 
-/// The last lines of `hark --help`.
 pub const CODES_HELP: &str = "\
 Exit codes:
     0  done

@@ -28,14 +28,12 @@ pub enum Format {
 #[derive(Debug)]
 pub struct Out {
     pub format: Format,
-    /// True if standard output is a terminal.
     pub terminal: bool,
     to: BufWriter<File>,
     /// If set, output is collected here instead of being written.
     kept: Option<Vec<u8>>,
 }
 
-/// A table with a header row and left-aligned cells.
 #[derive(Debug, Default)]
 pub struct Table {
     rows: Vec<Vec<String>>,
@@ -67,7 +65,6 @@ impl Out {
         self.kept.get_or_insert_default()
     }
 
-    /// Prints a value as JSON or as a table, depending on the format.
     pub fn show(&mut self, value: &impl Serialize, table: impl FnOnce() -> Table) -> Outcome {
         match self.format {
             Format::Json => self.json(value),

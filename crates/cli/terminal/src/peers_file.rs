@@ -35,12 +35,10 @@ impl PeersFile {
         http_api::read_json(text.as_bytes())
     }
 
-    /// Returns the addresses, sorted by node name.
     pub fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
         self.nodes.values()
     }
 
-    /// Returns each node's name and host, sorted by name.
     pub fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
         let nodes = self.nodes.iter();
         nodes.map(|(name, address)| (name.as_str(), address.host()))

@@ -84,7 +84,6 @@ impl StopSignal {
         self.interrupt.recv().now_or_never().is_some()
     }
 
-    /// Waits for the next signal, and returns its name.
     pub async fn next(&mut self) -> &'static str {
         let hangup = async {
             match &mut self.hangup {

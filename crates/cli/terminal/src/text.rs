@@ -2,7 +2,6 @@
 
 pub use redact::escape::{escaped, escaped_json, harmless};
 
-/// A node id is shown with at least this many binary digits.
 pub const ID_DIGITS_MIN: usize = 3;
 
 /// Formats a count with its noun, as in `1 line` and `2 lines`.

@@ -150,7 +150,6 @@ fn text(prefix: &str, key: &[u8]) -> String {
     text
 }
 
-/// Strips the prefix, ignoring case.
 fn digits<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, digits) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(digits)
@@ -160,7 +159,6 @@ fn is_hexadecimal(digits: &str) -> bool {
     digits.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
-/// Decodes a key and verifies its checksum.
 fn decode_key(digits: &str) -> Option<Zeroizing<Vec<u8>>> {
     if digits.len() != 2 * (KEY_BYTES + CHECKSUM_BYTES) || !is_hexadecimal(digits) {
         return None;

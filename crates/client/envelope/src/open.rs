@@ -36,7 +36,6 @@ pub enum OpenError {
 }
 
 struct Envelope<'a> {
-    /// The bytes before the ciphertext.
     head: &'a [u8],
     recipients: &'a [[u8; RECIPIENT_BYTES]],
     number: [u8; NUMBER_BYTES],

@@ -32,7 +32,6 @@ pub struct BatchKey {
     cipher: Aes256Gcm,
     /// The prefix shared by all envelopes of the batch: magic, version and wrapped keys.
     head: Vec<u8>,
-    /// The counter of the next message.
     number: u32,
 }
 

@@ -57,7 +57,6 @@ impl Access {
         Fingerprint::of(own.chain(&self.authorities))
     }
 
-    /// Configures an HTTP client. Reads the certificate files only if `uses_tls`.
     pub(crate) fn http(&self, uses_tls: bool) -> Result<ClientBuilder, TlsError> {
         if !uses_tls {
             return Ok(plain_http());

@@ -63,23 +63,18 @@ pub struct Batcher {
     settings: BatchSettings,
     /// The partition for all records, regardless of their keys.
     fixed: Option<PartitionIndex>,
-    /// The partitioner for records without a key.
     spread: Spread,
-    /// The recipients, if payloads are sealed.
     recipients: Option<Recipients>,
     queues: BTreeMap<PartitionIndex, PartitionQueue>,
     /// The partition of the last batch sent, for round-robin.
     last: PartitionIndex,
-    /// The size of all unacknowledged batches.
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct PartitionQueue {
-    /// The sequence number of the next record.
     next: Sequence,
     open: Option<OpenBatch>,
-    /// Full batches that are not sent yet, in order.
     full: VecDeque<ClosedBatch>,
     in_flight: usize,
     /// Whether a batch was acknowledged. Until then nothing is pipelined, because the server accepts any sequence
@@ -89,7 +84,6 @@ struct PartitionQueue {
     last_bytes: usize,
 }
 
-/// A batch that still accepts records.
 #[derive(Debug)]
 struct OpenBatch {
     builder: BatchBuilder,
@@ -242,7 +236,6 @@ impl PartitionQueue {
         };
         let before = open.size();
         if let Err(error) = open.push(record, settings.max_bytes) {
-            // Discards the open batch if it is still empty.
             self.open.take_if(|_| before == 0);
             return Err(error);
         }

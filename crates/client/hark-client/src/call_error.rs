@@ -189,7 +189,7 @@ impl CallError {
             ) => StatusCode::SERVICE_UNAVAILABLE,
             Some(NotAuthenticated) => StatusCode::UNAUTHORIZED,
             Some(NotAuthorized) => StatusCode::FORBIDDEN,
-            // The prefix also covers the codes of newer servers.
+            // Match by prefix, so that `unknown_…` codes added by newer servers also map to 404.
             _ if error.code.starts_with("unknown_") => StatusCode::NOT_FOUND,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };

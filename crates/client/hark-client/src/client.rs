@@ -21,15 +21,11 @@ use crate::{Access, Backoff, CallError, ConnectError, InvalidServer, Overview, R
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for the response headers of a stream.
 pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout for fetching the server list.
 pub(crate) const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The refresh interval of the server list while no request fails.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-/// The interval at which the client checks whether its server list is stale.
 const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The largest response body that is read into memory.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
-/// The maximum number of configured servers.
 const SERVERS_MAX: usize = 64;
 /// The HTTP port of a server address that has neither scheme nor port.
 const PORT_DEFAULT: u16 = 7070;
@@ -253,7 +249,7 @@ impl Client {
         }
     }
 
-    /// Must be called at most once: two tasks would keep each other alive.
+    /// Spawns the refresh task, which ends when it holds the last clone. Two such tasks would keep each other alive.
     fn spawn_refresh_task(&self) {
         let client = self.clone();
         tokio::spawn(async move {
@@ -305,7 +301,6 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
     })
 }
 
-/// Reads a response body of at most [`RESPONSE_BYTES_MAX`].
 pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError> {
     let announced = response.content_length().unwrap_or(0);
     let announced = usize::try_from(announced).unwrap_or(RESPONSE_BYTES_MAX);
@@ -376,7 +371,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_has_at_most_one_refresh_task() {
-        // The test never yields, so the task does not run.
+        // The test never yields, so the refresh task never runs or sends a request.
         let client = Client::new(&"a".into()).unwrap();
         client.keep_refreshing_servers();
         client.keep_refreshing_servers();

@@ -97,7 +97,6 @@ impl ConsumerBuilder {
 }
 
 impl Start {
-    /// Returns the value of the `from` parameter.
     fn to_query(&self) -> String {
         match self {
             Self::Earliest => "earliest".to_owned(),

@@ -28,7 +28,7 @@ struct Current {
     generation: Generation,
 }
 
-/// The number of renewals so far.
+/// A counter that increases whenever a reload changes the login or the certificates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Generation(u64);
 

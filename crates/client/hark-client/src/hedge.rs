@@ -14,7 +14,6 @@ use super::{CallError, Client, Request};
 use crate::client::decode;
 use crate::url::ServerUrl;
 
-/// The delay before a request is also sent to the next server.
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// A flag that lets a client hedge only one request at a time. Otherwise a slow cluster would receive every request
@@ -55,10 +54,12 @@ impl Client {
                     Ok(answer) => return decode(&answer),
                     Err(error) if !error.is_retryable() && !matches!(error, CallError::Insecure(_)) => return Err(error),
                     Err(error) => {
-                        // Keeps an error with an unknown outcome, which the caller must learn about.
+                        // Prefer an error after which the request may have been executed: the caller must know about
+                        // that.
                         let error = match failure.take() {
                             Some(earlier) if CallError::may_have_executed(&earlier) => earlier,
-                            // A certificate error is final only if every attempt ends with one.
+                            // Prefer the earlier error to a certificate error, which would stop the caller from
+                            // retrying.
                             Some(earlier) if !error.is_retryable() => earlier,
                             _ => error,
                         };
@@ -70,11 +71,13 @@ impl Client {
                 },
                 () = tokio::time::sleep(HEDGE_DELAY) => {
                     if !self.servers.lock().has_others() {
-                        // Even a partitioned node can list the other nodes.
+                        // No other server is known, so fetch the node list. Even a node cut off from its cluster can
+                        // serve it.
                         self.learn().await;
                     }
                     let turn = self.servers.lock().in_order();
-                    // True if the client has already failed over to another server. Following it needs no permit.
+                    // If another request has already switched the current server, try that server without a hedging
+                    // permit.
                     let has_failed_over = !asked.contains(&first_of(&turn));
                     if !has_failed_over && permit.is_none() {
                         permit = self.hedging.permit();

@@ -9,7 +9,6 @@ use crate::url::ServerUrl;
 
 /// The time after which a pending response triggers the first health probe.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
-/// The longest interval between health probes.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 

@@ -115,7 +115,7 @@ impl ProducerBuilder {
     /// Obtains a producer id and starts the producer. A missing topic is created, if the cluster allows that.
     pub async fn connect(mut self) -> Result<Producer, Error> {
         let parts = self.connect_parts().await?;
-        // The address is now known to be right, so a reconnect must not fail fast.
+        // A server has responded, so the address is right. Later reconnects use the full retry period.
         self.retry.is_explicit = true;
         let (queue, queued) = mpsc::unbounded_channel();
         tokio::spawn(task::run(self, parts, queued));

@@ -186,7 +186,6 @@ pub(crate) fn is_gateway_status(status: StatusCode) -> bool {
     matches!(status.as_u16(), 502 | 504 | 520..=530)
 }
 
-/// Returns whether the response is a web page.
 pub(crate) fn is_html(headers: &HeaderMap) -> bool {
     let media = text(headers, &CONTENT_TYPE).and_then(|it| it.split(';').next());
     let is_media = |name| media.is_some_and(|it| it.trim().eq_ignore_ascii_case(name));

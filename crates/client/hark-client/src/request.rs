@@ -11,7 +11,6 @@ use serde_json::Value;
 
 use crate::url::ServerUrl;
 
-/// The default request timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time added to a long poll's duration to get its timeout.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);

@@ -21,7 +21,6 @@ pub(super) struct Servers {
     cluster: Option<String>,
     /// Whether the list was never fetched, or a request has failed since the last fetch.
     is_stale: bool,
-    /// Whether a background task refreshes this list.
     is_refreshing: bool,
 }
 
@@ -51,13 +50,11 @@ impl Servers {
         servers
     }
 
-    /// Returns all servers, starting with the current one.
     pub(super) fn in_order(&self) -> Vec<Server> {
         let (before, from) = self.list.split_at(self.current.min(self.list.len()));
         from.iter().chain(before).cloned().collect()
     }
 
-    /// Returns the configured servers, in their original order.
     pub(super) fn named(&self) -> Vec<ServerUrl> {
         let named = self.list.iter().filter(|server| server.is_configured);
         named.map(|server| server.url.clone()).collect()

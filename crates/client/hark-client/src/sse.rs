@@ -124,7 +124,6 @@ impl Parser {
     }
 }
 
-/// Decodes UTF-8 lossily, with a faster path for valid input.
 fn text(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),

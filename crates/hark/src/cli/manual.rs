@@ -30,7 +30,6 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Returns the name and text of each page of the manual, with continued lines joined.
 fn pages() -> Vec<(String, String)> {
     let mut paths = vec![root().join("README.md")];
     files(&root().join("docs"), &[".md"], &mut paths);

@@ -37,7 +37,6 @@ pub(crate) struct Values {
 struct Value {
     /// The long option, the settings key, or the id of a positional argument.
     name: String,
-    /// The name used in error messages.
     label: String,
     text: String,
 }

@@ -13,7 +13,6 @@ use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{self, Format, Out};
 use terminal::text::quoted;
 
-/// Maximum number of node certificates per run.
 const NODES_MAX: u16 = 1024;
 
 #[derive(Debug, Args)]

@@ -68,7 +68,6 @@ pub(crate) struct IrreversibleArgs {
     yes: bool,
 }
 
-/// A membership change that cannot be undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IrreversibleChange {
     Replace,
@@ -105,7 +104,7 @@ async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
 
 /// Builds an idempotent request that changes a node's state.
 fn change(node: &NodeRef, what: &str) -> Request {
-    // Decimal digits that look binary could be the name of another node.
+    // Send an id such as 10 in the form `0b…`: its decimal digits look binary, and could select another node.
     let node = match argument(node) == node.to_string() {
         true => node.to_string(),
         false => exact(node),
@@ -121,7 +120,6 @@ fn exact(node: &NodeRef) -> String {
     }
 }
 
-/// Formats a node as the user would type it.
 fn argument(node: &NodeRef) -> String {
     match node {
         NodeRef::Id(id) => id.argument().to_string(),

@@ -107,7 +107,6 @@ fn protection(status: &StatusAnswer) -> String {
     format!("login {login}, TLS {tls}{}", until.unwrap_or_default())
 }
 
-/// Formats the node's own health, followed by problems elsewhere in the cluster.
 fn health(status: &StatusAnswer) -> String {
     let own = &status.health;
     let mut text = match (&status.reason, &status.waits_for) {
@@ -132,7 +131,7 @@ fn health(status: &StatusAnswer) -> String {
         let (count, of) = (status.partitions_unavailable, status.partitions);
         let away = counted(count, "partition");
         let away = format!("{away} of {of} cannot be read or written: {}", down(status));
-        // Omit "ok", or the user might stop reading there.
+        // Replace "ok" instead of appending to it: a row that starts with "ok" would hide the unavailable partitions.
         text = match text.as_str() {
             "ok" => away,
             _ => format!("{text}; {away}"),
@@ -169,7 +168,6 @@ fn storage_failures(status: &StatusAnswer) -> Vec<String> {
     storage_failures.collect()
 }
 
-/// Explains unavailable partitions by naming the nodes that are down.
 fn down(status: &StatusAnswer) -> String {
     let nodes = status.cluster.nodes.iter();
     let down = nodes.filter(|node| node.fenced || node.liveness == "down");

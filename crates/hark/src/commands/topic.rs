@@ -312,7 +312,7 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     Ok(())
 }
 
-/// Warns that offsets jump if the change superseded the topic, which gives it a new id.
+/// Warns that offsets jump if a change of mode or partition count has given the topic a new id.
 fn note_offset_jump(before: Option<&TopicAnswer>, after: &TopicAnswer) {
     if before.is_some_and(|before| before.id != after.id) {
         note(&format!(

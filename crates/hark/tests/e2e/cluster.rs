@@ -40,7 +40,6 @@ pub(crate) fn hark_ok(servers: &str, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Creates a topic, retrying until the cluster accepts it.
 async fn create_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}");
     crate::until("a topic is made", DEADLINE, async || {
@@ -58,7 +57,6 @@ async fn has_topic(member: &Node, name: &str) -> bool {
     member.get(&format!("/admin/topics/{name}")).await.is_ok()
 }
 
-/// Returns the leader of each partition, in partition order.
 async fn leaders(member: &Node, topic: &str) -> Vec<usize> {
     let replicas = member.get(&format!("/replicas/{topic}")).await.unwrap();
     let leader = |partition: &Value| {

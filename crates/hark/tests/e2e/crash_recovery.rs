@@ -74,7 +74,6 @@ async fn check_crash_recovery(options: &[&str]) {
     assert_eq!(per_key(&events), expected(&lines), "the events");
 }
 
-/// Waits for the publisher to exit successfully, and returns its stderr.
 pub(crate) async fn finished(publisher: Child) -> String {
     let ended = tokio::task::spawn_blocking(|| publisher.wait_with_output());
     let ended = ended.await.unwrap().unwrap();

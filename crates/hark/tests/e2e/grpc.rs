@@ -54,7 +54,6 @@ async fn next(stream: &mut Streaming<SubscribeResponse>) -> SubscribeResponse {
         .unwrap()
 }
 
-/// Reads at least `count` records, and returns them with the next cursor.
 async fn records(stream: &mut Streaming<SubscribeResponse>, count: usize) -> (Vec<Record>, String) {
     let mut records = Vec::new();
     loop {

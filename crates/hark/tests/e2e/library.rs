@@ -200,7 +200,7 @@ async fn the_next_member_gets_only_the_unprocessed_messages() {
     let (_dir, _node, client) = start().await;
     publish(&create(&client, 1).await, 0..5).await;
     for next in 0..3 {
-        // With this session timeout, a member that did not leave would block its successor.
+        // The session outlasts the test, so the next member can join only if this one leaves the group explicitly.
         let member = from_start(&client).session_timeout(DEADLINE * 5);
         let mut member = soon(member.join("g")).await.unwrap();
         assert_eq!(number(&soon(member.recv()).await.unwrap()), next);

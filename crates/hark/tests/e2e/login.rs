@@ -19,7 +19,6 @@ use crate::until;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Publishes over plain HTTP, and returns the status.
 async fn publish(node: &crate::fixtures::Node, login: Option<(&str, &str)>) -> u16 {
     let request = hark_client::plain_http()
         .build()
@@ -210,7 +209,7 @@ async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
     })
     .await;
 
-    // Without a majority node 4 cannot catch up. Only node 1 can report the user.
+    // Leave node 4 without a majority, so that it can learn of the new user only from node 1, not through Raft.
     for node in [0, 2, 3] {
         cluster.node(node).kill();
     }

@@ -13,7 +13,6 @@ use wire::{BatchBuilder, Compression};
 use crate::fixtures::{MemoryGroup, Node};
 
 const LIMIT: u64 = 512 << 20;
-/// The number of clients of each kind.
 const CLIENTS: usize = 60;
 const LARGE: usize = 1 << 20;
 const SMALL_PUBLISHES: usize = 300;
@@ -133,7 +132,6 @@ async fn fill_with_small_records(node: &Node) {
     answer.await.unwrap().error_for_status().unwrap();
 }
 
-/// Creates topics that produce large responses.
 async fn prepare(node: &Node) {
     let client = hark_client::plain_http().build().unwrap();
     let send = async |path: &str, body: Vec<u8>| {
@@ -213,7 +211,6 @@ async fn send_slowly(mut stream: TcpStream) {
     }
 }
 
-/// Publishes small messages, and returns their p99 latency.
 async fn publish_quietly(node: &Node) -> Duration {
     let client = hark_client::plain_http().build().unwrap();
     let url = format!("{}/publish", node.url());

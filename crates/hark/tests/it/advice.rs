@@ -17,7 +17,6 @@ use tempfile::TempDir;
 
 use crate::support::{Answer, Node, hark, run};
 
-/// A temporary directory in which shell commands run.
 struct Shell {
     directory: TempDir,
     server: Option<String>,
@@ -78,14 +77,12 @@ impl Shell {
         stop(self.node(line));
     }
 
-    /// Runs a command that must succeed, and returns its stdout and stderr.
     fn ok(&self, line: &str) -> String {
         let answer = self.line(line);
         assert_eq!(answer.code, Some(0), "{line}: {answer:?}");
         answer.stdout + &answer.stderr
     }
 
-    /// Runs a command that must fail, and returns its stderr.
     fn refused(&self, line: &str) -> String {
         let answer = self.line(line);
         assert!(
@@ -105,7 +102,6 @@ fn between(printed: &str, before: &str, after: &str) -> String {
         .to_owned()
 }
 
-/// Sends one HTTP request, and returns the raw response.
 fn http(url: &str, method: &str, target: &str, body: &[u8]) -> String {
     http_as(url.trim_start_matches("http://"), url, method, target, body)
 }
@@ -127,7 +123,6 @@ fn stop(node: Node) {
     assert_eq!(node.wait().0, Some(0));
 }
 
-/// Returns the command that starts a node on free loopback ports with the data directory `data`.
 fn serve(data: &str) -> String {
     format!(
         "hark serve --http 127.0.0.1:0 --peer-address 127.0.0.1:0 --log-level error --data {data}"

@@ -9,7 +9,6 @@ use serde_json::Value;
 use crate::reading::until;
 use crate::support::{Process, hark, run, signal, unreachable_url};
 
-/// Runs a small benchmark, and returns the name and value of each result.
 fn measured(args: &[&str]) -> Vec<(String, f64)> {
     let directory = tempfile::tempdir().unwrap();
     let json = directory.path().join("results.json");
@@ -138,7 +137,6 @@ fn processes_with(path: &Path) -> usize {
         .count()
 }
 
-/// Returns whether `directory` contains an entry with this name, at any depth.
 fn holds(directory: &Path, name: &str) -> bool {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut paths = entries.map(|entry| entry.path());

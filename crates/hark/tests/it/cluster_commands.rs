@@ -29,7 +29,6 @@ fn id(node: &Node) -> u64 {
     node.banner["id"].as_u64().unwrap()
 }
 
-/// Returns the leader of a topic's only partition, and one other node.
 fn leader_and_other<'a>(nodes: &'a [Node], topic: &str) -> (&'a Node, &'a Node) {
     let described = nodes[0].json(&["topic", "describe", topic]);
     let leads = |node: &&Node| described["partitions"][0]["leader"] == id(node);

@@ -196,7 +196,6 @@ fn a_key_is_given_once_and_never_as_an_argument() {
     );
 }
 
-/// Writes a file that only its owner can read.
 fn secret(path: &Path, text: &str) {
     fs::write(path, text).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();

@@ -15,7 +15,6 @@ fn publish(node: &Node, options: &[&str], lines: &str) {
     run_with_input(&mut node.hark(&args), lines).exits(0);
 }
 
-/// Runs `hark sub --exec command` in `directory` as a member of group `g`.
 fn exec(node: &Node, directory: &Path, command: &str, options: &[&str]) -> Answer {
     let args = ["sub", "jobs", "--group", "g", "--exec", command];
     run(node.hark(&[&args, options].concat()).current_dir(directory))

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::support::{Answer, Node, node, run};
 
-/// Publishes a bad message followed by a good one.
 fn publish(node: &Node, topic: &str, bad: &Value) {
     node.publish_records(topic, &[bad.clone(), json!({"message": "good"})]);
 }

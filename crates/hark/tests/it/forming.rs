@@ -14,7 +14,6 @@ use crate::support::{Node, Process, hark, hark_serve, next_line, run};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns addresses that are free for both TCP and UDP.
 pub(crate) fn free(count: usize) -> Vec<SocketAddr> {
     harness::free_addresses(count).unwrap()
 }
@@ -63,7 +62,6 @@ fn check_one_cluster(nodes: &[Node]) -> Vec<u64> {
     of("id").iter().map(|id| id.as_u64().unwrap()).collect()
 }
 
-/// Asserts that a message published on the first node can be read on the last.
 fn check_one_system(nodes: &[Node]) {
     let (first, last) = (&nodes[0], &nodes[nodes.len() - 1]);
     first.ok(&["topic", "create", "t", "--partitions", "6"]);
@@ -198,7 +196,7 @@ fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
     second.signal("TERM");
     assert_eq!(second.wait().0, Some(0));
     refused("second", &["--id", "7"], "belongs to node 0");
-    // Restarting the original makes the copy stale.
+    // Restarting the original records a new boot id in the cluster, which the copied directory lacks.
     let _second = Node::start(&at("second"), &peers);
     refused("copy", &[], "old copy");
     // The first command in the message is the advice, and works as printed.

@@ -13,7 +13,6 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// The offset from a node's HTTP port to its peer port.
 const PEER_PORTS_ABOVE: u16 = 876;
 
-/// A local cluster that is stopped on drop.
 pub(crate) struct Local<'a>(pub(crate) &'a Path);
 
 impl Local<'_> {

@@ -47,7 +47,6 @@ impl LossyProxy {
 
 impl State {
     fn carry(&self, client: &TcpStream) {
-        // If the node is down, close the client's connection.
         let Ok(node) = TcpStream::connect(self.node) else {
             return;
         };
@@ -71,6 +70,5 @@ fn copy(mut from: &TcpStream, mut to: &TcpStream, is_retryable: impl Fn() -> boo
             break;
         }
     }
-    // Either socket may be closed already.
     drop((from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both)));
 }

@@ -24,7 +24,6 @@ fn start_publisher(node: &Node, topic: &str, acks: &Path) -> (Child, ChildStdin)
     (publisher, input)
 }
 
-/// Kills the node and starts it again at the same address.
 fn restart(node: Node, data: &Path) -> Node {
     let address = node.banner["address"].as_str().unwrap().to_owned();
     node.signal("KILL");

@@ -15,7 +15,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Two clear-screen sequences, a bell and a right-to-left override.
 const ESCAPES: &str = "a\u{1b}[2J\u{9b}2J\u{7}\u{202e}z";
 
-/// Starts a server that sends this response to every request, and returns its address.
 fn answering(head: &'static str, body: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -26,7 +25,6 @@ fn answering(head: &'static str, body: String) -> String {
             let _ = connection.read(&mut [0; 8192]);
             let length = body.len();
             let end = format!("content-length: {length}\r\nconnection: close\r\n\r\n{body}");
-            // The client may have disconnected.
             let _ = connection.write_all(format!("HTTP/1.1 {head}\r\n{end}").as_bytes());
         }
     });

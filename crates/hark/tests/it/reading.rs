@@ -31,7 +31,6 @@ pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
     test_support::eventually(what, EXIT_TIMEOUT, holds);
 }
 
-/// Reads `t` to its end with extra options, and returns the message count.
 fn count_to_end(node: &Node, more: &[&str]) -> usize {
     let args = [
         "sub", "t", "--until", "end", "--from", "earliest", "-t", "20",

@@ -98,7 +98,6 @@ impl Fixture {
         fs::write(self.directory.path().join("go"), "").unwrap();
     }
 
-    /// Waits for all messages, stops the members, and checks the log.
     fn check(&self, members: impl IntoIterator<Item = Member>) {
         self.until_logged(2 * KEYS * self.rounds);
         members.into_iter().for_each(Member::stop);
@@ -169,7 +168,7 @@ fn a_member_that_is_stopped_waits_for_its_busy_worker() {
     scene.until_logged(1);
     signal(&first.0.0, "TERM");
     let second = scene.join("jobs");
-    // Exceed the shutdown grace period of a worker that does not appear busy.
+    // Wait longer than the 5 s grace period for idle workers: a busy worker must not be abandoned after it.
     sleep(Duration::from_secs(6));
     scene.go();
     assert_eq!(first.0.0.wait().unwrap().code(), Some(0));

@@ -39,7 +39,6 @@ fn command(directory: &Path, line: &str) -> Command {
     command
 }
 
-/// Runs a command that must fail without showing a secret, and returns its error.
 #[track_caller]
 fn refused(command: &mut Command) -> String {
     let answer = run(command);

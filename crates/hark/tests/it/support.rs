@@ -27,7 +27,6 @@ pub(crate) fn hark(args: &[&str]) -> Command {
     command
 }
 
-/// Returns a `hark serve` command that listens on a free port.
 pub(crate) fn hark_serve(options: &[&str]) -> Command {
     hark(&[&["serve", "--http", "127.0.0.1:0"], options].concat())
 }
@@ -107,14 +106,12 @@ pub(crate) fn finish(child: Child) -> Answer {
     answer(child.wait_with_output().unwrap())
 }
 
-/// Reads one line, including its terminator.
 pub(crate) fn next_line(from: &mut impl BufRead) -> String {
     let mut line = String::new();
     from.read_line(&mut line).unwrap();
     line
 }
 
-/// A running command, and the lines that it has printed so far.
 #[derive(Debug)]
 pub(crate) struct Running {
     pub(crate) process: Process,
@@ -146,7 +143,6 @@ impl Running {
     }
 }
 
-/// A running node, with its JSON banner and output pipes.
 #[derive(Debug)]
 pub(crate) struct Node {
     process: Process,
@@ -199,7 +195,6 @@ impl Node {
         command
     }
 
-    /// Runs a command against this node, asserts success, and returns its stdout.
     pub(crate) fn ok(&self, args: &[&str]) -> String {
         let answer = run(&mut self.hark(args));
         assert_eq!(answer.code, Some(0), "{args:?}: {answer:?}");
@@ -228,7 +223,6 @@ impl Node {
         self.process.0.id()
     }
 
-    /// Sends a signal such as `"TERM"` to the node.
     pub(crate) fn signal(&self, name: &str) {
         signal(&self.process.0, name);
     }

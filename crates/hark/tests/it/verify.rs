@@ -16,7 +16,6 @@ fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap()
 }
 
-/// Runs `hark verify`, asserts success, and returns its report.
 fn verified(command: &mut Command) -> Value {
     let answer = run(command).exits(0);
     let report: Value = serde_json::from_str(&answer.stdout).unwrap();

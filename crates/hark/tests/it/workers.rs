@@ -63,7 +63,6 @@ impl Worker {
         self.program.join().unwrap();
     }
 
-    /// Stops `hark sub` gracefully, and lets the worker finish its input.
     fn stop(mut self) {
         signal(&self.sub.0, "TERM");
         assert_eq!(self.sub.0.wait().unwrap().code(), Some(0));
@@ -137,7 +136,6 @@ fn a_slow_worker_gets_every_message_once() {
     assert_eq!(group["commits"][0]["lag"], 0, "{group}");
 }
 
-/// Starts `hark sub` piped into a shell script.
 fn pipeline(node: &Node, script: &str, options: &[&str]) -> (Process, Child) {
     let (from, to) = std::io::pipe().unwrap();
     let mut sub = node.hark(&[&SUB, options].concat());

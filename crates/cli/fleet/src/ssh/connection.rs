@@ -25,24 +25,22 @@ const OPTIONS: [&str; 7] = [
     "ServerAliveInterval=5",
     "ServerAliveCountMax=4",
     "LogLevel=ERROR",
-    // Override these two, which a configuration for interactive logins may set.
+    // The user's SSH configuration may set a remote command or port forwardings, which could break the step.
     "RemoteCommand=none",
     "ClearAllForwardings=yes",
 ];
 const OUT_MARKER: &str = "hark-fleet-stdout-begins";
 const ERR_MARKER: &str = "hark-fleet-stderr-begins";
-/// Longer lines are split.
+/// Output lines longer than this are split.
 const LINE_BYTES_MAX: u64 = 1 << 20;
-/// Limit for the error output of a login.
 const LOGIN_OUTPUT_BYTES_MAX: usize = 1 << 16;
 /// The exit code of `ssh` when it fails itself, or loses its connection.
 const SSH_FAILED: i32 = 255;
-/// Time after which a pending login releases its permit, so that dead machines do not block other logins.
+/// Time after which a pending login stops counting towards the limit on concurrent logins.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a login, including the user's profile.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRIES_MAX: u32 = 6;
-/// The delay before the first retry. It doubles with each retry.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Messages of `ssh` when a server is at its limit of connections or sessions.

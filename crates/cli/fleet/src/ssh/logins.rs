@@ -32,7 +32,6 @@ impl LoginLimiter {
         Permit(self)
     }
 
-    /// Lowers the limit by one, but not below one.
     pub(super) fn on_dropped(&self) {
         self.counts().dropped += 1;
     }

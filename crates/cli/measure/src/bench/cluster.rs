@@ -79,7 +79,6 @@ pub(super) async fn run(session: &mut Session, args: &ClusterArgs) -> Outcome {
     Ok(())
 }
 
-/// Starts a cluster and measures the time until it has formed and created a topic.
 async fn form(session: &mut Session, scratch: &Scratch, count: u16) -> Outcome<Cluster> {
     let started = Instant::now();
     let mut cluster = nodes::cluster(scratch.path(), count)?;
@@ -91,7 +90,6 @@ async fn form(session: &mut Session, scratch: &Scratch, count: u16) -> Outcome<C
     Ok(cluster)
 }
 
-/// Measures the CPU time, network traffic and memory of idle nodes.
 async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> Outcome {
     cluster.formed().await?;
     let before = Usage::of(cluster)?;

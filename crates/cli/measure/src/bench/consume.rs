@@ -41,7 +41,6 @@ pub(super) struct ConsumeArgs {
     bursts: u32,
 }
 
-/// A reader of partition 0.
 struct Reader<'a> {
     broker: &'a Broker,
     topic: &'a TopicName,

@@ -19,7 +19,6 @@ use super::produce::{Load, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, nonzero_size};
 
-/// Messages per request.
 const LINES: usize = 1024;
 
 #[derive(Debug, Clone, Args)]
@@ -56,7 +55,6 @@ pub(super) struct HttpArgs {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Flood<'a> {
     pub topic: &'a str,
-    /// Total size of the 1 KB messages.
     pub bytes: u64,
     pub connections: u32,
 }
@@ -132,7 +130,6 @@ pub(super) async fn publish(address: std::net::SocketAddr, flood: Flood<'_>) -> 
     Ok((requests * per_request) as f64 / started.elapsed().as_secs_f64())
 }
 
-/// Builds an NDJSON request with this number of 1 KB messages.
 pub(super) fn batch(topic: &str, messages: usize) -> Bytes {
     let line = format!("{{\"message\":\"{}\"}}\n", "m".repeat(RECORD_BYTES));
     let target = format!("/topics/{topic}/records");

@@ -23,7 +23,6 @@ pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outco
     Ok(name)
 }
 
-/// Builds a batch of 1 KB records.
 pub(super) fn batch(records: usize) -> Outcome<Batch> {
     let value = Bytes::from(noise(RECORD_BYTES));
     let record = Record {

@@ -64,7 +64,6 @@ impl SmallWrites {
         })
     }
 
-    /// Times one write and its sync.
     pub(super) fn sample(&mut self) -> Outcome<Duration> {
         let time = small_write(&self.file, &self.block, self.at % Self::BYTES);
         self.at += SMALL;

@@ -21,7 +21,6 @@ pub(super) fn cluster(dir: &Path, count: u16) -> Outcome<Cluster> {
     Ok(cluster)
 }
 
-/// Starts a single node and waits until it is ready.
 pub(super) async fn single(dir: &Path) -> Outcome<Node> {
     let mut node = cluster(dir, 1)?.nodes.remove(0);
     node.up().await?;

@@ -63,11 +63,9 @@ pub(super) struct Load {
 
 #[derive(Debug)]
 pub(super) struct Rates {
-    /// Bytes per second over the whole run.
     pub mean: f64,
     /// Bytes per second in the slowest tenth of the run.
     pub slowest: f64,
-    /// Acknowledgement latency per batch.
     pub times: LatencyHistogram,
 }
 

@@ -12,7 +12,7 @@ use crate::traffic::micros;
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     version: &'static str,
-    /// Results from a debug build are meaningless.
+    /// True if a debug build produced the results, which makes them meaningless.
     debug_build: bool,
     cores: usize,
     results: Vec<Row>,
@@ -23,9 +23,8 @@ struct Row {
     name: String,
     value: f64,
     unit: &'static str,
-    /// The value formatted for display.
     shown: String,
-    /// A comparison or note.
+    /// A comparison with the baseline, or a note, printed next to the value.
     beside: String,
 }
 
@@ -127,7 +126,6 @@ impl LatencyHistogram {
         self.0.len()
     }
 
-    /// Returns a quantile (0 to 1) in milliseconds.
     pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
         self.0.value_at_quantile(quantile) as f64 / 1000.0
     }

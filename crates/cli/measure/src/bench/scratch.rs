@@ -20,7 +20,6 @@ impl Scratch {
         Self::make(parent, false)
     }
 
-    /// Creates a directory for one benchmark inside `outer`.
     pub(super) fn new(outer: &Path) -> Outcome<Self> {
         Self::make(outer, true)
     }

@@ -104,7 +104,6 @@ impl LoadArgs {
         self.count.or_else(|| has_no_end.then_some(COUNT_DEFAULT))
     }
 
-    /// Returns one sender's share of the message limit.
     pub(super) fn share(&self, sender: u32) -> u64 {
         let (sender, all) = (u64::from(sender), u64::from(self.senders));
         self.count().map_or(u64::MAX, |count| {

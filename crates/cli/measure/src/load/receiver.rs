@@ -23,18 +23,17 @@ pub(super) struct Receiver<'a> {
     id: u32,
     client: Client,
     cursor: String,
-    /// One past the highest number received, for each series of this run.
+    /// One past the highest sequence number received, for each sender and partition of this run.
     ends: BTreeMap<Series, u64>,
     /// Messages received, including those of other runs.
     count: u64,
     /// Set if the last response reached the end of the topic.
     has_caught_up: bool,
-    /// The last time that the receiver made progress.
     moved: Instant,
 }
 
 impl<'a> Receiver<'a> {
-    /// Fixes the start position with an initial poll through node number `turn`.
+    /// Creates a receiver that connects to the `turn`-th node, and polls once to fix its start position.
     pub(super) async fn begin(run: &'a Run, id: u32, nodes: &[Node], turn: usize) -> Outcome<Self> {
         let (node, client) = nodes::beginning_at(nodes, turn)?;
         let (from, duty) = match run.args.from {
@@ -108,7 +107,8 @@ impl<'a> Receiver<'a> {
             .iter()
             .filter_map(|it| Some(it.message.as_ref()?.len()));
         let is_full = records.len() >= RECORDS_PER_POLL || bytes.sum::<usize>() >= FULL_BYTES;
-        // When reading old records, a short response does not imply the end, and neither does an empty initial poll.
+        // A live receiver has caught up when a response is not full. A receiver of old records needs an empty response,
+        // and the first poll, which has no cursor, does not count.
         let is_empty = records.is_empty() && !self.cursor.is_empty();
         self.has_caught_up = answer.unavailable.is_empty() && (is_empty || is_timed && !is_full);
         if is_full {

@@ -72,7 +72,6 @@ pub(super) fn draw(swarm: &Swarm, origin: Peer, spread: &Outcome) -> String {
 }
 
 fn line(svg: &mut String, text: &str) {
-    // Writing to a `String` cannot fail.
     let _ = writeln!(svg, "{text}");
 }
 

@@ -49,7 +49,6 @@ pub(crate) struct MessageTemplate {
     pub run: u32,
     /// A fixed key for all messages. If `None`, keys vary to reach all partitions.
     pub key: Option<String>,
-    /// The user's text, included in every message.
     pub text: String,
     partitions: u32,
     size: usize,
@@ -124,7 +123,6 @@ impl MessageTemplate {
     }
 }
 
-/// Validates `--size` for messages that contain `text`.
 pub(crate) fn checked_size(size: Size, text: &str) -> Outcome<usize> {
     let (bytes, least) = (
         usize::try_from(size.0).unwrap_or(usize::MAX),

@@ -30,7 +30,6 @@ impl Node {
     }
 }
 
-/// Returns the servers given with `--server`.
 pub(crate) fn named(client: &Client) -> Vec<Node> {
     let urls = client.named().into_iter();
     urls.map(|url| Node::new(url.place().to_owned(), url, client))

@@ -6,7 +6,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 const EVERY: Duration = Duration::from_millis(250);
 
-/// A progress bar that is cleared on drop.
 pub(crate) struct Bar(pub ProgressBar);
 
 impl Bar {
@@ -22,7 +21,7 @@ impl Bar {
         Self(bar)
     }
 
-    /// Updates the bar from `now` periodically, until the future is dropped.
+    /// Redraws the bar periodically with the position and text that `now` returns, until the future is dropped.
     pub(crate) async fn show(self, now: impl Fn() -> (u64, String)) {
         loop {
             let (position, text) = now();

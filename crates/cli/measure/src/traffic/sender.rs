@@ -21,7 +21,7 @@ use super::message::{Message, Series};
 
 /// A sender pauses while this many bytes are unacknowledged.
 const BYTES_AHEAD_MAX: usize = 8 << 20;
-/// The lower limit used without a rate, where a larger buffer would only add queueing delay.
+/// Replaces `BYTES_AHEAD_MAX` for a sender without a rate limit, where a larger buffer only adds queueing delay.
 const BYTES_AHEAD_UNPACED: usize = 1 << 20;
 /// Number of messages that a sender generates before it yields.
 const MESSAGES_PER_TURN: u32 = 1_000;
@@ -35,7 +35,6 @@ const LAST_ANSWERS: Duration = Duration::from_secs(2);
 struct Sender<'a> {
     run: &'a Traffic,
     id: u32,
-    /// Maximum number of messages to send.
     share: u64,
     emit: &'a dyn Fn(&Event),
     producer: &'a BatchSender,
@@ -44,7 +43,6 @@ struct Sender<'a> {
     /// Messages generated so far, across partitions.
     count: u64,
     sent: BTreeMap<u32, PartitionProgress>,
-    /// The scheduled time of the next message.
     due: Instant,
 }
 
@@ -57,7 +55,6 @@ struct PartitionProgress {
 
 struct Delivery {
     load: ClosedBatch,
-    /// The time of the first attempt.
     since: u64,
     outcome: Result<BatchReceipt, DeliveryError>,
 }
@@ -94,7 +91,7 @@ pub(crate) async fn send(
         Ok(outcome) => outcome,
         Err(_) => {
             producer.stop();
-            // Batches still unacknowledged after this have an unknown outcome.
+            // Batches that are still unacknowledged after this timeout are logged as having an unknown outcome.
             timeout(LAST_ANSWERS, sender.write())
                 .await
                 .unwrap_or(Ok(()))
@@ -180,7 +177,6 @@ impl Sender<'_> {
         }
     }
 
-    /// Logs a batch's acknowledgement, or returns its error.
     fn on_delivery(&mut self, delivery: Delivery) -> Outcome {
         let Delivery {
             load,

@@ -51,7 +51,6 @@ struct Logs(BTreeMap<Series, u64>);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Contents {
     records: u64,
-    /// The offset after the last record.
     end: u64,
     /// A running CRC of offsets, keys and values.
     checksum: u32,
@@ -65,11 +64,10 @@ struct Track {
     /// Missing ranges below `next`, as start and exclusive end.
     gaps: BTreeMap<u64, u64>,
     places: Locations,
-    /// Set after a duplicate. `places` may then hold another offset than the acknowledged one.
+    /// Set after a duplicate arrives. The offsets in `places` then cannot be compared with the acknowledged ones.
     has_duplicates: bool,
 }
 
-/// A message's arrival order within its series.
 #[derive(Debug, PartialEq, Eq)]
 enum Order {
     /// In order, possibly after a gap.
@@ -86,7 +84,6 @@ impl ExpectedMessages {
         known.end = end.max(known.end);
     }
 
-    /// Records the acknowledgement of `count` messages, starting at number `first` and at `offset`.
     pub(super) fn acknowledge(&mut self, series: Series, first: u64, count: u64, offset: u64) {
         let places = &mut self.0.entry(series).or_default().acknowledged;
         for step in 0..count {
@@ -157,7 +154,7 @@ impl ReadChecker {
         };
         let problem = match order {
             Order::Forward => None,
-            // After a rebalance, a member rereads records that were not committed.
+            // Duplicates and reordering are allowed in a group: after a rebalance, members reread uncommitted records.
             _ if self.reading == ReaderKind::Group => None,
             Order::Late => Some(Problem::Reordered),
             Order::Again => Some(Problem::Duplicated),
@@ -195,7 +192,7 @@ impl ReadChecker {
                 self.note_lost(series, (first, past), findings);
             }
             self.note_lost(series, (track.next, known.end), findings);
-            // The digests are comparable only if they cover the same messages.
+            // The digests of read and of acknowledged offsets are comparable only if they cover the same messages.
             let is_same = track.places.count == known.acknowledged.count && !track.has_duplicates;
             // In a gossip topic, two nodes may have accepted a retried message, and the reader gets either copy.
             let is_same = is_same && self.logs.is_none();

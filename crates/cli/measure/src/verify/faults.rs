@@ -42,7 +42,6 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// Returns the verb for messages such as "killed node 2".
     pub(super) const fn done(self) -> &'static str {
         match self {
             Self::Kill => "killed",
@@ -54,7 +53,6 @@ impl Fault {
 
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct InjectedFault {
-    /// Time since the start of the run.
     #[serde(serialize_with = "millis", rename = "at_ms")]
     pub at: Duration,
     pub fault: Fault,
@@ -174,7 +172,6 @@ impl Plan {
         Ok(())
     }
 
-    /// Returns a step's fault, target node and downtime.
     fn choose(&self, step: u64, nodes: &[NodeId]) -> (Fault, NodeId, Duration) {
         let count = nodes.len().max(1) as u64;
         // Each round hits every node once, starting at a random node.
@@ -258,7 +255,7 @@ impl RestoreGuard<'_> {
         if self.fault == Fault::Pause {
             return node.signal(Signal::CONT);
         }
-        // The node has normally exited already, unless the run was just interrupted.
+        // The fault has already signalled the node, but after an interrupt the node may still be shutting down.
         if !node.wait_for_exit(EXIT_TIMEOUT) {
             node.signal(Signal::KILL)?;
             node.wait_for_exit(EXIT_TIMEOUT);

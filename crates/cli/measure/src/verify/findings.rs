@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-/// Maximum number of records counted per problem kind.
 const COUNTED_MAX: usize = 100_000;
 const EXAMPLES_MAX: usize = 10;
 
@@ -15,7 +14,6 @@ pub(super) enum Problem {
     Lost,
     /// The record was acknowledged, but no group member received it.
     Skipped,
-    /// The record was stored or delivered twice.
     Duplicated,
     /// The record arrived after a later one from the same writer and partition.
     Reordered,
@@ -23,11 +21,10 @@ pub(super) enum Problem {
     Misplaced,
     /// Some record of this writer and partition is not at its acknowledged offset.
     Moved,
-    /// The record differs from the one written.
     Corrupted,
 }
 
-/// The known coordinates of a record.
+/// The partition, offset, writer and sequence number of a record, as far as they are known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Location {
     pub partition: u32,

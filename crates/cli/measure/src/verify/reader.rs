@@ -30,7 +30,6 @@ struct Reader<'a> {
     /// Shared by all members of a group.
     check: &'a RefCell<ReadChecker>,
     reading: ReaderKind,
-    /// The last time that the reader made progress.
     moved: Instant,
 }
 
@@ -51,7 +50,6 @@ pub(super) async fn follow_in_group(
     reader.read().await
 }
 
-/// Reads the whole topic through one node.
 pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<ReadChecker>) -> Outcome {
     let reader = Reader::new(run, vec![node], check);
     reader.read().await
@@ -100,7 +98,7 @@ impl<'a> Reader<'a> {
             None => request.query("from", "earliest"),
         };
         let request = match &self.consumer {
-            // Sending the cursor commits the previous response.
+            // A group poll that carries the previous response's cursor commits that response's records.
             Some(consumer) => request
                 .query("group", &self.run.traffic.topic)
                 .query("consumer", consumer),

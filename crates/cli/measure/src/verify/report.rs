@@ -21,7 +21,6 @@ pub(super) struct Report {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
     topic: String,
-    /// Duration of the writing phase.
     #[serde(serialize_with = "millis", rename = "duration_ms")]
     duration: Duration,
     #[serde(flatten)]
@@ -30,7 +29,6 @@ pub(super) struct Report {
     counts: Counts,
     /// Messages with unknown outcome. Each may be stored at most once.
     unanswered: u64,
-    /// Acknowledged messages per second.
     per_second: f64,
     problems: BTreeMap<Problem, ProblemSummary>,
     /// Problems that do not concern a single record.
@@ -40,7 +38,7 @@ pub(super) struct Report {
     /// Time from the last write until all live readers had caught up.
     #[serde(serialize_with = "millis", rename = "converged_after_ms")]
     converged_after: Duration,
-    /// Each node's gossip redundancy, in the order of `read_through`. Empty for a leader topic.
+    /// Bytes that each node received per new byte, in the order of `read_through`. Empty for a leader topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies_received: Vec<f64>,
     longest_outage: Option<Outage>,
@@ -58,10 +56,8 @@ pub(super) struct Layout {
     pub is_gossiped: bool,
     pub replication_factor: u16,
     pub size: u64,
-    /// The seed of the fault schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
-    /// The nodes through which the topic was read.
     pub read_through: Vec<String>,
 }
 
@@ -101,7 +97,6 @@ impl Report {
         }
     }
 
-    /// Summarises the problems in one line.
     pub(super) fn verdict(&self) -> String {
         let found = self.problems.iter().filter(|(_, found)| found.count > 0);
         let mut parts: Vec<String> = found

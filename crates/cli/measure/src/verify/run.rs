@@ -41,7 +41,7 @@ pub(super) struct State {
     pub remarks: Vec<String>,
     /// Time from the last write until all live readers had caught up.
     pub converged_after: Duration,
-    /// Each node's gossip redundancy. Empty for a leader topic.
+    /// Bytes that each node received by gossip per new byte. Empty for a leader topic.
     pub copies_received: Vec<f64>,
 }
 
@@ -49,15 +49,12 @@ pub(super) struct State {
 pub(super) struct Counts {
     pub made: u64,
     pub acknowledged: u64,
-    /// Size of the acknowledged batches.
     pub bytes: u64,
     /// Retried batches that the cluster deduplicated.
     pub recognised: u64,
-    /// Total messages delivered to live readers.
     pub delivered: u64,
     /// Total messages delivered to group members, including redeliveries after a rebalance.
     pub delivered_to_group: u64,
-    /// Total messages in the final reads.
     pub read_again: u64,
 }
 
@@ -109,7 +106,6 @@ impl Run {
         }
     }
 
-    /// Returns the elapsed seconds and a status line for the progress bar.
     pub(super) fn progress(&self) -> (u64, String) {
         let state = self.state.borrow();
         let counts = &state.counts;
@@ -187,7 +183,6 @@ impl State {
         }
     }
 
-    /// Records a problem that does not concern a single record.
     pub(super) fn remark(&mut self, what: String) {
         if self.remarks.len() < REMARKS_MAX && !self.remarks.contains(&what) {
             self.remarks.push(what);

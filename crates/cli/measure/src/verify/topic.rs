@@ -13,7 +13,6 @@ use super::options::VerifyArgs;
 use crate::traffic::nodes::Node;
 use crate::traffic::random;
 
-/// Ten years.
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
 /// The default replication factor, given enough nodes.
 const REPLICAS_MAX: usize = 3;

@@ -84,14 +84,12 @@ struct JsonReader {
     warnings: Vec<String>,
 }
 
-/// The format detected from the start of the input.
 enum InputFormat {
     /// Plain lines, with the warnings to print, and a warning that applies only if there is exactly one line.
     Lines(Vec<String>, Option<String>),
     Json(Splitter, Vec<Vec<u8>>, bool),
 }
 
-/// The classification of the first input line.
 #[derive(Debug, PartialEq, Eq)]
 enum FirstLine {
     /// The line is incomplete.
@@ -151,7 +149,6 @@ impl Reader {
         }
     }
 
-    /// Returns the warnings that have not been printed yet.
     const fn warnings(&mut self) -> &mut Vec<String> {
         match self {
             Self::Lines(reader) => &mut reader.warnings,
@@ -201,7 +198,7 @@ fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcome<InputForm
             check_not_compressed(head)?;
         }
         if !may_be_json {
-            // Parses a long first line again only when it ends, not after every read.
+            // Wait for a line end in the new bytes, so that a long first line is not parsed after every read.
             let new = head.get(before..).unwrap_or_default();
             let is_due = before == 0 || ended || head.len() > BATCH_BYTES_MAX;
             if !is_due && memchr2(b'\n', b'\r', new).is_none() {
@@ -234,7 +231,8 @@ fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcome<InputForm
                 return Ok(InputFormat::Json(splitter, values, ended));
             }
             Ok(()) => {}
-            // Drops the values parsed so far, so that nothing is published.
+            // Fail, without publishing the values parsed so far. Input that was JSON up to here is not treated as
+            // lines.
             Err(why) if !values.is_empty() || why == JsonError::Encoding => {
                 return Err(input_error(&splitter, &why));
             }

@@ -18,11 +18,8 @@ pub(super) enum JsonError {
 
 #[derive(Debug)]
 pub(super) struct Splitter {
-    /// The maximum size of a value, in bytes.
     max: usize,
-    /// The current line number, from 1.
     line: u64,
-    /// Whether a top-level array is open.
     is_in_array: bool,
     needs_comma: bool,
     /// The current value so far, without whitespace between tokens.

@@ -24,7 +24,6 @@ pub(super) struct LineReader<R> {
     line_options: LineOptions,
     /// The incomplete last line, followed by free space.
     buffer: BytesMut,
-    /// The number of bytes of `buffer` that hold input.
     filled: usize,
     number: u64,
     /// The number of consecutive blank lines without a key separator. They are an error unless they end the input.
@@ -33,11 +32,9 @@ pub(super) struct LineReader<R> {
     /// The error that ended reading. It is returned after the lines before it.
     failure: Option<Failure>,
     ended: bool,
-    /// Warnings that have not been printed yet.
     pub(super) warnings: Vec<String>,
     /// A warning that applies only if the input has exactly one line.
     pub(super) single_line_warning: Option<String>,
-    /// Whether the warning about invalid UTF-8 was issued.
     has_other_text: bool,
     /// Whether a line was a lone `[` or `{`, which suggests multi-line JSON in the middle of the input.
     has_fragment: bool,
@@ -78,7 +75,6 @@ impl<R: Read> LineReader<R> {
         self.failure.take().map(Err)
     }
 
-    /// Reads once, and converts all complete lines.
     fn step(&mut self) -> Outcome {
         let read = self.fill()?;
         if read == 0 {
@@ -201,7 +197,6 @@ impl<R: Read> LineReader<R> {
         }
     }
 
-    /// Splits a line into key and message at the first separator.
     fn split(&self, line: &Bytes, separator: &[u8]) -> Outcome<Record> {
         let Some(at) = memmem::find(line, separator) else {
             return Err(self.without(separator));

@@ -12,7 +12,6 @@ use terminal::exit::{Outcome, While as _};
 
 #[derive(Debug)]
 pub(super) struct Progress {
-    /// The number of lines read.
     read: u64,
     /// Whether reading stopped before the end of the input.
     has_more: bool,
@@ -50,18 +49,15 @@ impl Progress {
         self.read += lines as u64;
     }
 
-    /// Records that the rest of the input will not be read.
     pub(super) const fn stop_reading(&mut self) {
         self.has_more = true;
     }
 
-    /// Records a batch as in flight.
     pub(super) fn send(&mut self, batch: &ClosedBatch) {
         self.open
             .insert(batch.lines.first(), Arc::clone(&batch.lines));
     }
 
-    /// Removes a batch from those in flight.
     pub(super) fn withdraw(&mut self, batch: &ClosedBatch) {
         self.open.remove(&batch.lines.first());
     }

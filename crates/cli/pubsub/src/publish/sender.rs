@@ -26,15 +26,14 @@ use super::input::Chunk;
 use super::progress::Progress;
 use crate::sealing::SealingKeys;
 
-/// The maximum number of batches in flight.
 const SENDS_MAX: usize = 16;
 /// Reading pauses while this many bytes are unacknowledged.
 const BYTES_AHEAD_MAX: usize = 16 << 20;
 /// Reading pauses this many lines after the first unacknowledged one.
 const LINES_AHEAD_MAX: u64 = 1 << 20;
-/// The time limit for counting the remaining input after a failure.
+/// After a failure, the rest of the input is counted for the summary, for at most this long.
 const COUNTING_MAX: Duration = Duration::from_secs(2);
-/// Counting stops when the input is idle for this long.
+/// That counting also stops when no input arrives for this long.
 const COUNTING_PAUSE: Duration = Duration::from_millis(100);
 /// The grace period for in-flight batches after a failure.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,7 +43,6 @@ struct Summary {
     topic: String,
     /// The number of acknowledged lines. Each is stored exactly once.
     lines: u64,
-    /// The payload size of those lines.
     bytes: u64,
     /// The number of acknowledged lines that the node deduplicated.
     recognised: u64,
@@ -56,7 +54,6 @@ struct Summary {
     missing: u64,
     /// The missing lines, as inclusive ranges.
     missing_lines: Vec<(u64, u64)>,
-    /// The first line that was not read, if reading stopped early.
     #[serde(skip_serializing_if = "Option::is_none")]
     unread_from: Option<u64>,
 }
@@ -170,7 +167,6 @@ struct Sender<'a> {
     sealing: Option<SealingKeys>,
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
-    /// The number of lines added to the batcher.
     read: u64,
     ended: bool,
     /// The input error, which is reported after all earlier lines are acknowledged.
@@ -185,7 +181,7 @@ impl Sender<'_> {
             if self.ended && self.in_flight.is_empty() {
                 return self.failure.take().map_or(Ok(()), Err);
             }
-            // A full buffer implies a batch in flight, so at least one branch is always enabled.
+            // `select!` cannot panic with both branches disabled: if input is paused, a batch is in flight.
             let may_take = !self.ended && self.has_capacity();
             tokio::select! {
                 Some(delivery) = self.in_flight.next() => self.on_delivery(delivery)?,

@@ -166,7 +166,6 @@ pub(super) enum Until {
 }
 
 impl SubscribeArgs {
-    /// Returns the topic if exactly one is named, without a pattern.
     pub(super) fn only_topic(&self) -> Option<&TopicName> {
         match self.topics.as_slice() {
             [only] => only.name(),
@@ -240,7 +239,6 @@ pub(super) fn is_relative(text: &str) -> bool {
     at(i64::MAX) != at(i64::MAX - 1)
 }
 
-/// Parses a duration. A bare number means seconds.
 fn timeout(text: &str) -> Result<Span, String> {
     match text.parse::<u64>() {
         Ok(seconds) => Ok(Span(Duration::from_secs(seconds))),

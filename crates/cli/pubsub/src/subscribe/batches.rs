@@ -51,7 +51,7 @@ pub(super) async fn read(
     Ok(Ok(()))
 }
 
-/// Starts a fetch. Only a few topics may read a backlog at once, so such a fetch does not wait for new messages.
+/// Starts a fetch. A backlog fetch holds one of a few permits that all topics share, so it must not long-poll.
 fn fetch(reader: &TopicReader, position: Position, is_backlog: bool) -> Fetch {
     let request = FetchRequest {
         topic: reader.topic.clone(),
@@ -64,7 +64,7 @@ fn fetch(reader: &TopicReader, position: Position, is_backlog: bool) -> Fetch {
         },
     };
     let limit = is_backlog.then(|| Arc::clone(&reader.backlogs));
-    // The caller retries, because it reports outages to the user.
+    // The retry period is zero: the caller retries, so that it can report the outage to the user.
     request.start(&reader.context.client, Duration::ZERO, limit)
 }
 

@@ -17,13 +17,13 @@ pub struct Ends {
     phase: Phase,
 }
 
-/// The reader's position relative to that topic id.
+/// The age of the topic id being read, relative to the id that the end offsets belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// In a predecessor, which is read completely.
+    /// The reader is in an older id of the topic, all of whose messages are before the end.
     Before,
     Within,
-    /// In a successor, which is not read.
+    /// The reader is in a newer id of the topic, all of whose messages are beyond the end.
     After,
 }
 
@@ -106,7 +106,8 @@ impl Ends {
         let commits = commits.filter(|commit| commit.topic == topic.as_str());
         let mut committed: BTreeMap<u32, u64> = BTreeMap::new();
         for commit in commits {
-            // A partition may also have a commit in a predecessor, whose offsets are lower.
+            // The group may also list a lower commit for this partition, from an older id of the topic. Take the
+            // highest.
             let furthest = committed.entry(commit.partition).or_default();
             *furthest = commit.offset.max(*furthest);
         }

@@ -48,7 +48,7 @@ struct Runner {
     queue: Queue,
     /// The cursor of the last poll response.
     fetched: Option<Cursor>,
-    /// The `after` of the poll in flight.
+    /// The `after` cursor that the poll in flight has sent: the position from which it reads.
     after: Option<Cursor>,
     revocations: Revocations,
     /// Whether the server is of an earlier release that always reads from the group's commits.
@@ -60,7 +60,6 @@ struct Runner {
     committing: Committing,
     /// Whether a job, poll or commit has succeeded since the last commit started.
     may_commit: bool,
-    /// The delay before the next poll.
     pause: Duration,
     /// The authorization error that stops a standalone reader once its fetched messages are done.
     denied: Option<Failure>,
@@ -203,7 +202,7 @@ impl Runner {
         if self.is_stopping() {
             return self.queue.start_overtaken();
         }
-        // With `--count`, a message beyond the count must not overtake: it would be done, but not committed.
+        // Start only messages within `--count`. A later one would be processed, but its offset never committed.
         let wanted = self.reader.printer.quota().left().unwrap_or(u64::MAX);
         let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
         self.queue.start(wanted.saturating_sub(self.running))
@@ -222,8 +221,7 @@ impl Runner {
                     self.reader.printer.quota().count_one();
                 }
                 if outcome.is_err() && !self.is_stopping() {
-                    // Stops the other topics too. Otherwise a permission error of the failed topic would merely skip
-                    // this topic.
+                    // Abort all topics. Otherwise a permission error from `--failed-topic` would only stop this topic.
                     self.reader.printer.quota().give_up();
                 }
                 outcome?;
@@ -232,7 +230,6 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns whether all requested messages are done.
     async fn is_complete(&mut self) -> Outcome<bool> {
         if self.running > 0 {
             return Ok(false);
@@ -268,11 +265,11 @@ impl Runner {
             note(&format!(
                 "hark: {commands} did not finish in time, and will run again for the same messages"
             ));
-            // The next owner must not start a message while its command still runs here.
+            // Kill the commands before leaving, or the partition's next owner could run a message that still runs here.
             self.phase.send_replace(Phase::Terminating);
             self.drain(false, process::KILL_AFTER + HURRY).await;
         }
-        // A poll that arrives after the leave would join again.
+        // Cancel the poll in flight: if it reached the coordinator after the leave request, the member would rejoin.
         self.tasks.shutdown().await;
         let (Some(member), true) = (&self.member, self.reader.retry.has_reached()) else {
             return;
@@ -295,7 +292,8 @@ impl Runner {
         let deadline = Instant::now() + time;
         loop {
             runs_overtaken = runs_overtaken && self.start_jobs().is_ok();
-            // An abandoned commit could arrive after the last one, and move the group back.
+            // Also wait for the commit request: it could otherwise arrive after the final commit and rewind the
+            // offsets.
             if self.running == 0 && self.committing != Committing::ByRequest {
                 return true;
             }

@@ -48,7 +48,6 @@ async fn follow(reader: &mut TopicReader, position: &mut Position) -> Outcome<St
     Ok(StopReason::Complete)
 }
 
-/// Reads one event stream until it breaks or the reader is done.
 async fn read_once(
     reader: &mut TopicReader,
     position: &mut Position,

@@ -29,7 +29,7 @@ pub(super) struct HandoverDeadline {
 impl Member {
     /// Unblocks the group one session timeout after the worker read its last message or was last seen busy.
     pub(super) async fn end_overdue_handover(&mut self) {
-        // A worker that keeps up is not probed.
+        // Probing is costly, so probe the worker only if it has held its messages for `INCONCLUSIVE_MIN`.
         let taken = self.group.progress.processing_since();
         let Some(taken) = taken.filter(|taken| taken.elapsed() >= INCONCLUSIVE_MIN) else {
             return;
@@ -52,7 +52,7 @@ impl Member {
         let at = now + INCONCLUSIVE_MIN;
         self.handover = Some(HandoverDeadline { taken, at });
         if self.has_successor().await {
-            // Without this commit no member would ever get another message.
+            // The group reads the successor topic only after this one is fully committed, so assume the worker is done.
             self.group.progress.finish();
         } else if self.group.progress.has_revoked() {
             note(

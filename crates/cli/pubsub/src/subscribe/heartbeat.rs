@@ -53,7 +53,6 @@ impl Heartbeat {
         }
     }
 
-    /// Waits for the response in flight, if there is one.
     pub(super) async fn answer(&mut self) -> Option<Answer> {
         let answer = self.in_flight.as_mut()?.await;
         self.in_flight = None;

@@ -47,7 +47,6 @@ impl Idle {
         }
     }
 
-    /// Returns the time until the warning is due, or `None` if none is pending.
     pub(super) fn due_in(&self) -> Option<Duration> {
         let since = self.since.filter(|_| !self.has_warned)?;
         Some(WARNING_DELAY.saturating_sub(since.elapsed()))
@@ -125,7 +124,6 @@ mod tests {
 
     use super::*;
 
-    /// Partitions by topic.
     type Held = [(&'static str, &'static [u32])];
 
     fn group(state: &'static str, members: &[&Held]) -> GroupAnswer {

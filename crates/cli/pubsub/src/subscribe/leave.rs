@@ -16,7 +16,6 @@ use super::{DRAIN_TIMEOUT, StopReason};
 
 /// The grace period for a worker that is not visibly busy.
 pub(super) const WORKER_GRACE_PERIOD: Duration = Duration::from_secs(5);
-/// The shortest interval between probes of the worker.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Member {
@@ -47,12 +46,12 @@ impl Member {
                 ));
             }
         }
-        // A heartbeat that arrived after the leave request would join again.
+        // Await the heartbeat in flight: if it arrived after the leave request, the member would rejoin.
         let _ = timeout(HURRY, self.heartbeat.answer()).await;
         let client = &self.reader.context.client;
         if !self.reader.retry.has_reached() {
-            // The first poll may not have joined yet. A consumer's polls join in order, so it has once a second poll
-            // returns.
+            // The first poll is unanswered, and could join after the leave request. The coordinator handles a member's
+            // polls in order, so a response to a second poll rules that out.
             let (poll, _) = self.group.poll(1, Duration::ZERO);
             let _ = timeout(HURRY * 2, client.ask::<PollAnswer<'_>>(&poll)).await;
         }

@@ -58,12 +58,12 @@ pub(super) async fn run(
             () = stop_events.stop.again() => false,
         };
         if !is_over {
-            // Otherwise the other members would wait for the session timeout.
+            // A second signal cut the shutdown short. Still leave, or the group would wait for the session timeout.
             let client = &member.reader.context.client;
             let _ = timeout(HURRY, member.group.membership.leave(client)).await;
         }
     }
-    // Unwritten output is uncommitted, and will be redelivered.
+    // Discard the unwritten output: its messages are not committed, so the group redelivers them.
     member.reader.context.out.kept().clear();
     member.reader.finish(end?, &mut stop_events).await
 }
@@ -133,7 +133,6 @@ impl Member {
             .poll(left.min(most), self.reader.context.client.poll_wait(wait))
     }
 
-    /// Prints a poll response at the worker's pace, sending heartbeats meanwhile.
     async fn show(&mut self, sent: PollCursors, mut answer: PollAnswer<'static>) -> Outcome {
         self.reader.retry.succeeded();
         self.heartbeat.renew();

@@ -3,7 +3,6 @@
 use model::TopicName;
 use wire::cursor::Cursor;
 
-/// The existence of a topic, according to the last response.
 #[derive(Debug)]
 pub(super) struct MissingTopic {
     /// The cursor that the server returns for a missing topic.
@@ -50,7 +49,6 @@ impl MissingTopic {
         self.state == State::Missing
     }
 
-    /// Returns the explanation for a timeout, if the topic is missing.
     pub(super) fn explanation(&self, topic: &TopicName) -> Option<String> {
         self.is_missing()
             .then(|| format!("topic '{topic}' does not exist"))

@@ -42,7 +42,6 @@ struct MultiTopicReader<'a> {
     readers: FuturesUnordered<LocalBoxFuture<'a, (TopicName, Bookmark, Outcome)>>,
     followed: BTreeSet<TopicName>,
     denied: DeniedTopics,
-    /// The first error of any reader.
     failure: Option<Failure>,
 }
 
@@ -121,7 +120,7 @@ impl<'a> MultiTopicReader<'a> {
                 Err(end) => return Ok(end),
             }
             if new.is_empty() && self.followed.is_empty() && !self.denied.is_empty() {
-                // No topic is readable, perhaps because the user lacks permission for the group.
+                // Stop: every matching topic was denied, perhaps because the user lacks permission for the group.
                 break;
             }
             if new.is_empty() {
@@ -216,7 +215,7 @@ impl<'a> MultiTopicReader<'a> {
             self.on_ended(ended);
         }
         if let Some(member) = self.member {
-            // Otherwise the other members would wait for the session timeout.
+            // Leave explicitly, or the other members would wait for this member's session timeout.
             let _ = timeout(HURRY * 4, member.leave(&subscription.client)).await;
         }
         let end = end?;
@@ -314,7 +313,6 @@ async fn matching(subscription: &Subscription, backoff: Backoff) -> Outcome<BTre
         .collect())
 }
 
-/// Returns the names of all topics, retrying transient errors.
 pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<String>> {
     loop {
         match names_once(client).await {

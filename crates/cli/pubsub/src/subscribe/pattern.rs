@@ -4,7 +4,6 @@ use std::str::FromStr;
 
 use model::TopicName;
 
-/// A topic argument of `hark sub`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Selector {
     Name(TopicName),

@@ -25,17 +25,14 @@ pub(crate) struct Style {
     pub key_separator: Option<String>,
 }
 
-/// The state shared by the printers of all topics.
 #[derive(Debug)]
 pub(crate) struct Output {
     style: Style,
     opening: Option<RefCell<OpeningKeys>>,
-    /// Whether the hint about `--open` was printed.
     has_hinted_at_open: Cell<bool>,
     pub(super) quota: Quota,
 }
 
-/// The formatter for one topic.
 #[derive(Debug)]
 pub(crate) struct Printer {
     topic: TopicName,
@@ -86,7 +83,6 @@ impl Printer {
         refusal.cloned().map_or(Ok(()), Err)
     }
 
-    /// Prints a record from a JSON response.
     pub(crate) fn record(&mut self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
         match self.open(record)? {
             Some(OpenResult::Unchanged) => self.write(out, record),
@@ -95,7 +91,6 @@ impl Printer {
         }
     }
 
-    /// Prints a record from a stored batch.
     pub(super) fn delivered(&mut self, out: &mut Out, mut delivered: Delivered) -> Outcome {
         let place = (delivered.partition.0, delivered.offset.get());
         let record = &mut delivered.record;
@@ -200,7 +195,6 @@ impl Printer {
 
 type Content<'a> = Option<Cow<'a, [u8]>>;
 
-/// Decodes a record's key and payload.
 pub(super) fn contents<'a>(record: &'a RecordAnswer<'_>) -> Outcome<(Content<'a>, Content<'a>)> {
     Ok((
         decode_field(record.key.as_deref(), record.key_encoding)?,

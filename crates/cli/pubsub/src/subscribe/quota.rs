@@ -46,7 +46,6 @@ impl Quota {
         }
     }
 
-    /// Aborts the readers of all topics.
     pub(super) fn give_up(&self) {
         self.is_given_up.set(true);
         self.ended.notify_waiters();

@@ -116,7 +116,7 @@ fn thread(
             match first_argument(&read("syscall")) {
                 Some(file) if open_pipes.descriptors.contains(&file) => ReaderActivity::Waiting,
                 Some(_) => ReaderActivity::Busy,
-                // Before Linux 5.6, writers sleep in `pipe_wait` too.
+                // The thread may be blocked on another pipe. Before Linux 5.6, `pipe_wait` may also be a blocked write.
                 None if open_pipes.has_others || name == "pipe_wait" => ReaderActivity::Capturing,
                 None if open_pipes.descriptors.is_empty() => ReaderActivity::Busy,
                 None => ReaderActivity::Waiting,
@@ -131,12 +131,11 @@ fn thread(
     Ok(match (read("wchan") == sleeps_in, switches()) {
         (true, Some(after)) if before == Some(after) => activity,
         (_, Some(_)) if activity == ReaderActivity::Waiting => ReaderActivity::Busy,
-        // An event loop has woken up, or the thread has exited.
+        // The thread woke up or exited between the two samples, so the first one proves nothing.
         _ => ReaderActivity::Unknown,
     })
 }
 
-/// Parses the total number of context switches from a thread's `status` file.
 fn context_switches(status: &str) -> Option<u64> {
     let counts = status.lines().filter_map(|line| {
         let (name, count) = line.split_once(':')?;

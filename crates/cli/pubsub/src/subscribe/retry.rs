@@ -40,7 +40,6 @@ impl Retry {
         }
     }
 
-    /// Returns whether a server has ever responded.
     pub(super) const fn has_reached(&self) -> bool {
         self.has_reached
     }
@@ -50,7 +49,6 @@ impl Retry {
         self.has_reached && !self.has_warned
     }
 
-    /// Returns the last error during an outage.
     pub(super) fn explanation(&self) -> Option<String> {
         self.last_error.clone().filter(|_| self.has_warned)
     }
@@ -87,7 +85,8 @@ impl Retry {
             return Err(error.into());
         }
         if matches!(error, CallError::Lost(_)) {
-            // A lost connection proves that the address is right.
+            // A server accepted the connection before it broke, so the address is right and the full retry period
+            // applies.
             self.reached();
         }
         self.last_error = Some(error.to_string());

@@ -25,10 +25,8 @@ use super::reader_probe::{ReaderActivity, probe};
 
 /// Pipe writes up to `PIPE_BUF` are atomic, so no line is cut off when the command exits.
 const ATOMIC_WRITE_BYTES: usize = rustix::pipe::PIPE_BUF;
-/// The shortest and longest interval between checks for unread bytes.
 const READ_CHECK_MIN: Duration = Duration::from_millis(1);
 const READ_CHECK_MAX: Duration = Duration::from_millis(50);
-/// The shortest and longest interval between probes of the reader's activity.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(4);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The interval is at least this multiple of a probe's duration, which bounds the CPU use.
@@ -43,13 +41,12 @@ pub(super) struct StdoutWriter {
     all_sent: Rc<Cell<u64>>,
     /// The stream position after this clone's last line.
     sent: u64,
-    /// The value of `all_sent` when this clone's lines were first seen as read. Later bytes must belong to a later
-    /// read.
+    /// The value of `all_sent` when the consumer of the pipe was first seen to have read this clone's lines. If it
+    /// reads beyond that position, it has asked for more input, and so has finished those lines.
     next_read: Cell<Option<u64>>,
     pipe: Option<Arc<File>>,
 }
 
-/// The progress of the writer thread.
 #[derive(Debug, Default)]
 struct WriteProgress {
     bytes: u64,
@@ -97,11 +94,10 @@ impl StdoutWriter {
         Ok(())
     }
 
-    /// Waits until this clone's lines are written.
     pub(super) async fn written(&self) -> Outcome {
         let mut written = self.written.clone();
         let is_over = |now: &WriteProgress| now.bytes >= self.sent || now.failed.is_some();
-        // The writer thread reports its error before it exits.
+        // `wait_for` fails only if the writer thread has exited, and `failure` then returns that thread's error.
         let _ = written.wait_for(is_over).await;
         self.failure()
     }
@@ -126,7 +122,7 @@ impl StdoutWriter {
     }
 
     fn taken_bytes(&self) -> u64 {
-        // With this order of reads, a concurrent write can only lower the result.
+        // Load `written` before the unread count: a concurrent write then makes the result too low, never too high.
         let written = self.written.borrow().bytes;
         written.saturating_sub(self.unread())
     }
@@ -141,7 +137,7 @@ impl StdoutWriter {
             .get()
             .is_some_and(|at| self.taken_bytes() > at)
         {
-            // The reader has since read the lines of another topic.
+            // The consumer has since read lines of another topic, so it has finished this topic's lines.
             return ReaderActivity::Waiting;
         }
         let probed = spawn_blocking(move || probe(&pipe)).await;
@@ -205,12 +201,10 @@ impl CloseWatcher {
     }
 }
 
-/// Returns whether a failure is a broken pipe on standard output.
 pub(super) fn is_reader_gone(failure: &Failure) -> bool {
     failure.exit == Exit::Ok
 }
 
-/// Returns an unbuffered handle to standard output, and whether it is a pipe.
 fn standard_output() -> Outcome<(File, bool)> {
     let file = io::stdout().as_fd().try_clone_to_owned().map(File::from);
     let file = file.while_doing("open standard output")?;
@@ -248,7 +242,7 @@ fn write_lines(pipe: &mut File, mut lines: &[u8]) -> io::Result<()> {
         let _ = poll(&mut [PollFd::new(&*pipe, PollFlags::OUT)], None);
         let room = match unread_bytes(pipe).map(usize::try_from) {
             Ok(Ok(0)) => size,
-            // A pipe stores pages, which may be only half full.
+            // A pipe's capacity is counted in pages, which may be half empty, so count the unread bytes twice.
             Ok(Ok(unread)) => size.saturating_sub(2 * (unread + ATOMIC_WRITE_BYTES)),
             _ => 0,
         };

@@ -13,7 +13,6 @@ use super::stdout::{CloseWatcher, is_reader_gone};
 pub(super) enum StopReason {
     /// `--count` or `--until` was reached.
     Complete,
-    /// Standard output was closed.
     ReaderGone,
     Interrupt,
     Terminate,
@@ -45,7 +44,6 @@ impl StopEvents {
         })
     }
 
-    /// Waits for the first event.
     pub(super) async fn reached(&mut self) -> StopReason {
         let timer = async {
             match self.deadline {

@@ -25,7 +25,6 @@ use super::stop::{StopEvents, StopReason};
 use crate::group_request;
 use crate::unavailable::UnavailablePartitions;
 
-/// The timeout for flushing the output at shutdown.
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The state for reading one topic, common to the standalone, group and `--exec` modes.
@@ -46,7 +45,6 @@ pub(super) struct TopicReader {
     pub is_by_time: bool,
     pub printer: Printer,
     pub stdout: StdoutWriter,
-    /// The end offsets of `--until end`.
     pub until: Option<Ends>,
     pub is_at_end: bool,
     pub retry: Retry,
@@ -56,7 +54,6 @@ pub(super) struct TopicReader {
     pub backlogs: Arc<Semaphore>,
 }
 
-/// The way in which a topic was selected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopicSource {
     /// The only topic argument.
@@ -94,7 +91,6 @@ impl TopicReader {
         }
     }
 
-    /// Returns the value of the `partition` query parameter.
     pub(super) fn partition_list(&self) -> Option<String> {
         let numbers: Vec<String> = self.partitions.iter().map(u32::to_string).collect();
         (!numbers.is_empty()).then(|| numbers.join(","))
@@ -124,7 +120,6 @@ impl TopicReader {
         }
     }
 
-    /// Warns if the cursor shows that the topic does not exist.
     pub(super) fn check_topic_exists(&mut self, cursor: &str) {
         let warning = self.missing_topic.update(cursor, &self.topic);
         if let Some(warning) = warning.filter(|_| !self.origin.is_matched()) {
@@ -143,7 +138,6 @@ impl TopicReader {
         Ok(ends.is_some_and(|ends| ends.is_finished(&self.topic, &group)))
     }
 
-    /// Returns whether a message lies beyond `--until end`.
     pub(super) fn is_beyond_end(&self, partition: u32, offset: u64) -> bool {
         let ends = self.until.as_ref();
         ends.is_some_and(|ends| ends.is_beyond(partition, offset))

@@ -63,7 +63,6 @@ impl NodeMap {
         Ok(true)
     }
 
-    /// Removes a node, and returns true if it was registered.
     pub(super) fn forget(&mut self, peer: &str) -> bool {
         let before = self.0.brokers.len();
         self.0.brokers.retain(|known| known.peer != peer);

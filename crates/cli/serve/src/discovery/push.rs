@@ -7,7 +7,6 @@ use http_api::{BrokerEntry, BrokerMap};
 use tokio::sync::watch;
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of concurrent pushes.
 const CONCURRENT_PUSHES_MAX: usize = 32;
 /// The delay before each attempt. A node that is down for longer gets the map when it registers again.
 const RETRY_DELAYS: [Duration; 4] = [
@@ -25,7 +24,7 @@ pub(crate) async fn push(mut changes: watch::Receiver<BrokerMap>, http: reqwest:
         let mut newer = changes.clone();
         tokio::select! {
             () = push_one(&map, &http) => {}
-            // A cloned receiver, so that the loop condition still sees the change.
+            // A newer map cancels the push. `newer` is a clone, so `changes` still sees that map in the next iteration.
             _ = newer.changed() => {}
         }
     }

@@ -26,7 +26,6 @@ pub(crate) struct FileRegistry {
     /// Serialises changes: each is on disk before the next begins.
     nodes: Mutex<NodeMap>,
     map: watch::Sender<BrokerMap>,
-    /// The end of the grace period.
     complete_at: Instant,
 }
 

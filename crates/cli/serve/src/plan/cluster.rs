@@ -58,7 +58,6 @@ fn discovery(url: &UrlText) -> Outcome<discovery::Service> {
 #[derive(Debug, Default)]
 struct LocalIdentity {
     id: Option<NodeId>,
-    /// The node's address in the peers file.
     address: Option<PeerAddress>,
 }
 

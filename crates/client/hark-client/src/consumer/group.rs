@@ -17,7 +17,6 @@ use super::{
 use crate::error::topic_name;
 use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage};
 
-/// The maximum number of records in a poll response.
 const RECORDS_MAX: u64 = 500;
 /// The longest retry period of a commit, which covers the failover of the coordinator.
 const COMMIT_RETRY_MAX: Duration = Duration::from_secs(30);
@@ -56,7 +55,7 @@ struct State {
     gaps: Vec<Gap>,
     /// The poll error for `recv` to return. Polling pauses until then.
     error: Option<CallError>,
-    /// The error with which the member lost its uncommitted messages, for `commit` to return.
+    /// The error that revoked this member's uncommitted messages, such as a rebalance. `commit` returns it.
     lost: Option<CallError>,
 }
 
@@ -258,7 +257,7 @@ impl Driver {
             return Ok(());
         };
         match self.membership.commit(&self.client, &cursor).await {
-            // A commit request is rejected if it names a revoked partition, but the commit of a poll is not.
+            // The server rejects a commit request that names a revoked partition. A poll can still carry that commit.
             Err(error) if error.is_membership_lost() => drop(self.client.call_bytes(&poll).await?),
             result => result?,
         }
@@ -267,7 +266,7 @@ impl Driver {
     }
 
     async fn leave(&self, task: Option<JoinHandle<()>>) -> Result<(), CallError> {
-        // A poll that arrived after the leave request would join again.
+        // Stop the poll task first: a poll that arrived after the leave request would make the member rejoin.
         if let Some(task) = task {
             task.abort();
             let _ = task.await;

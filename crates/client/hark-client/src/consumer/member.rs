@@ -101,7 +101,7 @@ impl GroupMember {
     ) -> Result<bool, CallError> {
         self.progress.committed(sent.commit);
         if response.generation == Some(0) {
-            // The rebalance is still waiting for other members.
+            // Generation 0 means that the group's rebalance is still waiting for other members.
             return Ok(false);
         }
         let fetched = self
@@ -114,7 +114,7 @@ impl GroupMember {
         let has_records = !response.records.is_empty();
         self.buffered = std::mem::take(&mut response.records).into();
         if let Some(after) = after {
-            // A coordinator of an earlier release ignores `after`.
+            // A coordinator of an earlier release ignores `after` and repeats records. Drop those already fetched.
             self.buffered.retain(|record| {
                 let next = after.position(PartitionIndex(record.partition));
                 next.is_none_or(|next| record.offset >= next.get())

@@ -11,7 +11,6 @@ use wire::cursor::Cursor;
 
 use crate::{CallError, Client, Request};
 
-/// The timeout of a commit or a leave request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest heartbeat interval. A rebalance waits up to this long for a busy member.
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(1);

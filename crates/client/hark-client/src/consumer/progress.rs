@@ -29,7 +29,6 @@ pub struct Progress {
     processing: Option<(Cursor, Instant)>,
     /// The end of the processed records.
     finished: Option<Cursor>,
-    /// The last commit.
     committed: Option<Cursor>,
     /// The offset after the last offered record of each partition, until it is committed. A revoked partition is held
     /// that long.
@@ -76,7 +75,7 @@ impl Progress {
     /// Records a fetch that started at `after` and ended at `up_to`.
     pub(super) fn fetch(&mut self, mut up_to: Cursor, after: Option<&Cursor>) {
         if self.fetched.as_ref().map(Cursor::topic) != Some(up_to.topic()) {
-            // The previous topic is fully committed, or deleted.
+            // The topic has a new id. The old id is fully committed or was deleted, so its positions are obsolete.
             self.pending.clear();
         }
         // A coordinator of an earlier release may respond from before the requested position.
@@ -182,7 +181,7 @@ impl Progress {
     pub(super) fn after(&self) -> Option<Cursor> {
         let after = self.last_offered().map(|it| self.with_fetched(it));
         let is_busy = self.offered.is_some() || self.processing.is_some();
-        // Without `after`, the poll reads from the group's commits, and so notices an offset reset.
+        // An idle member omits `after`. The poll then reads from the group's commits, and so sees an offset reset.
         after.filter(|after| is_busy || Some(after) != self.finished.as_ref())
     }
 

@@ -65,7 +65,7 @@ impl Consumer {
     /// Waits for the next message. Cancel safe: no message is lost if the future is dropped. May be called again after an
     /// error.
     pub async fn recv(&mut self) -> Result<ReceivedMessage, Error> {
-        // Without this, a backlog would keep the task from ever yielding.
+        // Yield to the runtime now and then: with a backlog, `recv` would otherwise never wait.
         tokio::task::coop::consume_budget().await;
         loop {
             if let Some(record) = self.current.next() {

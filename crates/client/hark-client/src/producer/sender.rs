@@ -13,7 +13,6 @@ use tokio::time::Instant;
 use crate::batcher::{BatchSettings, ClosedBatch};
 use crate::{Backoff, CallError, Client, ErrorCode, Request};
 
-/// The timeout of one attempt to publish a batch.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The minimum timeout for obtaining a producer id and creating the topic. A busy server would always miss a shorter
 /// one.
@@ -82,17 +81,14 @@ pub struct BatchSender {
     terms: BatchSettings,
     acks: Option<Acks>,
     retry: Retry,
-    /// Whether the current outage was reported.
     warned: AtomicBool,
     warned_of_certificate: AtomicBool,
     notify: fn(Notice<'_>),
-    /// Disables further retries.
     stopped: AtomicBool,
     /// The batches in flight, by partition and first record number.
     in_flight: Mutex<BTreeSet<(PartitionIndex, u64)>>,
 }
 
-/// A guard that registers a batch as in flight.
 struct InFlightGuard<'a> {
     producer: &'a BatchSender,
     batch: (PartitionIndex, u64),

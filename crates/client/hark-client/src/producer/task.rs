@@ -13,7 +13,6 @@ use super::{BatchSender, DeliveryError, ProducerBuilder};
 use crate::batcher::{Batcher, ClosedBatch};
 use crate::{Error, Receipt};
 
-/// The maximum number of batches in flight, over all partitions.
 const IN_FLIGHT_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -22,7 +21,6 @@ pub(super) struct Queued {
     pub reply: Reply,
 }
 
-/// The destination of one message's result.
 #[derive(Debug)]
 pub(super) struct Reply {
     pub receipt: oneshot::Sender<Result<Receipt, Error>>,
@@ -139,7 +137,7 @@ impl Session {
         match result {
             Ok(BatchReceipt { receipt, .. }) => {
                 for (offset, reply) in (receipt.offset..).zip(replies) {
-                    // The receipt of a batch has only the newest timestamp.
+                    // A batch's receipt has only its newest timestamp, so in a larger batch use each message's own.
                     let own = reply.timestamp.filter(|_| batch.lines.count() > 1);
                     let timestamp = own.map_or(receipt.timestamp, Timestamp::as_millis);
                     reply.send(Ok(Receipt {

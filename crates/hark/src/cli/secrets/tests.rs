@@ -32,7 +32,6 @@ const SECRETS: [(&str, &str); 8] = [
     ("https://ann:Hunter2!@hark.example", "Hunter2"),
 ];
 
-/// Returns the leaf subcommands, each with its own and its inherited arguments.
 fn leaves(command: &Command) -> Vec<Command> {
     if !command.has_subcommands() {
         return vec![command.clone()];

@@ -17,7 +17,6 @@ use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
 
-/// Placeholder for the new node's host, which the operator fills in.
 const HOST: &str = "HOST";
 /// Maximum number of addresses in `--peers`. One reachable peer is enough to join.
 const PEERS_MAX: usize = 5;
@@ -186,7 +185,6 @@ fn serve(
     line
 }
 
-/// Returns the peer addresses of live nodes, or of all nodes if none is alive.
 fn peers(cluster: &ClusterAnswer) -> String {
     let of = |wanted: fn(&str) -> bool| {
         let nodes = cluster

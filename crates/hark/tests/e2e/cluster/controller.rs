@@ -18,7 +18,7 @@ async fn there_is_one_controller_whatever_happens_to_it() {
     create_topic(cluster.node((first + 1) % 5), "before", 5).await;
 
     kill_and_restart(&mut cluster, first).await;
-    // The highest id is paused, so that leadership has to move at the end.
+    // Pause node 4, the preferred controller, so that another node leads until the end of the test.
     pause_and_resume(&mut cluster, 4).await;
     let controller = cluster.agreed().await.unwrap();
     pause_and_resume(&mut cluster, (controller + 1) % 5).await;
@@ -34,7 +34,6 @@ async fn there_is_one_controller_whatever_happens_to_it() {
     .await;
 }
 
-/// Kills a node, checks that the remaining nodes elect a controller and create a topic, then restarts it.
 async fn kill_and_restart(cluster: &mut Cluster, victim: usize) {
     cluster.node(victim).kill();
     let died = Instant::now();
@@ -52,7 +51,6 @@ async fn kill_and_restart(cluster: &mut Cluster, victim: usize) {
     assert!(has_topic(cluster.node(victim), "between").await);
 }
 
-/// Pauses a node, creates a topic without it, and checks that it catches up when resumed.
 async fn pause_and_resume(cluster: &mut Cluster, victim: usize) {
     let topic = format!("while-{victim}-is-held");
     cluster.node(victim).signal(Signal::STOP).unwrap();

@@ -62,7 +62,6 @@ async fn a_real_text_survives_the_death_of_nodes() {
     assert_eq!(per_key(&events), expected(&lines), "the events");
 }
 
-/// Starts two group members and an SSE consumer, each on a different node.
 fn subscribe(
     cluster: &Cluster,
     group: &ReceivedRecords,

@@ -126,7 +126,6 @@ fn discovery(cluster: &Cluster, address: &str) -> Process {
     Process::start(&mut discovery, Some(&cluster.path("discovery.out"))).unwrap()
 }
 
-/// Returns the number of nodes that have registered an id with the discovery service.
 async fn known(url: &str) -> Option<usize> {
     let client = hark_client::plain_http().timeout(Duration::from_secs(3));
     let answer = client.build().unwrap().get(format!("{url}/brokers")).send();

@@ -110,11 +110,9 @@ async fn cut_for_a_while(net: &Net, group: &Group) {
 struct Group {
     /// The publisher's node id and the sequence number of each received message.
     seen: Mutex<BTreeSet<(usize, u64)>>,
-    /// The number of messages received by the member on each node.
     read_by: [AtomicUsize; NODES as usize],
 }
 
-/// Consumes as a group member until the task is aborted.
 async fn read_in_group(id: usize, member: &Node, group: &Group) {
     let mut place = String::new();
     loop {

@@ -70,7 +70,7 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     assert!(again.contains("choose another --id"), "{again}");
 }
 
-/// A sole voter registers itself, so no other node can detect the duplicate.
+/// In a single-node cluster, the copy is its own controller, so no other node can reject it as a duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_a_running_single_node_is_rejected() {
     let mut cluster = Cluster::new(1).unwrap();
@@ -129,7 +129,6 @@ async fn a_node_of_another_cluster(cluster: &Cluster, peers: &str) {
     assert_eq!(known["nodes"].as_array().map(Vec::len), Some(3), "{known}");
 }
 
-/// Starts a node in a new directory, asserts that it is rejected, and returns its error output.
 async fn refused(cluster: &Cluster, name: &str, options: &[&str]) -> String {
     refused_at(&cluster.path(name), options).await
 }

@@ -61,7 +61,6 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
         let message = refusal["message"].as_str().unwrap();
         assert!(message.contains(waits_for), "{target}: {message}");
     }
-    // Gossip topics still accept writes.
     hark_ok(&servers, &["pub", "news", "alone"]);
     let polled = first.get("/poll?topic=news&from=earliest").await.unwrap();
     assert_eq!(polled["records"][0]["message"], "alone", "{polled}");
@@ -82,7 +81,6 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
     assert_eq!(receipt["offset"], 1, "{receipt}");
 }
 
-/// Sends a request that must fail, and returns the status and the error object.
 async fn refused(member: &Node, method: Method, target: &str, body: Option<Value>) -> (u16, Value) {
     let request = hark_client::plain_http()
         .build()

@@ -95,7 +95,6 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
     cluster.agreed().await.unwrap();
 }
 
-/// Creates the network, or skips the test if namespaces are unavailable.
 pub(super) fn net() -> Option<Net> {
     let skip = |why| test_support::skip(&format!("network namespaces: {why:#}"));
     Net::new(NODES).map_err(skip).ok()

@@ -134,7 +134,6 @@ fn lose(member: &mut Node) {
     fs::remove_dir_all(&member.data).unwrap();
 }
 
-/// Runs `hark node recover` on a data directory. Returns the exit code and the combined output.
 fn recover(data: &Path, options: &[&str]) -> (i32, String) {
     let mut recover = command();
     recover.args(["node", "recover", "--data"]).arg(data);

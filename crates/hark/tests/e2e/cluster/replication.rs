@@ -91,7 +91,6 @@ async fn the_death_of_any_node_holds_up_publishers_only_for_a_moment() {
     }
 }
 
-/// Returns the size of the smallest in-sync replica set of the topic.
 async fn in_sync(member: &Node) -> usize {
     let replicas = member.get(&format!("/replicas/{TOPIC}")).await.unwrap();
     let partitions = replicas["partitions"].as_array().unwrap().iter();

@@ -51,7 +51,6 @@ async fn every_node_answers_for_every_partition() {
     one_group_through_all(&mut cluster).await;
 }
 
-/// Checks that group members on different nodes together consume and commit every message.
 async fn one_group_through_all(cluster: &mut Cluster) {
     let (seen, names) = (ReceivedRecords::default(), ["first", "second", "third"]);
     let members = cluster.nodes.iter().zip(names);

@@ -43,7 +43,6 @@ fn fleet() -> Option<Fleet> {
     Some(Fleet { shell, servers })
 }
 
-/// Runs a fleet command, and returns one field of each host's result.
 fn column(shell: &Shell, command: &str, field: &str) -> Vec<Value> {
     let answer = shell.run(&format!("hark --output json fleet {command}"));
     let answer: Value = serde_json::from_str(&answer.out).unwrap();

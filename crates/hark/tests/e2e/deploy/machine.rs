@@ -82,7 +82,6 @@ impl Machine {
         self.exits(0, script).out
     }
 
-    /// Returns the process id of the node, which must be ready.
     #[track_caller]
     fn pid(&self) -> String {
         self.ok("hark fleet status >&2; cat /run/hark.pid")

@@ -152,7 +152,6 @@ fn cluster(shell: &Shell) -> Cluster {
     cluster
 }
 
-/// Starts Prometheus with the shipped configuration, its intervals shortened to seconds.
 fn prometheus(shell: &mut Shell, cluster: &Cluster) -> Process {
     let config =
         include_str!("../../../../../deploy/prometheus/prometheus.yml").replace("15s", "500ms");

@@ -91,7 +91,6 @@ impl Shell {
         std::fs::write(self.path(name), text).unwrap();
     }
 
-    /// Reads a file, or returns an empty string if it does not exist yet.
     pub(crate) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.path(name)).unwrap_or_default()
     }
@@ -128,7 +127,6 @@ impl Shell {
         serde_json::from_str(&self.ok(script)).unwrap()
     }
 
-    /// Starts a background command, which is killed on drop.
     pub(crate) fn begin(&self, command: &str) -> Process {
         Process(self.command(&format!("exec {command}")).spawn().unwrap())
     }

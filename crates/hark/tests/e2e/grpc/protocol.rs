@@ -20,7 +20,6 @@ const PUBLISH: &str = "POST /hark.v1.Hark/Publish";
 const PUBLISH_STREAM: &str = "POST /hark.v1.Hark/PublishStream";
 const SUBSCRIBE: &str = "POST /hark.v1.Hark/Subscribe";
 
-/// A raw HTTP/2 connection, for sending hand-framed gRPC messages.
 struct RawClient(SendRequest<Bytes>);
 
 impl RawClient {
@@ -55,7 +54,6 @@ impl RawClient {
         (timeout(DEADLINE, response).await.unwrap().unwrap(), sender)
     }
 
-    /// Returns the HTTP status and the gRPC status of a call.
     async fn outcome(&self, head: &str, body: &[u8]) -> (u16, Code) {
         let (parts, mut body) = self.call(head, body, true).await.0.into_parts();
         while timeout(DEADLINE, body.data()).await.unwrap().is_some() {}
@@ -191,7 +189,7 @@ async fn many_large_messages_on_one_channel_all_find_memory() {
     }
 }
 
-/// Takes one full heartbeat interval.
+/// This test is slow: it waits for one full heartbeat interval.
 #[tokio::test]
 async fn idle_streams_send_heartbeats_that_older_programs_can_handle() {
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();

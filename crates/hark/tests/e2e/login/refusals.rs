@@ -30,7 +30,6 @@ enum Credentials<'a> {
     Nothing,
     Password(&'a str, &'a str),
     Token(&'a str),
-    /// A raw `authorization` header.
     Header(&'a str),
     /// The directory that holds a client certificate and its key.
     Certificate(&'a str),

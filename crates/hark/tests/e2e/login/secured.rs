@@ -75,7 +75,6 @@ impl Secured {
         text.unwrap().trim().to_owned()
     }
 
-    /// Adds a user with [`PASSWORD`] and a rule.
     pub(crate) fn add_user(&self, name: &str, rights: &str) {
         self.admin(&format!("user add {name} --password-file -"))
             .input(PASSWORD)
@@ -135,7 +134,6 @@ impl Run {
         Self { input, ..self }
     }
 
-    /// Runs the command, and returns its exit code, stdout and stderr.
     pub(crate) fn output(mut self) -> (i32, String, String) {
         let command = self.command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();

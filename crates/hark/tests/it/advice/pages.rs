@@ -5,7 +5,6 @@ use serde_json::Value;
 use crate::advice::{between, http};
 use crate::support::{Node, node};
 
-/// Method, target and body.
 type Request<'a> = (&'a str, &'a str, &'a [u8]);
 
 const NOT_UTF_8: Request<'_> = (

@@ -8,7 +8,6 @@ use terminal::exit::{Failure, Outcome};
 
 use crate::bench::nodes;
 
-/// Cumulative resource usage, summed over a cluster's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Usage {
     /// User plus system CPU time.

@@ -36,7 +36,7 @@ impl SegmentFile {
 
 /// Evicts a file from the page cache. Fails if the platform cannot, because the result would not be the disk's speed.
 fn evict(file: &File) -> io::Result<()> {
-    // Partial pages are not evicted.
+    // Round the length up, because the kernel does not evict a partly covered page.
     let len = file.metadata()?.len().next_multiple_of(READ_BYTES as u64);
     let unsupported = || io::Error::other("this benchmark needs Linux to empty the page cache");
     NATIVE

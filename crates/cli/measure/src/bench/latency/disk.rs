@@ -15,7 +15,6 @@ const EVERY: Duration = Duration::from_millis(10);
 /// A thread that repeatedly writes and syncs 4 KiB until the probe is dropped.
 #[derive(Debug)]
 pub(super) struct DiskProbe {
-    /// Dropping the sender stops the thread.
     stop_sender: Option<Sender<()>>,
     thread: Option<JoinHandle<Outcome<LatencyHistogram>>>,
 }

@@ -14,14 +14,13 @@ use crate::bench::connection::Connection;
 use crate::bench::http;
 use crate::bench::local::RECORD_BYTES;
 
-/// The target request rate, unless the batch size would fall outside its limits.
+/// The target request rate. It differs if the resulting batches would be too small or too large.
 const BATCHES_PER_SECOND: u64 = 50;
 const MESSAGES_PER_BATCH_MAX: u64 = 16 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Neighbour {
     task: JoinHandle<Outcome>,
-    /// Bytes of acknowledged messages.
     published: Arc<AtomicU64>,
     /// The start of the measurement, and the value of `published` at that time.
     since: (Instant, u64),

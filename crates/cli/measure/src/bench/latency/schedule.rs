@@ -12,7 +12,6 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Creates a schedule whose first request is due now.
     pub(super) fn new(every: Duration) -> Self {
         Self {
             due: Instant::now(),

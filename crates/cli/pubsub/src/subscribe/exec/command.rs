@@ -37,7 +37,6 @@ pub(super) struct CommandHandler {
     pub(super) phase: watch::Receiver<Phase>,
 }
 
-/// The progress of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Running,
@@ -143,7 +142,7 @@ impl CommandHandler {
             variable(&mut command, "HARK_DELETED", deleted);
             Process::spawn(command)
         };
-        // The environment as a whole has a limit too, which depends on the system and on `ulimit -s`.
+        // The system also limits the total size of the environment. If it is exceeded, omit the headers, then the key.
         let is_too_long = |error: &std::io::Error| error.kind() == ErrorKind::ArgumentListTooLong;
         let mut process = spawn(key.as_deref(), Some(headers.as_bytes()));
         for key in [key.as_deref(), None] {

@@ -32,7 +32,6 @@ const REFERENCE_BYTES_MAX: usize = 56;
 const ATTEMPTS_AFTER_RAISE: u32 = 5;
 const PAUSE_AFTER_RAISE: Duration = Duration::from_millis(300);
 
-/// The failed topic of one source topic.
 #[derive(Debug)]
 pub(super) struct FailedTopic {
     pub(super) name: TopicName,
@@ -55,7 +54,7 @@ enum Form {
     WithoutHeaders,
     WithoutMessage,
     KeyOnly,
-    /// Only the headers that describe the failure.
+    /// No key, payload or original headers; only the headers that describe the failure.
     Empty,
     /// No headers at all; the message is `TOPIC/PARTITION/OFFSET`.
     Reference,
@@ -153,7 +152,7 @@ impl FailedTopic {
     fn record(&self, of: &RecordAnswer<'_>, cause: &Cause, form: Form) -> Outcome<PublishRequest> {
         let mut record = PublishRequest {
             topic: self.name.to_string(),
-            // Not `null`, which would delete the key.
+            // An empty payload, because `null` is a tombstone and would delete the key from a compacted topic.
             message: Some(String::new()),
             ..PublishRequest::default()
         };
@@ -161,7 +160,7 @@ impl FailedTopic {
             record.message = Some(reference(&self.source, of));
             return Ok(record);
         }
-        // As JSON text, control characters would grow sixfold and could exceed the limit of a request body.
+        // Send key and payload as base64: JSON escapes can be six times as long, and exceed the request size limit.
         let (key, message) = contents(of)?;
         if form != Form::Empty {
             record.key = key.map(|key| BASE64_STANDARD.encode(key));
@@ -227,7 +226,6 @@ impl Cause {
 }
 
 impl Form {
-    /// Returns the next form to try.
     fn smaller(self, message: &RecordAnswer<'_>) -> Option<Self> {
         Some(match self {
             Self::Whole if message.headers.is_empty() => Self::WithoutMessage,

@@ -14,7 +14,7 @@ use super::{Event, Runner};
 
 const RECORDS_MAX: usize = 100;
 
-/// The commit in flight. There is at most one, because `POST /commit` can move a group back.
+/// The commit in flight. There is at most one, because reordered `POST /commit` requests could rewind the offsets.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Committing {
     Idle,
@@ -22,7 +22,7 @@ pub(super) enum Committing {
     /// The commit request was rejected, because of a revoked partition or a lost membership. The next poll
     /// distinguishes the two.
     Refused,
-    /// The commit is a poll's `cursor`, which never moves the group back and is accepted for a revoked partition.
+    /// The commit is sent as a poll's `cursor`, which never rewinds offsets and is accepted for a revoked partition.
     ByPoll(Cursor),
 }
 
@@ -53,7 +53,7 @@ impl Runner {
                 self.may_commit = true;
             }
             Err(error) if error.is_membership_lost() => self.committing = Committing::Refused,
-            // Retried after the next successful poll or command.
+            // The commit is sent again after the next successful poll or command.
             Err(_) => {}
         }
     }
@@ -64,7 +64,7 @@ impl Runner {
             return;
         }
         let commit = self.commit_for_poll();
-        // The first response resolves "latest" and enables unlimited retries, so it must come soon.
+        // Poll briefly until a server responds: only a response pins the start offset and enables unlimited retries.
         let is_brief = !self.reader.retry.is_connected()
             || self.reader.until.is_some()
             || self.queue.is_handing_over();
@@ -152,7 +152,7 @@ impl Runner {
         self.reader.retry.succeeded();
         self.may_commit = true;
         if answer.generation == Some(0) {
-            // The rebalance is still waiting for other members.
+            // Generation 0 means that the group's rebalance is still waiting for other members.
             return Ok(());
         }
         let (topic, after) = (&self.reader.topic, self.after.as_ref());

@@ -11,7 +11,6 @@ use terminal::output::note;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-/// Time between SIGTERM and SIGKILL.
 pub(super) const KILL_AFTER: Duration = Duration::from_secs(2);
 /// A shell reports death by a signal as this plus the signal's number.
 const SIGNAL_BASE: i32 = 128;

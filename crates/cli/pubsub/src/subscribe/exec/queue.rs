@@ -16,7 +16,6 @@ type Message = RecordAnswer<'static>;
 /// Whether the key is UTF-8 rather than base64, and its text.
 type Key = (bool, String);
 
-/// Fetched messages that are not committed yet.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     waiting: VecDeque<Message>,
@@ -27,11 +26,10 @@ pub(super) struct Queue {
     partitions: BTreeMap<u32, Partition>,
 }
 
-/// A message that was taken from the queue to be run.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) message: Message,
-    /// The topic may be replaced by another of the same name while the job runs.
+    /// The id of the message's topic, which may be replaced by another of the same name while the job runs.
     topic: Option<TopicId>,
 }
 
@@ -49,10 +47,10 @@ struct Partition {
     committed: u64,
     /// The next offset to fetch; `None` after the membership was lost.
     fetched: Option<u64>,
-    /// The fetched messages from the commit on.
+    /// The state of each fetched message that is not committed yet, by offset.
     open: BTreeMap<u64, State>,
     is_revoked: bool,
-    /// The end of the messages that were kept at the last revocation.
+    /// The offset after the last message that had started when the partition was last revoked.
     handover_end: u64,
 }
 
@@ -65,7 +63,6 @@ enum State {
 }
 
 impl Queue {
-    /// Adds the messages of a reader without a group.
     pub(super) fn extend(&mut self, messages: Vec<Message>) {
         self.waiting.extend(messages);
     }
@@ -73,7 +70,7 @@ impl Queue {
     /// Adds a group poll's response, whose cursor lists the member's partitions. Returns the number of new messages.
     pub(super) fn fetch(&mut self, messages: Vec<Message>, up_to: &Cursor) -> usize {
         if self.topic.replace(up_to.topic()) != Some(up_to.topic()) {
-            // The previous topic is fully committed, or deleted.
+            // The topic has a new id. The old id is fully committed or was deleted, so its positions are obsolete.
             self.clear();
         }
         let places = up_to.positions().iter().filter(|(_, at)| is_known(*at));
@@ -187,7 +184,8 @@ impl Queue {
         self.waiting.len()
     }
 
-    /// Returns the next poll's `after`. It names revoked partitions too, so that their new owners wait.
+    /// Returns the position from which the next poll reads. It lists revoked partitions too, so that their new owners
+    /// wait.
     pub(super) fn after(&self) -> Option<Cursor> {
         self.cursor(|partition| partition.fetched)
     }
@@ -197,12 +195,12 @@ impl Queue {
         self.cursor(Partition::uncommitted)
     }
 
-    /// Returns whether messages that were kept at a revocation are not all committed yet.
+    /// Returns whether messages started before their partition was revoked are still uncommitted.
     pub(super) fn is_handing_over(&self) -> bool {
         self.partitions.values().any(Partition::is_handing_over)
     }
 
-    /// Returns whether some of the messages kept at a revocation are ready to commit.
+    /// Returns whether a partition with uncommitted messages from before its revocation has progress to commit.
     pub(super) fn has_handover_commit(&self) -> bool {
         let mut partitions = self.partitions.values();
         partitions.any(|it| it.is_handing_over() && it.uncommitted().is_some())
@@ -277,7 +275,6 @@ impl Partition {
         self.committed < self.handover_end
     }
 
-    /// Returns the offset after the last message that was started.
     fn started_end(&self) -> Option<u64> {
         let last = self.open.iter().rfind(|(_, it)| **it != State::Waiting);
         last.map(|(offset, _)| offset + 1)

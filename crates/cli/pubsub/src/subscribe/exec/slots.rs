@@ -38,7 +38,6 @@ impl JobSlots {
         Some(JobSlot { _job, wanted })
     }
 
-    /// Prevents further commands from starting.
     pub(super) fn close(&self) {
         self.jobs.close();
         self.wanted.close();
@@ -46,7 +45,6 @@ impl JobSlots {
 }
 
 impl JobSlot<'_> {
-    /// Counts the message towards `--count`.
     pub(super) fn use_up(self) {
         if let Some(wanted) = self.wanted {
             wanted.forget();

@@ -23,10 +23,8 @@ enum State {
     Closed,
 }
 
-/// Probes every other node in the catalog at its client address. Unreachable nodes are ignored.
-///
-/// # Errors
-/// If a node's response implies a live majority, or if a running node cannot be queried because of TLS.
+/// Probes every other node in the catalog, ignoring unreachable ones. Fails if a response implies a live majority, or
+/// if TLS prevents querying a running node.
 pub(super) async fn check(survivor: &Survivor, access: &Access) -> Outcome {
     let member = survivor.member();
     let cluster = member.cluster.to_string();

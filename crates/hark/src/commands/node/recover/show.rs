@@ -47,7 +47,6 @@ struct EntryAnswer {
 struct NodeAnswer {
     id: u16,
     votes: bool,
-    /// The number of partitions that the node leads.
     partitions: usize,
     peer: String,
     http: String,
@@ -81,7 +80,6 @@ impl RecoverAnswer {
         }
     }
 
-    /// Formats the node's state and the possible data loss.
     pub(super) fn text(&self, action: Action) -> String {
         let about = self.summary_table().text();
         let nodes = self.nodes_table().text();
