@@ -19,6 +19,7 @@ pub struct Utf8Reader<R> {
 #[derive(Debug)]
 struct Decoder {
     order: Utf16,
+    block: Vec<u8>,
     /// The incomplete character at the end of the last read: at most three bytes.
     partial: Vec<u8>,
     /// True until the first character, which may be a byte order mark, is decoded.
@@ -44,6 +45,7 @@ impl<R: Read> Utf8Reader<R> {
         }
         let utf_16 = Utf16::of(&head).map(|order| Decoder {
             order,
+            block: vec![0; BLOCK_BYTES],
             partial: std::mem::take(&mut head),
             is_at_start: true,
         });
@@ -87,11 +89,9 @@ impl<R: Read> Read for Utf8Reader<R> {
 impl Decoder {
     /// Reads once and appends the decoded text. Returns false at the end of the input.
     fn decode(&mut self, input: &mut impl Read, text: &mut Vec<u8>) -> io::Result<bool> {
+        let read = read_some(input, &mut self.block)?;
         let mut bytes = std::mem::take(&mut self.partial);
-        let partial = bytes.len();
-        bytes.resize(partial + BLOCK_BYTES, 0);
-        let read = read_some(input, bytes.get_mut(partial..).unwrap_or_default())?;
-        bytes.truncate(partial + read);
+        bytes.extend_from_slice(self.block.get(..read).unwrap_or_default());
         let whole = bytes.len() - bytes.len() % 2;
         let (pairs, odd) = bytes.split_at(whole);
         let mut units: Vec<u16> = pairs
