@@ -229,4 +229,14 @@ mod tests {
             assert!(planted.is_ok(), "{}: {planted:?}", mutant.name);
         }
     }
+
+    #[test]
+    fn every_known_seed_names_a_mutant() {
+        for (name, _) in seeds::KNOWN {
+            assert!(
+                all().any(|check| check.is_named(&[(*name).into()])),
+                "{name}"
+            );
+        }
+    }
 }

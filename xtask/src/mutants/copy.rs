@@ -74,9 +74,6 @@ fn compile(copy: &Path, target: &Path) -> Result<()> {
         ])
         .env("CARGO_TARGET_DIR", target)
         .env("CARGO_INCREMENTAL", "0")
-        // Optimising pays off in run time, except for the largest crate.
-        .env("CARGO_PROFILE_DEV_OPT_LEVEL", "1")
-        .args(["--config", "profile.dev.package.broker.opt-level=0"])
         .current_dir(copy)
         .output()
         .context("start cargo")?;
