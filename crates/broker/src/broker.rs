@@ -24,7 +24,7 @@ use crate::tasks::Tasks;
 pub struct Broker {
     services: Arc<Services>,
     owner: Client,
-    /// The background tasks, which stop when the last clone is dropped.
+    /// The background tasks. Dropping the last clone signals them to stop.
     tasks: Arc<Tasks>,
 }
 

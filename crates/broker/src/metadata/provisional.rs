@@ -23,7 +23,7 @@ pub(crate) struct Entry {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// The node's own messages are not yet in any topic of the catalog.
+    /// Not yet adopted by the catalog, nor merged into a topic of the same name.
     Open,
     Adopted,
     /// The node has republished its own messages to the topic that took the name.

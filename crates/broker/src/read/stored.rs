@@ -107,7 +107,7 @@ impl Output for BatchCollector {
             run.push(batch.clone());
             span.pass(header.last_offset);
         }
-        // End this partition's part once half the byte limit is used: a further read would likely be discarded.
+        // Stop reading this partition if this read took half of the remaining bytes: the next would probably not fit.
         let has_more = span.next < end && !matches!(source, Source::Leader);
         if has_more && read >= left / 2 && self.runs.contains_key(&span.slot) {
             self.closed.insert(span.slot);

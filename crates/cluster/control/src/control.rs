@@ -128,7 +128,7 @@ impl Control {
 
     /// Shuts down Raft, and flushes and closes the store.
     ///
-    /// After 5 s it aborts all tasks, which is as safe as a power failure: a pending write was never acknowledged, and
+    /// Each step gets 5 s. Aborting one is as safe as a power failure: a pending write was never acknowledged, and
     /// a stale commit index is corrected by the leader's next message.
     pub async fn close(&self) {
         if tokio::time::timeout(CLOSE_TIMEOUT, self.end())

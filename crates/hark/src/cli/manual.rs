@@ -86,7 +86,7 @@ fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
             }
         }
     }
-    // A quotation that continues on the next line.
+    // If the line ends inside a quote, keep the unfinished word as the last argument.
     commands.last_mut().unwrap().extend(word);
     (commands, patterns)
 }

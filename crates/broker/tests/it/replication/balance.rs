@@ -86,7 +86,7 @@ async fn leadership_is_balanced_per_topic() {
         .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
         .await;
 
-    // The partitions of a failed node are spread evenly over the other nodes.
+    // A failed node's leaderships are spread evenly over the other nodes.
     cluster.set_down(NodeId(1), true);
     cluster.until_balanced(&busy, &[(0, 6), (2, 6)]).await;
     cluster.until_balanced(&other, &[(0, 3), (2, 3)]).await;
