@@ -159,6 +159,8 @@ impl Node {
     pub(crate) fn start_at(address: &str, data: &Path, options: &[&str]) -> Self {
         let mut command = hark(&["--output", "json", "serve", "--http", address]);
         command.arg("--data").arg(data).args(options);
+        // On the default peer port, this node could be joined by a node of another test.
+        command.env("HARK_PEER_ADDRESS", "127.0.0.1:0");
         Self::spawn(command)
     }
 
