@@ -1,5 +1,7 @@
 //! Parsing a body of the maximum size needs only a small multiple of that size, whatever the body contains.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use reqwest::{Method, StatusCode};
 
@@ -107,6 +109,8 @@ async fn send(node: &Node, route: &str, [begin, middle, end]: [&str; 3]) -> (Sta
     let (method, path) = route.split_once(' ').unwrap();
     let request = node.request(method.parse::<Method>().unwrap(), path);
     let request = request.header("content-type", "application/json");
+    // An unoptimised build on a busy machine may parse for longer than the client's default timeout.
+    let request = request.timeout(Duration::from_secs(300));
 
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
