@@ -160,7 +160,9 @@ impl Node {
         let mut command = hark(&["--output", "json", "serve", "--http", address]);
         command.arg("--data").arg(data).args(options);
         // On the default peer port, this node could be joined by a node of another test.
-        command.env("HARK_PEER_ADDRESS", "127.0.0.1:0");
+        if !options.contains(&"--peers-file") {
+            command.env("HARK_PEER_ADDRESS", "127.0.0.1:0");
+        }
         Self::spawn(command)
     }
 
