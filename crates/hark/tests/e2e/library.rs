@@ -362,6 +362,29 @@ async fn clients_fail_over_when_their_only_configured_node_is_killed() {
 }
 
 #[tokio::test]
+async fn a_member_sends_heartbeats_while_an_error_waits_for_recv() {
+    let (_dir, mut node, client) = start().await;
+    publish(&create(&client, 1).await, 0..1).await;
+    let member = from_start(&client).session_timeout(Duration::from_secs(3));
+    let member = member.retry_for(Duration::from_secs(2));
+    let mut member = soon(member.join("g")).await.unwrap();
+    soon(member.recv()).await.unwrap();
+    node.kill();
+    sleep(Duration::from_secs(3)).await;
+    node.up().await.unwrap();
+    // Longer than the session, so only heartbeats can keep the member in the group.
+    sleep(Duration::from_secs(5)).await;
+    let request = Request::get(&["admin", "groups", "g"]);
+    let describe = || client.call::<http_api::GroupAnswer>(&request);
+    soon(async {
+        while !describe().await.is_ok_and(|it| it.members.len() == 1) {
+            sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_client_logs_in_over_tls() {
     let secured = Secured::start(&[]).await;
     secured.add_user("alice", "write t");

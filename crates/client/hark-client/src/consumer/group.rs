@@ -53,7 +53,7 @@ struct Driver {
 struct State {
     member: GroupMember,
     gaps: Vec<Gap>,
-    /// The poll error for `recv` to return. Polling pauses until then.
+    /// The poll error for `recv` to return. Only heartbeats are sent until then.
     error: Option<CallError>,
     /// The error that revoked this member's uncommitted messages, such as a rebalance. `commit` returns it.
     lost: Option<CallError>,
@@ -162,13 +162,11 @@ impl Driver {
     async fn run(&self) {
         let interval = self.membership.heartbeat_interval();
         loop {
-            let (has_error, has_records) = {
+            let has_undelivered = {
                 let state = self.state.lock();
-                (state.error.is_some(), !state.member.buffered().is_empty())
+                state.error.is_some() || !state.member.buffered().is_empty()
             };
-            if has_error {
-                self.drained.notified().await;
-            } else if has_records {
+            if has_undelivered {
                 if timeout(interval, self.drained.notified()).await.is_err() {
                     self.heartbeat().await;
                 }
