@@ -385,6 +385,41 @@ async fn a_member_sends_heartbeats_while_an_error_waits_for_recv() {
 }
 
 #[tokio::test]
+async fn consumers_that_start_at_the_end_wait_for_every_leader() {
+    let mut cluster = fixtures::Cluster::form(3).await.unwrap();
+    let client = Client::connect(&cluster.node(0).url()).await.unwrap();
+    let topic = NewTopic {
+        name: "t".to_owned(),
+        partitions: Some(3),
+        replication_factor: Some(1),
+        ..NewTopic::default()
+    };
+    soon(client.create_topic(&topic)).await.unwrap();
+    let options = client.consumer("t").session_timeout(Duration::from_secs(3));
+    let latest = || options.clone().start(Start::Latest);
+    cluster.node(2).kill();
+    let (cursor, _, restarted) = tokio::join!(
+        async { soon(latest().subscribe()).await.unwrap().cursor().unwrap() },
+        async { soon(latest().join("g")).await.unwrap().close().await },
+        async {
+            sleep(Duration::from_secs(8)).await;
+            cluster.node(2).up().await
+        }
+    );
+    restarted.unwrap();
+    for partition in 0..3 {
+        let producer = soon(client.producer("t").partition(partition).connect()).await;
+        publish(&producer.unwrap(), 0..1).await;
+    }
+    let mut alone = soon(latest().resume(&cursor)).await.unwrap();
+    let mut member = soon(latest().join("g")).await.unwrap();
+    for _ in 0..3 {
+        soon(alone.recv()).await.unwrap();
+        soon(member.recv()).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_client_logs_in_over_tls() {
     let secured = Secured::start(&[]).await;
     secured.add_user("alice", "write t");

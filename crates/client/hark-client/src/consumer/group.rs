@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::membership::parse_cursor;
 use super::{
     ConsumerBuilder, GroupMember, Membership, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors, Start,
     record_gaps,
@@ -60,8 +61,10 @@ struct State {
 }
 
 impl ConsumerBuilder {
-    /// Joins a consumer group, and waits for the rebalance.
+    /// Joins a consumer group, and waits for the rebalance. With [`Start::Latest`], also waits for the leaders of
+    /// partitions without a commit.
     pub async fn join(self, group: &str) -> Result<GroupConsumer, Error> {
+        let mut end_probe = (self.start == Some(Start::Latest)).then(|| self.clone());
         let membership = Membership {
             from: self.start.unwrap_or(Start::Earliest).to_query(),
             session_timeout: self.session_timeout,
@@ -91,7 +94,12 @@ impl ConsumerBuilder {
             is_closed: false,
         };
         while driver.state.lock().member.progress.fetched.is_none() {
-            driver.fetch().await?;
+            let lacks_position = driver.fetch().await?;
+            // The coordinator skips a new partition whose leader is down, and would later start it at a newer end.
+            if let Some(probe) = end_probe.take_if(|_| lacks_position) {
+                probe.subscribe().await?;
+                driver.state.lock().member.rewind();
+            }
         }
         driver.client.discover_servers().await;
         consumer.task = Some(tokio::spawn(async move { driver.run().await }));
@@ -179,8 +187,9 @@ impl Driver {
         }
     }
 
-    /// Polls until the buffer is refilled or the long poll ends, retrying transient errors.
-    async fn fetch(&self) -> Result<(), CallError> {
+    /// Polls until the buffer is refilled or the long poll ends, retrying transient errors. Returns whether an assigned
+    /// partition has no position yet.
+    async fn fetch(&self) -> Result<bool, CallError> {
         let mut backoff = Backoff::lasting(self.retry_for);
         let mut is_retry = false;
         loop {
@@ -205,7 +214,9 @@ impl Driver {
                     if has_only_duplicates {
                         sleep(POLL_WAIT_BRIEF).await;
                     }
-                    return Ok(());
+                    let assigned = response.assignment.into_iter().flatten();
+                    let assigned: usize = assigned.map(|(_, partitions)| partitions.len()).sum();
+                    return Ok(parse_cursor(&response.cursor)?.positions().len() < assigned);
                 }
                 Err(error) => error,
             };

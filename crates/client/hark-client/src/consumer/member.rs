@@ -166,7 +166,7 @@ impl GroupMember {
     }
 
     /// Restarts from the group's commits. The buffered records may now belong to another member.
-    fn rewind(&mut self) {
+    pub(super) fn rewind(&mut self) {
         self.buffered.clear();
         self.progress.reset();
     }

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use model::Offset;
+use reqwest::StatusCode;
+use wire::cursor::Cursor;
+
 use super::{
     ConsumerBuilder, Fetch, FetchRequest, FetchedBatches, POLL_WAIT, Position, Start, record_gaps,
 };
 use crate::error::topic_name;
-use crate::{Client, Error, Gap, ReceivedMessage};
+use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage};
 
 /// A consumer that reads all partitions of a topic, each in order, and stores no position on the server.
 #[derive(Debug)]
@@ -22,6 +26,8 @@ pub struct Consumer {
 
 impl ConsumerBuilder {
     /// Starts a consumer without a group. It receives every message that is published after this call returns.
+    ///
+    /// [`Start::Latest`] and [`Start::TimestampMs`] wait until every partition has a leader.
     pub async fn subscribe(self) -> Result<Consumer, Error> {
         let from = self.start.as_ref().unwrap_or(&Start::Latest).to_query();
         self.subscribe_at(Position::From(from)).await
@@ -42,11 +48,15 @@ impl ConsumerBuilder {
             position,
             wait: Duration::ZERO,
         };
-        let mut current = request
-            .clone()
-            .start(&client, retry_for, None)
-            .response()
-            .await?;
+        let mut backoff = Backoff::lasting(retry_for);
+        let mut current = loop {
+            let mut fetch = request.clone().start(&client, retry_for, None);
+            let fetched = fetch.response().await?;
+            match check_resolved(&fetched.cursor()?) {
+                Err(error) if backoff.pause(&error).await => {}
+                result => break result.map(|()| fetched)?,
+            }
+        };
         client.discover_servers().await;
         request.position = Position::After(current.head.cursor.clone());
         request.wait = POLL_WAIT;
@@ -92,5 +102,18 @@ impl Consumer {
     /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
     pub fn take_gaps(&mut self) -> Vec<Gap> {
         std::mem::take(&mut self.gaps)
+    }
+}
+
+/// Fails if a partition's end is unknown because its leader is down. The server marks that with [`Offset::MAX`] and
+/// resolves it in a later fetch, which would skip the messages published in between.
+fn check_resolved(cursor: &Cursor) -> Result<(), CallError> {
+    match cursor.positions().iter().find(|(_, at)| *at == Offset::MAX) {
+        None => Ok(()),
+        Some((partition, _)) => Err(CallError::Refused {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            code: ErrorCode::LeaderUnavailable.as_str().to_owned(),
+            message: format!("cannot find the end of partition {partition}: its leader is down"),
+        }),
     }
 }
