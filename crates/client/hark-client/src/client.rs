@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::credentials::Credentials;
-use crate::hedge::Hedging;
 use crate::servers::{Server, Servers};
 use crate::url::{ServerUrl, UrlText};
 use crate::wait_limit::WaitLimit;
@@ -41,7 +40,8 @@ type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 pub struct Client {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) servers: Arc<Mutex<Servers>>,
-    pub(crate) hedging: Arc<Hedging>,
+    /// Held by the one request that is being hedged. Otherwise a slow cluster would receive every request twice.
+    pub(crate) hedging: Arc<tokio::sync::Mutex<()>>,
     pub(crate) wait_limit: Arc<Mutex<Option<WaitLimit>>>,
 }
 

@@ -3,7 +3,6 @@
 //! A node that is partitioned from the cluster accepts requests and fails them only after ten seconds. So after one
 //! second an idempotent request is also sent to the next server, and the first response wins.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -15,26 +14,6 @@ use crate::client::decode;
 use crate::url::ServerUrl;
 
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
-
-/// A flag that lets a client hedge only one request at a time. Otherwise a slow cluster would receive every request
-/// twice.
-#[derive(Debug, Default)]
-pub(super) struct Hedging(AtomicBool);
-
-struct Permit<'a>(&'a Hedging);
-
-impl Hedging {
-    fn permit(&self) -> Option<Permit<'_>> {
-        let was_taken = self.0.swap(true, Ordering::AcqRel);
-        (!was_taken).then_some(Permit(self))
-    }
-}
-
-impl Drop for Permit<'_> {
-    fn drop(&mut self) {
-        self.0.0.store(false, Ordering::Release);
-    }
-}
 
 impl Client {
     /// Sends a hedged request and decodes the first response. Several servers may execute it, so it must be idempotent.
@@ -80,7 +59,7 @@ impl Client {
                     // permit.
                     let has_failed_over = !asked.contains(&first_of(&turn));
                     if !has_failed_over && permit.is_none() {
-                        permit = self.hedging.permit();
+                        permit = self.hedging.try_lock().ok();
                     }
                     let next: Vec<Server> = turn
                         .into_iter()
@@ -143,14 +122,5 @@ mod tests {
         assert!(took >= HEDGE_DELAY && took < 5 * HEDGE_DELAY, "{took:?}");
         // The client keeps using the server that responded.
         assert_eq!(client.ask::<u8>(&request).await, Ok(7));
-    }
-
-    #[tokio::test]
-    async fn only_one_request_at_a_time_is_hedged() {
-        let hedging = Hedging::default();
-        let permit = hedging.permit();
-        assert!(permit.is_some() && hedging.permit().is_none());
-        drop(permit);
-        assert!(hedging.permit().is_some());
     }
 }
