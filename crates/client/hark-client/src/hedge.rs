@@ -83,6 +83,7 @@ fn first_of(servers: &[Server]) -> Option<ServerUrl> {
 mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::{TcpListener, TcpStream};
+    use std::sync::atomic::Ordering::Relaxed;
 
     use super::*;
 
@@ -109,6 +110,20 @@ mod tests {
                 stream.write_all((head + answer).as_bytes()).unwrap();
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_producer_stops_hedging_after_a_gossip_receipt() {
+        let grant = r#"{"producer_id":1,"epoch":0,"topic":{"name":"t","id":"i","partitions":1,"max_message_bytes":999,"mode":"leader"}}"#;
+        let receipt = r#"{"topic":"t","partition":0,"offset":0,"last_offset":0,"timestamp":0,"mode":"gossip","epoch":0,"copies":1}"#;
+        let client = Client::new(&server(Some(grant)).into()).unwrap();
+        let (mut batcher, sender) = client.producer("t").connect_parts().await.unwrap();
+        let node = Client::new(&server(Some(receipt)).into()).unwrap();
+        *client.servers.lock() = crate::servers::Servers::new(node.named());
+        batcher.push(1, &model::Record::default()).unwrap();
+        assert!(sender.may_hedge.load(Relaxed));
+        sender.deliver(&batcher.next(true).unwrap()).await.unwrap();
+        assert!(!sender.may_hedge.load(Relaxed));
     }
 
     #[tokio::test]

@@ -43,8 +43,9 @@ pub struct ProducerBuilder {
 
 /// An idempotent producer for one topic. Clones share one queue.
 ///
-/// Messages are batched and retried in the background. A retry never duplicates or reorders messages. If a batch fails
-/// for good, all messages queued at that time fail too, so that none of them overtakes it. The producer remains usable.
+/// Messages are batched and retried in the background. A retry never duplicates messages, and keeps their order except
+/// in a gossip topic. If a batch fails for good, all messages queued at that time fail too, so that none of them overtakes
+/// it. The producer remains usable.
 ///
 /// Queued messages are still sent after the producer is dropped, but only while the runtime runs: call
 /// [`flush`](Self::flush) before the program exits.

@@ -85,6 +85,8 @@ pub struct BatchSender {
     warned_of_certificate: AtomicBool,
     notify: fn(Notice<'_>),
     stopped: AtomicBool,
+    /// Whether a leader deduplicates the batches. In a gossip topic, two nodes would each store a hedged batch.
+    pub(crate) may_hedge: AtomicBool,
     /// The batches in flight, by partition and first record number.
     in_flight: Mutex<BTreeSet<(PartitionIndex, u64)>>,
 }
@@ -131,6 +133,7 @@ impl BatchSender {
         };
         Ok(Self {
             client: client.clone(),
+            may_hedge: AtomicBool::new(topic.mode == Some(ModeName::Leader)),
             topic,
             terms,
             acks,
@@ -162,14 +165,15 @@ impl BatchSender {
         let in_flight = InFlightGuard::new(self, batch);
         loop {
             let tried = Instant::now();
-            let answer: Result<BatchReceipt, CallError> = match self.topic.mode {
-                // The partition leader deduplicates, so hedging is safe.
-                Some(ModeName::Leader) => self.client.call_hedged(&request).await,
-                // In a gossip topic, two nodes would each store a hedged batch.
-                _ => self.client.ask(&request).await,
+            let answer: Result<BatchReceipt, CallError> = match self.may_hedge.load(Relaxed) {
+                true => self.client.call_hedged(&request).await,
+                false => self.client.ask(&request).await,
             };
             let error = match answer {
                 Ok(receipt) => {
+                    // The topic's mode may have changed since the producer connected.
+                    let has_leader = receipt.receipt.mode == ModeName::Leader;
+                    self.may_hedge.fetch_and(has_leader, Relaxed);
                     self.warned.store(false, Relaxed);
                     self.warned_of_certificate.store(false, Relaxed);
                     return Ok(receipt);
