@@ -319,10 +319,14 @@ async fn a_producer_still_waits_for_a_restart_after_a_failed_batch() {
 }
 
 #[tokio::test]
-async fn a_member_closes_without_error_after_its_topic_was_deleted() {
+async fn a_member_commits_and_closes_after_its_topic_was_deleted() {
     let (_dir, _node, client) = start().await;
     publish(&create(&client, 1).await, 0..2).await;
     let mut member = join(&client).await;
+    soon(member.recv()).await.unwrap();
+    soon(client.delete_topic("t")).await.unwrap();
+    publish(&create(&client, 1).await, 0..2).await;
+    soon(member.commit()).await.unwrap();
     soon(member.recv()).await.unwrap();
     soon(client.delete_topic("t")).await.unwrap();
     member.mark_processed();

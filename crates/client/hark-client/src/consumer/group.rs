@@ -130,7 +130,7 @@ impl GroupConsumer {
 
     /// Marks all received messages as processed, and waits until they are committed. Fails with
     /// [`Rebalanced`](crate::ErrorCode::Rebalanced) or [`NotAMember`](crate::ErrorCode::NotAMember) if the group has
-    /// given them to another member. The consumer then rejoins by itself.
+    /// given them to another member. The consumer then rejoins by itself. Messages of a deleted topic need no commit.
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.mark_processed();
         let mut backoff = Backoff::lasting(self.driver.retry_for.min(COMMIT_RETRY_MAX));
@@ -268,6 +268,7 @@ impl Driver {
         match self.membership.commit(&self.client, &cursor).await {
             // The server rejects a commit request that names a revoked partition. A poll can still carry that commit.
             Err(error) if error.is_membership_lost() => drop(self.client.call_bytes(&poll).await?),
+            Err(error) if error.is_stale_cursor() => {}
             result => result?,
         }
         self.state.lock().member.progress.committed(Some(cursor));
