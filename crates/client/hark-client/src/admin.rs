@@ -48,9 +48,8 @@ impl Client {
     }
 
     async fn administer<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
-        Ok(self
-            .call_with(&request, Backoff::lasting(RETRY_FOR))
-            .await?)
+        let backoff = Backoff::lasting(RETRY_FOR);
+        Ok(self.call_with(&request, backoff).await?)
     }
 }
 

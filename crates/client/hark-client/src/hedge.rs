@@ -21,10 +21,10 @@ impl Client {
         &self,
         request: &Request,
     ) -> Result<T, CallError> {
-        let mut turn = self.servers.lock().in_order();
+        let turn = self.servers.lock().in_order();
         let mut asked = vec![first_of(&turn)];
         let mut answers = FuturesUnordered::new();
-        answers.push(self.call_in_order(request, std::mem::take(&mut turn)));
+        answers.push(self.call_in_order(request, turn));
         let (mut failure, mut permit) = (None, None);
         loop {
             tokio::select! {
@@ -33,15 +33,10 @@ impl Client {
                     Ok(answer) => return decode(&answer),
                     Err(error) if !error.is_retryable() && !matches!(error, CallError::Insecure(_)) => return Err(error),
                     Err(error) => {
-                        // Prefer an error after which the request may have been executed: the caller must know about
-                        // that.
-                        let error = match failure.take() {
-                            Some(earlier) if CallError::may_have_executed(&earlier) => earlier,
-                            // Prefer the earlier error to a certificate error, which would stop the caller from
-                            // retrying.
-                            Some(earlier) if !error.is_retryable() => earlier,
-                            _ => error,
-                        };
+                        // Keep an earlier error if its request may have been executed, or if the new one is a
+                        // certificate error, which would stop the caller from retrying.
+                        let is_kept = |it: &CallError| it.may_have_executed() || !error.is_retryable();
+                        let error = failure.take().filter(is_kept).unwrap_or(error);
                         if answers.is_empty() {
                             return Err(error);
                         }

@@ -74,9 +74,8 @@ impl FetchRequest {
             let mut backoff = Backoff::lasting(retry_for);
             loop {
                 match client.call_bytes(&self.build(&client)).await {
-                    Ok(body) => return FetchedBatches::parse(body, permit),
                     Err(error) if error.is_transient() && backoff.pause(&error).await => {}
-                    Err(error) => return Err(error),
+                    result => return FetchedBatches::parse(result?, permit),
                 }
             }
         }))

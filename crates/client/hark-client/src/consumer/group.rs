@@ -285,17 +285,14 @@ impl Driver {
             let member = &self.state.lock().member;
             (member.topic.clone(), member.progress.uncommitted().cloned())
         };
+        let (client, membership) = (&self.client, &self.membership);
         let committed = match &cursor {
-            Some(cursor) => {
-                self.membership
-                    .commit_last(&self.client, &topic, cursor)
-                    .await
-            }
+            Some(cursor) => membership.commit_last(client, &topic, cursor).await,
             None => Ok(()),
         };
         // The offsets of a deleted topic need no commit.
         let committed = committed.or_else(|it| it.is_stale_cursor().then_some(()).ok_or(it));
-        committed.and(self.membership.leave(&self.client).await)
+        committed.and(membership.leave(client).await)
     }
 }
 

@@ -85,10 +85,8 @@ impl Consumer {
             if let Ok(fetched) = &response {
                 self.request.position = Position::After(fetched.head.cursor.clone());
             }
-            self.prefetch = self
-                .request
-                .clone()
-                .start(&self.client, self.retry_for, None);
+            let request = self.request.clone();
+            self.prefetch = request.start(&self.client, self.retry_for, None);
             self.current = response?;
             record_gaps(&mut self.gaps, std::mem::take(&mut self.current.head.gaps));
         }
