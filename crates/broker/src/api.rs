@@ -50,6 +50,25 @@ pub struct BrokerOptions {
     pub memory: Plan,
 }
 
+/// The defaults of `hark serve`, on a machine with ample memory.
+impl Default for BrokerOptions {
+    fn default() -> Self {
+        Self {
+            node_name: None,
+            auto_create_topics: true,
+            default_partitions: 1,
+            default_copies: 3,
+            default_mode: Mode::Leader,
+            preferred_leader_delay: Duration::from_secs(10),
+            commit_retention: model::limits::COMMIT_RETENTION_DEFAULT,
+            retention_interval: Duration::from_secs(30),
+            initial_rebalance_delay: Duration::from_millis(200),
+            topic_defaults: TopicSettings::default(),
+            memory: Plan::default(),
+        }
+    }
+}
+
 /// A topic's own settings, merged with the node's defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EffectiveSettings {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ::groups::{Join, MemberSubscription, Request};
 use model::limits::GROUPS_PARTITIONS;
-use model::{Mode, PartitionIndex, TopicId, TopicName};
+use model::{PartitionIndex, TopicId, TopicName};
 use seglog::{LogOptions, LogStore, RealDisk};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
@@ -15,9 +15,7 @@ use wire::cursor::Cursor;
 use super::coordinator::Coordinator;
 use super::slot::Membership;
 use super::*;
-use crate::api::{
-    BrokerOptions, GroupPoll, GroupPolled, GroupSubscribe, NewTopic, Start, TopicSettings,
-};
+use crate::api::{BrokerOptions, GroupPoll, GroupPolled, GroupSubscribe, NewTopic, Start};
 use crate::environment::{OsEntropy, SystemClock};
 use crate::error::GroupError;
 use crate::node::Environment;
@@ -36,17 +34,12 @@ async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, Tem
     let store = Arc::new(LogStore::open(disk, options, None).unwrap());
     let long = Duration::from_secs(3600);
     let options = BrokerOptions {
-        node_name: None,
         auto_create_topics: false,
-        default_partitions: 1,
         default_copies: 1,
-        default_mode: Mode::Leader,
         preferred_leader_delay: Duration::from_secs(3600),
-        commit_retention: long,
         retention_interval: long,
         initial_rebalance_delay,
-        topic_defaults: TopicSettings::default(),
-        memory: memory::Plan::default(),
+        ..BrokerOptions::default()
     };
     let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(OsEntropy));
     let standalone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await;

@@ -11,7 +11,7 @@ use broker::{
     Publish, PublishError, Receipt, StandaloneCluster, Start, TopicSettings,
 };
 use bytes::Bytes;
-use model::{Instant, Mode, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use model::{Instant, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use seglog::{LogOptions, LogStore, RealDisk, SqliteOptions, SqliteStore, Store};
 use tempfile::TempDir;
 use wire::cursor::Cursor;
@@ -53,17 +53,11 @@ pub(crate) use error_code;
 
 pub(crate) fn options() -> BrokerOptions {
     BrokerOptions {
-        node_name: None,
-        auto_create_topics: true,
-        default_partitions: 1,
         default_copies: 1,
-        default_mode: Mode::Leader,
         preferred_leader_delay: Duration::from_secs(3600),
-        commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
-        topic_defaults: TopicSettings::default(),
-        memory: memory::Plan::default(),
+        ..BrokerOptions::default()
     }
 }
 

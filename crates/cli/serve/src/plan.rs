@@ -11,8 +11,6 @@ use std::time::Duration;
 use broker::BrokerOptions;
 use http_api::PeerAddress;
 use memory::Plan;
-use model::Mode;
-use model::limits::COMMIT_RETENTION_DEFAULT;
 use node::storage::Engine;
 use node::{ListenAddress, NodePlan};
 use seglog::Sealer;
@@ -23,17 +21,13 @@ use zeroize::Zeroizing;
 
 use crate::{EngineArg, ServeOptions};
 
-/// The default replication factor. A smaller cluster gets one replica per node.
-const REPLICATION_FACTOR_DEFAULT: u16 = 3;
-/// Time for which a partition's replicas must be stable before leadership returns to the preferred leader.
-const PREFERRED_LEADER_DELAY: Duration = Duration::from_secs(10);
 /// The variable that may hold the encryption key. There is no option for it, because every user can read a command
 /// line.
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
 
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
-    let topic_defaults = topic_defaults(&options)?;
+    let (defaults, topic_defaults) = (BrokerOptions::default(), topic_defaults(&options)?);
     let cluster = cluster::plan(&options)?;
     let access = access::plan(&options)?;
     // The prefix `0d` marks a decimal id, and is not part of the name.
@@ -48,11 +42,13 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
     check_name(&name)?;
     let sealer = read_keys(options.encryption_key_file, key_text)?;
-    let partitions = options.default_partitions.unwrap_or(1);
+    let partitions = options
+        .default_partitions
+        .unwrap_or(defaults.default_partitions);
     check_partitions(partitions)?;
     let copies = options
         .default_replication_factor
-        .unwrap_or(REPLICATION_FACTOR_DEFAULT);
+        .unwrap_or(defaults.default_copies);
     check_replication_factor(copies)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
@@ -82,15 +78,19 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
             auto_create_topics: !options.no_auto_create_topics,
             default_partitions: partitions,
             default_copies: copies,
-            default_mode: options.default_mode.map_or(Mode::Leader, ModeArg::mode),
-            preferred_leader_delay: PREFERRED_LEADER_DELAY,
+            default_mode: options
+                .default_mode
+                .map_or(defaults.default_mode, ModeArg::mode),
+            preferred_leader_delay: defaults.preferred_leader_delay,
             commit_retention: options
                 .commit_retention
-                .map_or(COMMIT_RETENTION_DEFAULT, |s| s.0),
-            retention_interval: at_least(options.retention_interval, "retention-interval", 30_000)?,
+                .map_or(defaults.commit_retention, |span| span.0),
+            retention_interval: options
+                .retention_interval
+                .map_or(Ok(defaults.retention_interval), retention_interval)?,
             initial_rebalance_delay: options
                 .rebalance_delay
-                .map_or(Duration::from_millis(200), |span| span.0),
+                .map_or(defaults.initial_rebalance_delay, |span| span.0),
             topic_defaults,
             memory: Plan::now(),
         },
@@ -175,14 +175,12 @@ fn check_replication_factor(copies: u16) -> Outcome {
     )))
 }
 
-/// Returns the interval or its default. Rejects less than 100 ms, which would be a busy loop.
-fn at_least(span: Option<Span>, key: &str, default_ms: u64) -> Outcome<Duration> {
-    let period = span.map_or_else(|| Duration::from_millis(default_ms), |span| span.0);
-    if period.as_millis() >= 100 {
-        return Ok(period);
+/// Rejects an interval below 100 ms, which would be a busy loop.
+fn retention_interval(span: Span) -> Outcome<Duration> {
+    if span.0.as_millis() >= 100 {
+        return Ok(span.0);
     }
     Err(Failure::config(format!(
-        "{key} {}: must be 100ms or more",
-        Span(period)
+        "retention-interval {span}: must be 100ms or more"
     )))
 }

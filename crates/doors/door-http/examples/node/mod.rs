@@ -7,26 +7,20 @@ use std::time::Duration;
 
 use anyhow::Result;
 use broker::environment::{OsEntropy, SystemClock};
-use broker::{Broker, BrokerOptions, StandaloneCluster, TopicSettings};
+use broker::{Broker, BrokerOptions, StandaloneCluster};
 use listener_http::{HttpService, Reuse};
-use model::Mode;
 use seglog::{LogOptions, LogStore, RealDisk};
 use tokio::net::TcpListener;
 
 pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broker, SocketAddr)> {
     let store = LogStore::open(Arc::new(RealDisk::open(data)?), LogOptions::default(), None)?;
     let options = BrokerOptions {
-        node_name: None,
-        auto_create_topics: true,
         default_partitions,
         default_copies: 1,
-        default_mode: Mode::Leader,
         preferred_leader_delay: Duration::from_secs(3600),
-        commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
-        topic_defaults: TopicSettings::default(),
-        memory: memory::Plan::default(),
+        ..BrokerOptions::default()
     };
     let clock = Arc::new(SystemClock::new());
     let (store, entropy) = (Arc::new(store), Arc::new(OsEntropy));

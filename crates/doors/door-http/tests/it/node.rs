@@ -68,17 +68,11 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
     let store = FaultyStore::open(data.path());
     let clock = Arc::new(SystemClock::new());
     let broker_options = BrokerOptions {
-        node_name: None,
-        auto_create_topics: true,
-        default_partitions: 1,
         default_copies: 1,
-        default_mode: model::Mode::Leader,
         preferred_leader_delay: Duration::from_secs(3600),
-        commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
-        topic_defaults: broker::TopicSettings::default(),
-        memory: memory::Plan::default(),
+        ..BrokerOptions::default()
     };
     let alone = StandaloneCluster::open(data.path(), clock.clone(), Arc::new(OsEntropy));
     let opened = Broker::open(
