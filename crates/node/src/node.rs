@@ -365,50 +365,12 @@ mod tests {
     use test_support::eventually;
 
     use super::*;
-    use crate::{AccessPlan, ClusterPlan, ListenAddress};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_parts_of_a_node_do_not_keep_each_other_alive() {
         let data = tempfile::tempdir().unwrap();
         let deadline = Duration::from_secs(10);
-        let any_port: ListenAddress = "127.0.0.1:0".parse().unwrap();
-        let mut plan = NodePlan {
-            data: data.path().to_owned(),
-            http: any_port.clone(),
-            advertised_http: None,
-            hosts: Vec::new(),
-            origins: Vec::new(),
-            trusted_proxies: Vec::new(),
-            access: AccessPlan::default(),
-            engine: storage::Engine::Log,
-            name: "node".to_owned(),
-            sealer: None,
-            cluster: ClusterPlan {
-                wanted: None,
-                site: model::Site::EVERYWHERE,
-                peers: Vec::new(),
-                discovery: None,
-                bootstrap: false,
-                bind: any_port,
-                may_change_port: false,
-                advertise: None,
-                rack: None,
-                directory: None,
-            },
-            broker: broker::BrokerOptions {
-                node_name: None,
-                auto_create_topics: true,
-                default_partitions: 1,
-                default_copies: 1,
-                default_mode: model::Mode::Leader,
-                preferred_leader_delay: deadline,
-                commit_retention: deadline,
-                retention_interval: deadline,
-                initial_rebalance_delay: deadline,
-                topic_defaults: broker::TopicSettings::default(),
-                memory: memory::Plan::now(),
-            },
-        };
+        let mut plan = NodePlan::standalone(data.path());
         let mut node = Node::start(&mut plan, |_| {}).await.unwrap();
         assert_eq!(
             node.registration.wait().await.unwrap(),

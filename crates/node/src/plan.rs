@@ -1,6 +1,7 @@
 //! The configuration of a node, with defaults applied and files read.
 
-use std::path::PathBuf;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker::BrokerOptions;
@@ -32,6 +33,38 @@ pub struct NodePlan {
     pub sealer: Option<Arc<Sealer>>,
     pub cluster: ClusterPlan,
     pub broker: BrokerOptions,
+}
+
+impl NodePlan {
+    /// Returns the plan of a single node on free loopback ports, for running a node inside a test.
+    pub fn standalone(data: &Path) -> Self {
+        let any_port = ListenAddress::Ip(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        Self {
+            data: data.to_owned(),
+            http: any_port.clone(),
+            advertised_http: None,
+            hosts: Vec::new(),
+            origins: Vec::new(),
+            trusted_proxies: Vec::new(),
+            access: AccessPlan::default(),
+            engine: Engine::Log,
+            name: "node".to_owned(),
+            sealer: None,
+            cluster: ClusterPlan {
+                wanted: None,
+                site: Site::EVERYWHERE,
+                peers: Vec::new(),
+                discovery: None,
+                bootstrap: false,
+                bind: any_port,
+                may_change_port: false,
+                advertise: None,
+                rack: None,
+                directory: None,
+            },
+            broker: BrokerOptions::default(),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default)]

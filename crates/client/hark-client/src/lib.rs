@@ -1,9 +1,27 @@
 //! The Rust client for Hark: an idempotent [`Producer`], a [`Consumer`], a [`GroupConsumer`] and topic administration.
 //!
-//! ```no_run
-#![doc = include_str!("../doc/hello.rs")]
+//! ```
+//! use hark_client::{Client, Error, Message, Start};
+//!
+//! async fn hello(servers: &str) -> Result<(), Error> {
+//!     let client = Client::connect(servers).await?;
+//!     let producer = client.producer("greetings").connect().await?;
+//!     let receipt = producer.send(Message::new("hello").key("ann")).await?;
+//!     println!("offset {} is on {} disks", receipt.offset, receipt.copies);
+//!
+//!     let mut consumer = client.consumer("greetings").start(Start::Earliest).subscribe().await?;
+//!     assert_eq!(consumer.recv().await?.text(), Some("hello"));
+//!     Ok(())
+//! }
 //! # #[tokio::main]
-//! # async fn main() -> Result<(), Error> { hello("127.0.0.1:7070").await }
+//! # async fn main() {
+//! #     let data = tempfile::tempdir().unwrap();
+//! #     let mut plan = node::NodePlan::standalone(data.path());
+//! #     let node = node::Node::start(&mut plan, |_| {}).await.unwrap();
+//! #     let address = node.own.http.to_string();
+//! #     let example = Box::pin(async { hello(&address).await.unwrap() });
+//! #     node.run_until(example, &mut |_| std::ops::ControlFlow::Continue(())).await.unwrap();
+//! # }
 //! ```
 //!
 //! Start with [`Client::connect`], or with [`Client::builder`] for a login and TLS. The client needs a tokio runtime, and

@@ -15,17 +15,6 @@ use crate::login::Secured;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-#[expect(clippy::print_stdout, reason = "the example shows its receipt")]
-mod front_page {
-    include!("../../../client/hark-client/doc/hello.rs");
-
-    #[tokio::test]
-    async fn the_example_runs() {
-        let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
-        hello(&node.url()).await.unwrap();
-    }
-}
-
 /// Fails the test if the future hangs, and fails to compile if it is not `Send`.
 async fn soon<T>(future: impl Future<Output = T> + Send) -> T {
     timeout(DEADLINE, future).await.unwrap()
