@@ -63,7 +63,7 @@ fn value_after(text: &str, separator: usize) -> Option<Range<usize>> {
     let value = is_secret_name(name).then(|| rest.split(ends).next())??;
     let is_placeholder = value
         .chars()
-        .all(|it| it.is_ascii_uppercase() || "…,.;".contains(it));
+        .all(|it| it.is_ascii_uppercase() || "…,.;]".contains(it));
     let start = text.len() - rest.len();
     (!is_placeholder).then(|| start..start + value.len())
 }

@@ -38,6 +38,7 @@ fn secrets_are_masked_and_the_rest_stays() {
             "-----BEGIN EC PRIVATE KEY-----***-----END",
         ),
         ("'HARK_PASSWORD=hunter2'", "'HARK_PASSWORD=***'"),
+        ("[env: HARK_NO_PASSWORD=]", "[env: HARK_NO_PASSWORD=]"),
         ("/ws?access_token=abc&from=0", "/ws?access_token=***&from=0"),
         (r#"{"password": "a b"}"#, r#"{"password": "***"}"#),
         ("ws://ann:hunter2@h/", "ws://ann:***@h/"),
