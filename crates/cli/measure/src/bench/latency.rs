@@ -104,7 +104,7 @@ pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
         neighbour = Some(Neighbour::start(address, OTHER_TOPIC, args.beside.0).await?);
     }
     publisher
-        .publish(args.count / 100 * WARM_UP_PERCENT)
+        .publish(args.count.div_ceil(100 / WARM_UP_PERCENT))
         .await?;
     let mut reader = None;
     if args.delivery {
