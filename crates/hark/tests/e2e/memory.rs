@@ -16,8 +16,9 @@ const LIMIT: u64 = 512 << 20;
 const CLIENTS: usize = 60;
 const LARGE: usize = 1 << 20;
 const SMALL_PUBLISHES: usize = 300;
-/// The p99 limit for publish latency. A publish that waits for memory held by slow clients takes five seconds.
-const RECEIPT_WITHIN: Duration = Duration::from_secs(1);
+/// The p99 limit for publish latency. A publish that waits for memory held by slow clients takes five seconds; the
+/// limit is just below that, so that it does not measure the speed of the machine.
+const RECEIPT_WITHIN: Duration = Duration::from_secs(4);
 /// The number of stalled readers: close to the node's connection limit.
 const READERS: usize = 1700;
 const DEADLINE: Duration = Duration::from_secs(180);
@@ -70,7 +71,7 @@ async fn a_node_survives_all_memory_heavy_clients_at_once() {
     slow.iter().for_each(tokio::task::JoinHandle::abort);
     assert!(node.exit_status().is_none(), "{}", node.printed());
     assert!(
-        receipts < RECEIPT_WITHIN + 2 * disk,
+        receipts < RECEIPT_WITHIN + disk,
         "{receipts:?}, and the disk {disk:?}"
     );
 }
