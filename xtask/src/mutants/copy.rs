@@ -72,6 +72,8 @@ fn compile(copy: &Path, target: &Path) -> Result<()> {
             "--test",
             TEST,
         ])
+        // Most mutants need a single seed, so optimising the simulator would cost more than it saves.
+        .arg("--config=profile.dev.package.sim.opt-level=0")
         .env("CARGO_TARGET_DIR", target)
         .env("CARGO_INCREMENTAL", "0")
         .current_dir(copy)
