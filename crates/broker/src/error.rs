@@ -144,7 +144,7 @@ pub enum PublishError {
         /// The message of the error that failed the remaining records.
         cause: String,
     },
-    #[error("the leader of the partition does not answer: {}", .0.with_advice())]
+    #[error("the partition is unavailable: {}", .0.with_advice())]
     LeaderUnavailable(Outage),
     /// The batch was sent or written, but its acknowledgement never arrived.
     #[error("the records may have been written or not: {0}; check before you publish them again")]
@@ -203,7 +203,7 @@ pub enum FetchError {
     /// The cursor was issued for another topic, possibly a deleted one of the same name.
     #[error("this cursor belongs to another topic; start again with 'from'")]
     ForeignCursor,
-    #[error("partition {partition} is damaged at offset {at}; reading can go on at {resume_at}")]
+    #[error("partition {partition} is damaged at offset {at}; reading can resume at {resume_at}")]
     Damaged {
         partition: PartitionIndex,
         at: Offset,
@@ -215,7 +215,7 @@ pub enum FetchError {
         at: Offset,
         why: String,
     },
-    #[error("the leader of the partition does not answer: {}", .0.with_advice())]
+    #[error("the partition is unavailable: {}", .0.with_advice())]
     LeaderUnavailable(Outage),
     #[error("{}", .0.with_advice())]
     Unavailable(Outage),

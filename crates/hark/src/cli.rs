@@ -116,7 +116,7 @@ pub(crate) enum Command {
     Analyze(analyze::AnalyzeArgs),
     /// Measure Hark and the limits of this machine.
     Bench(bench::BenchArgs),
-    /// Show how messages of a gossiped topic spread over many simulated nodes.
+    /// Show how messages of a gossip topic spread over many simulated nodes.
     Simulate(simulate::SimulateArgs),
     /// Print the completion script for a shell.
     Completions(completions::CompletionsArgs),

@@ -39,7 +39,7 @@ pub fn lost(silent: &[NodeId]) -> String {
     };
     format!(
         "no majority of the voters answers: {down}. Nodes that run still serve readers. They take messages for \
-         partitions of which all in-sync copies are up, and for gossiped topics. If the others are lost \
+         partitions of which all in-sync copies are up, and for gossip topics. If the others are lost \
          permanently, see `hark node recover`. Topics and nodes cannot be changed until a majority answers"
     )
 }

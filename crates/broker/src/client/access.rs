@@ -147,7 +147,14 @@ impl<'a> Client {
     }
 
     fn log_rule(&self, change: &str, rule: &AclEntry) {
-        let what = format_args!("{:?} {:?} {:?}", rule.effect, rule.operation, rule.resource);
+        let effect = match rule.effect {
+            login::Effect::Allow => "allow",
+            login::Effect::Deny => "deny",
+        };
+        let operation = login::operation_name(rule.operation);
+        let (kind, name) = login::pattern_parts(&rule.resource);
+        let name = name.map_or_else(String::new, |name| format!(" '{}'", name.escape_debug()));
+        let what = format_args!("{effect} {operation} {kind}{name}");
         self.log(change, &rule.principal, what);
     }
 

@@ -50,24 +50,22 @@ pub enum InvalidSetting {
     #[error("min_isr must lie between 1 and {max}")]
     MinIsr { max: usize },
     #[error(
-        "'min_isr' is {min_isr}, but the topic would have only {replicas} {}: nobody could publish",
+        "'min_isr' is {min_isr}, but the topic would have only {replicas} {}: every publish would fail",
         if *.replicas == 1 { "copy" } else { "copies" }
     )]
     MinIsrAboveReplicas { min_isr: u16, replicas: usize },
-    #[error(
-        "a gossiped topic has no 'min_isr': publishers choose the number of copies with 'acks'"
-    )]
+    #[error("a gossip topic has no 'min_isr': publishers choose the number of copies with 'acks'")]
     MinIsrWithGossip,
     #[error(
-        "a gossiped topic has one log for each publishing node: leave out the number of partitions"
+        "a gossip topic has one log for each publishing node: leave out the number of partitions"
     )]
     PartitionsWithGossip,
-    #[error("only gossiped topics can be signed")]
+    #[error("only gossip topics can be signed")]
     SignedWithoutGossip,
     #[error("a topic cannot be both signed and compacted: a compacted batch has no signature")]
     SignedAndCompacted,
     #[error(
-        "'acks=copies=N' works only with gossiped topics: use 'acks=all' and the setting 'min_isr'"
+        "'acks=copies=N' works only with gossip topics: use 'acks=all' and the setting 'min_isr'"
     )]
     CopiesWithoutGossip,
     #[error("acks=copies={wanted}: only {nodes} nodes keep '{topic}'")]

@@ -14,19 +14,19 @@ pub enum NodeError {
     #[error("{0}")]
     Name(Box<NodeNameError>),
     #[error(
-        "node {0} is running, or has ended a moment ago; stop it first, and try again in a few seconds"
+        "node {0} is running, or has ended a moment ago; drain it with `hark node drain {0}`, or stop it first, and try again in a few seconds"
     )]
     Running(NodeId),
     #[error(
-        "node {0} has messages of gossiped topics that no other node has yet; try again in a moment, or accept their loss with --lose-partitions"
+        "node {0} has messages of gossip topics that no other node has yet; try again in a moment, or accept their loss with --lose-partitions"
     )]
     HandsOn(NodeId),
     #[error(
-        "node {0} runs an older release, which takes messages for gossiped topics until it ends, and they would be lost; stop it first"
+        "node {0} runs an older release, which takes messages for gossip topics until it ends, and they would be lost; stop it first"
     )]
     Older(NodeId),
     #[error(
-        "node {0} is down or cut off, and may have taken messages for gossiped topics that no other node has; start it and drain it, or accept their loss with --lose-partitions"
+        "node {0} is down or cut off, and may have taken messages for gossip topics that no other node has; start it and drain it, or accept their loss with --lose-partitions"
     )]
     Silent(NodeId),
     /// The node holds the only replica of some data, or is the last node.

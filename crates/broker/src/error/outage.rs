@@ -90,7 +90,7 @@ pub enum Outage {
     )]
     BelowMinIsr { in_sync: usize, needed: usize },
     #[error(
-        "node {0} is down, which has a copy in sync, and only a majority of the voters can agree to go on without it"
+        "node {0} has an in-sync copy and is down, and removing it from the in-sync set needs a majority of the voters"
     )]
     IsrCannotShrink(NodeId),
     #[error("too few of the other copies answer")]
@@ -236,5 +236,5 @@ impl From<FetchError> for Outage {
 }
 
 fn describe_leader(leader: Option<NodeId>) -> String {
-    leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"))
+    leader.map_or_else(|| "no node".to_owned(), |node| format!("node {node}"))
 }

@@ -73,8 +73,8 @@ pub struct PublishArgs {
     #[arg(long, env = "HARK_SEAL", value_name = "KEY", hide_env_values = true)]
     seal: Vec<String>,
     /// Nodes that must store a message before it is acknowledged: `all` in-sync copies, only
-    /// the node that accepts it (`1` or `local`), or N nodes (`copies=N`, gossiped topics only)
-    /// [default: all; for gossiped topics local].
+    /// the node that accepts it (`1` or `local`), or N nodes (`copies=N`, gossip topics only)
+    /// [default: all; for gossip topics local].
     #[arg(long, env = "HARK_PUB_ACKS", value_name = "ACKS")]
     acks: Option<Acks>,
     /// Retry period when no server responds; retries never publish a message twice [default:

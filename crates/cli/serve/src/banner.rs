@@ -82,7 +82,7 @@ impl Banner {
             Event::Waiting(what) => {
                 let http = &self.http;
                 output::note(&format!(
-                    "waiting for {what}; until then {http} only reads, and accepts messages for gossiped topics"
+                    "waiting for {what}; until then {http} only reads, and accepts messages for gossip topics"
                 ));
                 Ok(())
             }

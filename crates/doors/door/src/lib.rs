@@ -97,7 +97,7 @@ impl Door {
         service: Arc<impl Service>,
         shutdown: impl Future<Output = ()>,
     ) {
-        tracing::info!(address = %self.shared.address, "the door for clients is open");
+        tracing::info!(address = %self.shared.address, "listening for clients");
         tokio::select! {
             () = self.listener().accept(&port, service) => {}
             () = shutdown => {}

@@ -65,7 +65,7 @@ pub enum Refusal {
     Stale,
     /// The node is the only in-sync replica of partitions of users' topics.
     #[error(
-        "{partitions} partitions have a copy only on node {id}; their records would be lost. Delete those topics, or accept the loss with --lose-partitions"
+        "node {id} has the only copy of {partitions} of the partitions; their records would be lost. Delete those topics, or accept the loss with --lose-partitions"
     )]
     HoldsPartitions { id: NodeId, partitions: usize },
     /// The node is the only in-sync replica of some consumer groups' committed offsets.

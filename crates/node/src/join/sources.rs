@@ -38,7 +38,7 @@ async fn registered(discovery: &discovery::Client) -> SourceEntry {
     let addresses = discovery.register(None).await.and_then(|map| {
         if map.settles_in_ms.is_some() {
             let why =
-                "it has just started and knows nobody; members of a cluster may still register";
+                "it has just started and knows no nodes yet; members of a cluster may still register";
             return Err(why.to_owned());
         }
         let peers = map.brokers.into_iter().map(|broker| broker.peer);

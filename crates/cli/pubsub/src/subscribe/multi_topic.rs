@@ -17,6 +17,7 @@ use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
+use terminal::text::counted;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::denied::{Bookmark, DeniedTopics, readable};
@@ -224,7 +225,7 @@ impl<'a> MultiTopicReader<'a> {
             _ if self.stop_events.is_interrupt(end) => Err(Failure::new(Exit::Interrupted, "")),
             (StopReason::Timeout, Some(left)) => Err(Failure::new(
                 Exit::Timeout,
-                format!("{left} messages did not come in time"),
+                format!("{} did not come in time", counted(left, "message")),
             )),
             _ if !self.denied.is_empty() => Err(Failure::new(
                 Exit::Denied,

@@ -10,6 +10,7 @@ use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
+use terminal::text::counted;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use wire::cursor::Cursor;
@@ -176,13 +177,13 @@ impl TopicReader {
                     None => "no answer came in time".to_owned(),
                 },
             )),
-            (StopReason::Timeout, Some(left)) => Err(Failure::new(
-                Exit::Timeout,
-                match missing.or(to_come) {
-                    Some(missing) => format!("{left} messages did not come in time; {missing}"),
-                    None => format!("{left} messages did not come in time"),
-                },
-            )),
+            (StopReason::Timeout, Some(left)) => {
+                let cause = missing
+                    .or(to_come)
+                    .map_or_else(String::new, |it| format!("; {it}"));
+                let message = format!("{} did not come in time{cause}", counted(left, "message"));
+                Err(Failure::new(Exit::Timeout, message))
+            }
             (StopReason::Timeout, None) if let Some(missing) = &missing => {
                 Err(Failure::new(Exit::Busy, missing.as_str()))
             }

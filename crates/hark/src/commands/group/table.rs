@@ -25,12 +25,12 @@ pub(super) fn list(groups: &[GroupAnswer]) -> Table {
 
 pub(super) fn summary(group: &GroupAnswer) -> Table {
     let state = match group.members.is_empty() {
-        true => format!("{}, nobody reads", group.state),
+        true => format!("{}, no members", group.state),
         false => group.state.to_string(),
     };
     let last_commit = match group.last_commit {
         Some(time) => ago(time),
-        None => "none recorded recently".to_owned(),
+        None => "unknown".to_owned(),
     };
     let mut table = Table::new(&["GROUP", &group.name]);
     table.row(["state", &state]);

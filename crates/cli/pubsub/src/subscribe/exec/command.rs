@@ -106,7 +106,7 @@ impl CommandHandler {
         match &self.failed_topic {
             Some(topic) => topic.set_aside(message, cause).await,
             None => Err(Failure::failed(format!(
-                "{}\nThe message is not done. With --failed-topic TOPIC the others go on.",
+                "{}\nThe message is not committed. Use --failed-topic TOPIC to set it aside and continue.",
                 cause.describe(&place(message))
             ))),
         }
