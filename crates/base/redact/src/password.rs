@@ -63,9 +63,11 @@ fn value_after(text: &str, separator: usize) -> Option<Range<usize>> {
     let value = is_secret_name(name).then(|| rest.split(ends).next())??;
     let is_placeholder = value
         .chars()
-        .all(|it| it.is_ascii_uppercase() || "…,.;]".contains(it));
+        .all(|it| it.is_ascii_uppercase() || "…,.;".contains(it));
+    // Help text shows an unset variable as `[env: NAME=]`.
+    let is_unset = value == "]";
     let start = text.len() - rest.len();
-    (!is_placeholder).then(|| start..start + value.len())
+    (!is_placeholder && !is_unset).then(|| start..start + value.len())
 }
 
 /// Returns the password in a whole argument of the form `NAME:PASSWORD`, `NAME:PASSWORD@HOST` or `password=PASSWORD`.

@@ -39,6 +39,7 @@ fn secrets_are_masked_and_the_rest_stays() {
         ),
         ("'HARK_PASSWORD=hunter2'", "'HARK_PASSWORD=***'"),
         ("[env: HARK_NO_PASSWORD=]", "[env: HARK_NO_PASSWORD=]"),
+        ("[env: HARK_PASSWORD=ABC]", "[env: HARK_PASSWORD=***"),
         ("/ws?access_token=abc&from=0", "/ws?access_token=***&from=0"),
         (r#"{"password": "a b"}"#, r#"{"password": "***"}"#),
         ("ws://ann:hunter2@h/", "ws://ann:***@h/"),
