@@ -5,7 +5,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use libfuzzer_sys::fuzz_target;
-use wire::Cursor;
+use wire::cursor::{BrowseCursor, Cursor};
 
 fuzz_target!(|input: &[u8]| {
     if let Ok(text) = str::from_utf8(input) {
@@ -16,6 +16,9 @@ fuzz_target!(|input: &[u8]| {
 });
 
 fn read(text: &str) {
+    if let Ok(cursor) = text.parse::<BrowseCursor>() {
+        assert_eq!(cursor.encode().parse(), Ok(cursor));
+    }
     if let Ok(cursor) = text.parse::<Cursor>() {
         assert_eq!(cursor.encode().parse(), Ok(cursor));
     }

@@ -84,6 +84,12 @@ pub const EXPANDED_BYTES_MAX: usize = 256 * MIB;
 pub const DISK_READS_MAX: usize = 32;
 pub const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 pub const POLL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
+pub const BROWSE_RECORDS_MAX: usize = 1_000;
+pub const BROWSE_RECORDS_DEFAULT: usize = 50;
+/// Maximum length of the text to search for.
+pub const SEARCH_BYTES_MAX: usize = KIB;
+/// Maximum length of a browse cursor, which may have positions in a topic and in its predecessors.
+pub const BROWSE_CURSOR_TEXT_BYTES_MAX: usize = MIB;
 pub const CURSOR_TEXT_BYTES_MAX: usize = 256 * KIB;
 /// Maximum length of a cursor that fits into a request head beside the other headers. A longer cursor goes in the body.
 pub const CURSOR_IN_HEAD_BYTES_MAX: usize = 15 * KIB;

@@ -17,6 +17,7 @@
 //! A cursor that would exceed [`CURSOR_IN_HEAD_BYTES_MAX`] uses version 2, in which [`dense`] positions replace the
 //! count and positions. Shorter cursors stay in version 1, so that earlier releases can read them.
 
+mod browse;
 mod dense;
 
 use alloc::string::String;
@@ -30,6 +31,7 @@ use model::limits::{CURSOR_IN_HEAD_BYTES_MAX, CURSOR_TEXT_BYTES_MAX, PARTITIONS_
 use model::{Offset, PartitionIndex, TopicId};
 use thiserror::Error;
 
+pub use self::browse::{BrowseCursor, BrowseKind, BrowsePosition, Generation};
 use crate::reader::{ReadFault, Reader};
 use crate::varint;
 
@@ -127,9 +129,7 @@ impl Cursor {
             VERSION_DENSE => dense::put(&mut bytes, &self.positions),
             _ => put_positions(&mut bytes, &self.positions),
         }
-        let checksum = crc32c::crc32c(&bytes);
-        bytes.extend_from_slice(&checksum.to_be_bytes());
-        URL_SAFE_NO_PAD.encode(bytes)
+        checksummed_text(bytes)
     }
 }
 
@@ -146,26 +146,39 @@ impl FromStr for Cursor {
         if text.len() > CURSOR_TEXT_BYTES_MAX {
             return Err(CursorError::TooLong);
         }
-        let bytes = URL_SAFE_NO_PAD
-            .decode(text)
-            .map_err(|_| CursorError::NotACursor)?;
-        let (content, checksum) = bytes
-            .split_last_chunk::<CHECKSUM_BYTES>()
-            .ok_or(CursorError::NotACursor)?;
-        if content.len() < BYTES_MIN {
-            return Err(CursorError::NotACursor);
-        }
-        if crc32c::crc32c(content) != u32::from_be_bytes(*checksum) {
-            return Err(CursorError::Damaged);
-        }
+        let content = checked_content(text)?;
         match content.first() {
             Some(&VERSION | &VERSION_DENSE) => {
-                read_content(content).map_err(|_| CursorError::Damaged)
+                read_content(&content).map_err(|_| CursorError::Damaged)
             }
             Some(&version) => Err(CursorError::Version(version)),
             None => Err(CursorError::NotACursor),
         }
     }
+}
+
+fn checksummed_text(mut bytes: Vec<u8>) -> String {
+    let checksum = crc32c::crc32c(&bytes);
+    bytes.extend_from_slice(&checksum.to_be_bytes());
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// Decodes the text, verifies its checksum, and returns the bytes before it.
+fn checked_content(text: &str) -> Result<Vec<u8>, CursorError> {
+    let mut bytes = URL_SAFE_NO_PAD
+        .decode(text)
+        .map_err(|_| CursorError::NotACursor)?;
+    let (content, checksum) = bytes
+        .split_last_chunk::<CHECKSUM_BYTES>()
+        .ok_or(CursorError::NotACursor)?;
+    if content.len() < BYTES_MIN {
+        return Err(CursorError::NotACursor);
+    }
+    if crc32c::crc32c(content) != u32::from_be_bytes(*checksum) {
+        return Err(CursorError::Damaged);
+    }
+    bytes.truncate(bytes.len() - CHECKSUM_BYTES);
+    Ok(bytes)
 }
 
 fn put_positions(bytes: &mut Vec<u8>, positions: &[(PartitionIndex, Offset)]) {
