@@ -1,9 +1,11 @@
 //! The request and response types of the broker's API.
 
 mod access;
+mod browse;
 mod groups;
 mod health;
 mod read;
+mod search;
 pub(crate) mod settings;
 mod share;
 mod totals;
@@ -21,9 +23,11 @@ pub use model::Delivered;
 pub use replica::Lag;
 
 pub use self::access::*;
+pub use self::browse::{Browse, Browsed, BrowsedRecord};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
 pub use self::read::*;
+pub use self::search::{Search, SearchFields};
 pub use self::settings::check_settings;
 pub use self::share::Share;
 pub use self::totals::{Predecessor, Totals};

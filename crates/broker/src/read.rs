@@ -8,6 +8,7 @@
 //! A waiting read holds its positions, a waiter and a timer. Rare steps and steps that need the disk are boxed, so that
 //! ten thousand waiting reads take little memory.
 
+mod browse;
 mod by_time;
 mod confirm;
 mod decode;

@@ -8,7 +8,7 @@ use wire::cursor::Cursor;
 use super::Operation::Read;
 use super::Resource::Topic;
 use super::{Call, Client, call};
-use crate::api::{Batches, Delivered, Polled, ReadRequest, Start};
+use crate::api::{Batches, Browse, Browsed, Delivered, Polled, ReadMode, ReadRequest, Start};
 use crate::error::FetchError;
 use crate::read::SharedResponse;
 
@@ -45,6 +45,18 @@ impl<'a> Client {
             Box::pin(client.while_allowed(read, move || client.check(Read, Topic(&topic))))
         }
         poll(self, request.into())
+    }
+
+    /// Returns a page of a topic, or waits for the records after a head. Never creates the topic.
+    pub fn browse(&'a self, mut request: Browse) -> ReadCall<'a, Browsed> {
+        request.wait = self.caller().limit(request.wait);
+        if self.caller().read_mode == ReadMode::Passive {
+            request.mode = ReadMode::Passive;
+        }
+        let topic = request.topic.clone();
+        let granted = self.authorize(Read, Topic(&topic));
+        let read = call(granted, |services| services.read.browse(request));
+        Box::pin(self.while_allowed(read, move || self.check(Read, Topic(&topic))))
     }
 
     /// Returns the newest of the partitions' last records, by timestamp and then by offset.

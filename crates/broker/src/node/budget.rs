@@ -14,6 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::PublishError;
 
+const DISK_READS_PER_BROWSE: usize = 8;
+
 #[derive(Debug)]
 pub(crate) struct Budget {
     local: Arc<Semaphore>,
@@ -21,6 +23,8 @@ pub(crate) struct Budget {
     remote: PeerBudget,
     answers: PeerBudget,
     pub(super) disk_reads: Arc<Semaphore>,
+    /// One permit for each page that is being built, because a page holds the batches of several reads at once.
+    pub(crate) browses: Semaphore,
 }
 
 /// A byte budget shared by all peers, with a lower limit per peer.
@@ -51,6 +55,7 @@ impl Budget {
             local: Arc::new(Semaphore::new(plan.appends)),
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
+            browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
             remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
             answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
         }

@@ -227,7 +227,7 @@ impl ReadService {
     }
 
     /// Queries the leaders of all partitions concurrently.
-    async fn positions_anywhere(
+    pub(super) async fn positions_anywhere(
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],

@@ -13,8 +13,10 @@ use model::{PartitionIndex, ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
 use wire::batch::Producer;
+use wire::cursor::BrowseKind;
 use wire::{Batch, BatchBuilder};
 
+use crate::browse::{first_page, pages, records};
 use crate::node::{AppendAcked, Engine, Node, on_both_engines, options, poll, record, time};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,6 +25,7 @@ const KEYS: u32 = 40;
 on_both_engines!(
     the_newest_record_of_each_key_stays,
     tombstones_expire,
+    pages_cross_the_holes,
     producer_state_survives_compaction_and_a_restart,
     compaction_drops_expired_records_among_newer_ones,
 );
@@ -132,6 +135,26 @@ async fn the_newest_record_of_each_key_stays(engine: Engine) {
     assert_eq!(number_of(&last.unwrap()), 3_967);
     let topic = node.broker.set_compaction(&name, false).await.unwrap();
     assert!(!topic.is_compacted);
+}
+
+async fn pages_cross_the_holes(engine: Engine) {
+    let (node, name) = compacted(engine).await;
+    let lasting = Record {
+        key: Some("lasting".into()),
+        ..record("before the holes")
+    };
+    let publish = Publish::new(&name, vec![lasting.clone()]);
+    node.broker.publish(publish, Acks::Usual).await.unwrap();
+    write(&node, &name, 1..500).await;
+    until_small(&node, &name).await;
+    for kind in [BrowseKind::Newest, BrowseKind::Oldest] {
+        let mut found = records(&pages(&node.broker, first_page(&name, kind, 7)).await);
+        if kind == BrowseKind::Newest {
+            found.reverse();
+        }
+        assert_eq!(found[0].record.value, lasting.value);
+        check(&found[1..], 500);
+    }
 }
 
 async fn tombstones_expire(engine: Engine) {

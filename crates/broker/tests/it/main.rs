@@ -9,6 +9,7 @@
 mod access;
 mod ages;
 mod any_node;
+mod browse;
 mod by_time;
 mod chaos;
 mod clocks;

@@ -1,0 +1,186 @@
+//! One partition's part in a page: the offsets that are unread, and the records that wait for their turn.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use model::{Offset, PartitionIndex, Timestamp};
+use wire::cursor::{BrowseKind, BrowsePosition};
+
+use super::window::{Entry, Window};
+
+/// The factor by which a window grows after each read.
+const GROWTH: u64 = 4;
+/// The bytes of records that a window aims for.
+const WINDOW_BYTES: u64 = 1024 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Lane {
+    pub(super) index: PartitionIndex,
+    is_forward: bool,
+    /// The offsets beyond the queue. The end at which reading continues is never in a hole.
+    unread: Range<Offset>,
+    holes: Vec<Range<Offset>>,
+    /// Matches and gaps, in reading order.
+    queue: VecDeque<Queued>,
+    /// The timestamp of the record that was examined last.
+    time: Option<Timestamp>,
+    /// The number of offsets in the next window; `None` before the first.
+    window: Option<u64>,
+    /// The memory that the queue holds.
+    pub(super) bytes: usize,
+    pub(super) has_failed: bool,
+}
+
+#[derive(Debug)]
+struct Queued {
+    entry: Entry,
+    /// The number of records that the page passes with this entry: itself, and the non-matching ones after it.
+    records: u64,
+}
+
+impl Lane {
+    pub(super) fn new(
+        index: PartitionIndex,
+        kind: BrowseKind,
+        unread: Range<Offset>,
+        holes: Vec<Range<Offset>>,
+        time: Option<Timestamp>,
+    ) -> Self {
+        let mut lane = Self {
+            index,
+            is_forward: kind == BrowseKind::Oldest,
+            unread,
+            holes,
+            queue: VecDeque::new(),
+            time,
+            window: None,
+            bytes: 0,
+            has_failed: false,
+        };
+        lane.skip_holes();
+        lane
+    }
+
+    pub(super) fn has_unread(&self) -> bool {
+        self.has_queued() || !self.unread.is_empty()
+    }
+
+    pub(super) fn has_queued(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    /// Returns the position before the first entry that the page has not taken.
+    pub(super) fn position(&self) -> BrowsePosition {
+        let (offsets, time) = match self.queue.front() {
+            Some(Queued { entry, .. }) => (&entry.offsets, entry.time),
+            None => (&self.unread, self.time),
+        };
+        BrowsePosition {
+            partition: self.index,
+            offset: match self.is_forward {
+                true => offsets.start,
+                false => offsets.end,
+            },
+            time,
+        }
+    }
+
+    /// Returns the lane's place in the merge, lowest first. A lane of unknown time precedes all others.
+    pub(super) fn rank(&self) -> i64 {
+        match self.position().time.map(Timestamp::as_millis) {
+            None => i64::MIN,
+            Some(millis) if self.is_forward => millis,
+            Some(millis) => -millis,
+        }
+    }
+
+    /// Returns the offsets to read next. The first window has `first` of them.
+    pub(super) fn next_window(&self, first: u64) -> Range<Offset> {
+        let (Range { start, end }, size) = (self.unread.clone(), self.window.unwrap_or(first));
+        if self.is_forward {
+            return start..start.saturating_add(size).min(end);
+        }
+        let hole_ends = self.holes.iter().map(|hole| hole.end);
+        let floor = hole_ends.filter(|it| *it < end).fold(start, Ord::max);
+        let from = Offset::new(end.get().saturating_sub(size)).unwrap_or_default();
+        from.max(floor)..end
+    }
+
+    /// Queues the matches of a window, and lets the next window have up to `window_max` records. Returns the number of
+    /// records before the first match, which the page passes at once.
+    pub(super) fn receive(&mut self, mut window: Window, window_max: u64) -> u64 {
+        let (size, records) = (
+            window.offsets.end.since(window.offsets.start),
+            window.entries.len() as u64,
+        );
+        // Scaling by the share of offsets that have records crosses the holes of a compacted log quickly.
+        let by_bytes = WINDOW_BYTES.saturating_mul(size) / (window.bytes as u64).max(1);
+        let by_records = window_max.saturating_mul(size) / records.max(1);
+        let next = size.saturating_mul(GROWTH).min(by_bytes).min(by_records);
+        self.window = Some(next.max(1));
+        if self.is_forward {
+            self.unread.start = window.offsets.end;
+        } else {
+            self.unread.end = window.offsets.start;
+            window.entries.reverse();
+        }
+        self.skip_holes();
+        let mut passed = 0;
+        for mut entry in window.entries {
+            let records = u64::from(entry.is_record());
+            entry.time = entry.time.or(self.time);
+            self.time = entry.time;
+            if entry.is_shown() {
+                self.bytes += entry.bytes();
+                self.queue.push_back(Queued { entry, records });
+            } else {
+                let last = self.queue.back_mut();
+                *last.map_or(&mut passed, |it| &mut it.records) += records;
+            }
+        }
+        passed
+    }
+
+    /// Takes the next entry, with the number of records that the page passes with it.
+    pub(super) fn pop(&mut self) -> Option<(Entry, u64)> {
+        let Queued { entry, records } = self.queue.pop_front()?;
+        self.bytes -= entry.bytes();
+        Some((entry, records))
+    }
+
+    /// Drops the queue to free its memory. The lane keeps its rank, and reads the entries again when it is their turn.
+    pub(super) fn rewind(&mut self) {
+        let position = self.position();
+        match self.is_forward {
+            true => self.unread.start = position.offset,
+            false => self.unread.end = position.offset,
+        }
+        (self.time, self.queue, self.bytes) = (position.time, VecDeque::new(), 0);
+    }
+
+    /// Returns the number of offsets that the page has not passed, without those in holes.
+    pub(super) fn remaining(&mut self) -> u64 {
+        self.rewind();
+        let Range { start, end } = self.unread;
+        let unused = self.holes.iter();
+        let unused = unused.map(|hole| hole.end.min(end).since(hole.start.max(start)));
+        end.since(start).saturating_sub(unused.sum())
+    }
+
+    fn skip_holes(&mut self) {
+        let Range { start, end } = &mut self.unread;
+        if self.is_forward {
+            for hole in &self.holes {
+                if hole.contains(start) {
+                    *start = hole.end;
+                }
+            }
+        } else {
+            for hole in self.holes.iter().rev() {
+                if hole.start < *end && *end <= hole.end {
+                    *end = hole.start;
+                }
+            }
+        }
+    }
+}

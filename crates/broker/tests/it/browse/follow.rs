@@ -1,0 +1,96 @@
+//! Following a topic from a head.
+
+use std::time::Duration;
+
+use broker::{Acks, Broker, Browse, Browsed, Publish};
+use model::{Mode, NodeId};
+use wire::cursor::BrowseKind;
+
+use super::{at, first_page, shown};
+use crate::any_node::{led_by, send, spread};
+use crate::cluster::Hub;
+use crate::gossip::{self, cluster_with};
+use crate::node::{record, until_waiting};
+
+/// Returns a request that waits for the records after the current end of the topic.
+async fn from_now(broker: &Broker, request: Browse) -> Browse {
+    let head = broker.browse(request.clone()).await.unwrap().head;
+    Browse {
+        wait: Duration::from_secs(20),
+        ..at(&head, &request)
+    }
+}
+
+async fn next(broker: &Broker, request: &mut Browse) -> Browsed {
+    let page = broker.browse(request.clone()).await.unwrap();
+    request.cursor = page.head.encode().parse().unwrap();
+    page
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_remote_record_ends_the_wait() {
+    let (_hub, nodes) = Hub::of(2).await;
+    let (name, broker) = (spread(&nodes, "t", 2).await, nodes[0].broker.clone());
+    let remote = led_by(&broker, &name, NodeId(1))[0];
+    send(&broker, &name, remote, "old").await;
+    let request = from_now(&broker, first_page(&name, BrowseKind::Newest, 9)).await;
+    let waiting = tokio::spawn(async move { broker.browse(request).await.unwrap() });
+    until_waiting(&nodes[0].broker, 1).await;
+    send(&nodes[1].broker, &name, remote, "new").await;
+    assert_eq!(shown(&waiting.await.unwrap()), ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_records_are_skipped_across_switches_and_a_recreation() {
+    // A successor's offsets derive from the time, so this test needs a hub's real clock.
+    let (_hub, nodes) = Hub::of(1).await;
+    let (name, broker) = (spread(&nodes, "t", 1).await, &nodes[0].broker);
+    let publish = async |texts: &[&str]| {
+        let records = texts.iter().map(|text| record(text)).collect();
+        let published = broker.publish(Publish::new(&name, records), Acks::Usual);
+        published.await.unwrap();
+    };
+    publish(&["old"]).await;
+    let mut request = from_now(broker, first_page(&name, BrowseKind::Newest, 2)).await;
+    let mut check = async |expected: &[&str], skipped| {
+        let page = next(broker, &mut request).await;
+        assert_eq!(shown(&page), expected);
+        assert_eq!((page.skipped, page.next), (skipped, None));
+    };
+    publish(&["1", "2", "3", "4", "5"]).await;
+    check(&["5", "4"], 3).await;
+
+    publish(&["6", "7"]).await;
+    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    publish(&["8"]).await;
+    check(&["8", "7"], 1).await;
+
+    publish(&["9", "10", "11"]).await;
+    broker
+        .switch_mode(&name, Mode::Leader, Some(1))
+        .await
+        .unwrap();
+    publish(&["12"]).await;
+    check(&["12", "11"], 2).await;
+
+    broker.delete_topic(&name).await.unwrap();
+    spread(&nodes, "t", 1).await;
+    publish(&["again"]).await;
+    check(&["again"], 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_origin_log_that_arrives_late_is_new() {
+    let (hub, nodes, name) = cluster_with(3, 3).await;
+    let broker = &nodes[0].broker;
+    // Wait until the last node knows the topic.
+    from_now(&nodes[2].broker, first_page(&name, BrowseKind::Newest, 1)).await;
+    hub.part([NodeId(2)]);
+    let publish = Publish::new(&name, vec![record("late")]);
+    nodes[2].broker.publish(publish, Acks::Usual).await.unwrap();
+    gossip::send(broker, &name, &["here".into()]).await;
+    let mut request = from_now(broker, first_page(&name, BrowseKind::Newest, 9)).await;
+    hub.part([]);
+    let page = next(broker, &mut request).await;
+    assert_eq!((shown(&page), page.skipped), (vec!["late".into()], 0));
+}
