@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use door_http::testing::{read_body, read_poll};
+use door_http::testing::{read_body, read_browse, read_poll};
 use hark_fuzz::{begin_with, in_proportion};
 use http_api::{
     BrokerMap, CommitRequest, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, ModeRequest,
@@ -23,6 +23,7 @@ begin_with!(|| {
         r#"{"node":3,"topic":"t"}"#,
         r#"{"group":"g","consumer":"c","cursor":"AAAA"}"#,
         r#"{"topic":"t","from":"latest"}"#,
+        r#"{"order":"oldest","from":"1h","search":"a","search_in":"key,headers","partition":[0,2],"truncate":9}"#,
         r#"{"version":2,"brokers":[{"id":1,"peer":"a:1","http":"http://a:2"},{"peer":"b:1","http":"http://b:2"}]}"#,
     ];
     bodies.map(|body| body.as_bytes().to_vec()).into()
@@ -39,6 +40,7 @@ fuzz_target!(|input: &[u8]| {
     check::<ResetRequest>(input);
     check::<BrokerMap>(input);
     in_proportion(input, || read_poll(input));
+    in_proportion(input, || read_browse(input));
 });
 
 fn check<T: DeserializeOwned + Serialize + PartialEq + std::fmt::Debug>(body: &[u8]) {

@@ -9,6 +9,7 @@ mod access;
 mod admin;
 mod batches;
 mod brokers;
+mod browse;
 mod convert;
 mod cors;
 mod discovery;

@@ -5,6 +5,7 @@
 //! the log.
 
 mod locations;
+mod page;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,7 +13,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
+use broker::{
+    BrowsedRecord, Delivered, FetchError, Part, Poll, ReadMode, ReadRequest, Share, Start,
+};
 use bytes::Bytes;
 use door::{Subscription, memory_cost};
 use futures_util::stream;
@@ -21,10 +24,12 @@ use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Evictable;
 use model::limits::HTTP_ANSWER_SHARE_MIN;
 use model::{ErrorCode, PartitionIndex, TopicId, TopicName};
+use serde::Serialize;
 use wire::Batch;
 use wire::cursor::Cursor;
 
 use self::locations::{Location, Locations};
+pub(crate) use self::page::page;
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::record_text::{Encodings, RecordText, TextPosition};
@@ -34,14 +39,25 @@ use crate::reply::{self, Reply};
 const TURN_BYTES: usize = 64 * 1024;
 /// Maximum wait for the partition leader when evicted records are read again.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(5);
+const RECORDS_BEGIN: &[u8] = b"{\"records\":[";
 
 /// A part of a response that can be read again from the log.
 #[derive(Debug)]
 pub(crate) enum Item {
     /// Sent as JSON.
     Record(Delivered),
+    /// Sent as JSON, with the size of the whole message.
+    Browsed(BrowsedRecord),
     /// Sent as stored.
     Batch(PartitionIndex, Batch),
+}
+
+/// The kind of a response's items, for reading them again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Records,
+    Browsed { truncate: Option<usize> },
+    Batches,
 }
 
 /// The unsent items that are in memory: a prefix of all unsent items.
@@ -63,7 +79,7 @@ pub(crate) struct PacedResponse {
     begin: Vec<u8>,
     /// The log positions of all items that are not completely sent.
     locations: Locations,
-    has_batches: bool,
+    form: Form,
     separator: &'static [u8],
     /// The progress within the first item.
     taken: TextPosition,
@@ -103,7 +119,10 @@ impl PacedResponse {
             id,
             begin,
             locations: items.iter().map(Item::location).collect(),
-            has_batches: matches!(items.front(), Some(Item::Batch(..))),
+            form: match items.front() {
+                Some(Item::Batch(..)) => Form::Batches,
+                _ => Form::Records,
+            },
             separator: b"",
             taken: TextPosition::default(),
             encodings: None,
@@ -215,7 +234,7 @@ impl PacedResponse {
                 .map(|location| location.bytes),
         );
         let memory = self.door.budget().response_memory(bytes).await;
-        let found = read_items(&self.door, poll, self.has_batches).await;
+        let found = read_items(&self.door, poll, self.form).await;
         let wanted = self.locations.clone().take(count);
         let found = found.map_err(|_| RecordsLost)?.into_iter().zip(wanted);
         let is_same = |(item, location): &(Item, Location)| item.location() == *location;
@@ -276,23 +295,28 @@ pub(crate) fn poll(
     records: Vec<Delivered>,
     rest: &PollAnswer<'_>,
 ) -> Reply {
-    const BEGIN: &[u8] = b"{\"records\":[";
-    let rest = serde_json::to_vec(rest).unwrap_or_default();
-    let Some(end) = rest.strip_prefix(BEGIN) else {
-        tracing::error!("a response cannot be written as JSON");
-        let message = "the response cannot be written as JSON";
-        return Err(HttpError::new(ErrorCode::InternalError, message));
-    };
+    let end = after_records(rest)?;
     let items = records.into_iter().map(Item::Record).collect();
     let paced = PacedResponse {
         separator: b",",
-        ..PacedResponse::new(door, topic, id, BEGIN.to_vec(), items).with_end(end.to_vec())
+        ..PacedResponse::new(door, topic, id, RECORDS_BEGIN.to_vec(), items).with_end(end)
     };
     Ok(reply::plain(
         StatusCode::OK,
         "application/json",
         paced.into_body(),
     ))
+}
+
+/// Returns the JSON that follows the records of a response. The first field of `rest` is an empty list of records.
+fn after_records(rest: &impl Serialize) -> Result<Vec<u8>, HttpError> {
+    let rest = serde_json::to_vec(rest).unwrap_or_default();
+    let Some(end) = rest.strip_prefix(RECORDS_BEGIN) else {
+        tracing::error!("a response cannot be written as JSON");
+        let message = "the response cannot be written as JSON";
+        return Err(HttpError::new(ErrorCode::InternalError, message));
+    };
+    Ok(end.to_vec())
 }
 
 impl Item {
@@ -306,6 +330,7 @@ impl Item {
     fn location(&self) -> Location {
         let (partition, offset) = match self {
             Self::Record(record) => (record.partition, record.offset),
+            Self::Browsed(it) => (it.delivered.partition, it.delivered.offset),
             Self::Batch(partition, batch) => (*partition, batch.header().base_offset),
         };
         Location {
@@ -318,6 +343,7 @@ impl Item {
     fn bytes(&self) -> usize {
         match self {
             Self::Record(record) => record.record.size(),
+            Self::Browsed(it) => it.delivered.record.size(),
             Self::Batch(_, batch) => batch.bytes().len(),
         }
     }
@@ -326,6 +352,8 @@ impl Item {
         match self {
             Self::Batch(_, batch) => RecordText::of_bytes(batch.bytes().clone()),
             Self::Record(record) => RecordText::new(record, encodings),
+            Self::Browsed(it) => RecordText::new(&it.delivered, encodings)
+                .with_size(it.message_bytes, it.is_truncated),
         }
     }
 }
@@ -340,16 +368,26 @@ impl Items {
     }
 }
 
-async fn read_items(door: &Door, poll: Poll, as_batches: bool) -> Result<Vec<Item>, FetchError> {
+async fn read_items(door: &Door, poll: Poll, form: Form) -> Result<Vec<Item>, FetchError> {
     let request = ReadRequest {
         max_bytes: Share::new(HTTP_ANSWER_SHARE_MIN),
         is_repeated: true,
+        // The request for a page may have forbidden subscribing.
+        mode: match form {
+            Form::Browsed { .. } => ReadMode::Passive,
+            Form::Records | Form::Batches => ReadMode::Subscribing,
+        },
         ..poll.into()
     };
-    if as_batches {
+    if form == Form::Batches {
         let batches = door.client().read(vec![request]).await.remove(0)?;
         return Ok(Item::batches(batches.parts).collect());
     }
     let polled = door.client().poll(request).await?;
-    Ok(polled.records.into_iter().map(Item::Record).collect())
+    let id = polled.cursor.topic();
+    let item = |record| match form {
+        Form::Browsed { truncate } => Item::Browsed(BrowsedRecord::new(id, &record, truncate)),
+        Form::Records | Form::Batches => Item::Record(record),
+    };
+    Ok(polled.records.into_iter().map(item).collect())
 }

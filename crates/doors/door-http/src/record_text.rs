@@ -81,6 +81,21 @@ impl RecordText {
         Self(parts)
     }
 
+    /// Adds the fields that a record has on a page.
+    pub(crate) fn with_size(mut self, size: usize, is_truncated: bool) -> Self {
+        if let Some(Part::Raw(last)) = self.0.last_mut() {
+            last.truncate(last.len().saturating_sub("}".len()));
+        }
+        let truncated = if is_truncated {
+            r#","truncated":true"#
+        } else {
+            ""
+        };
+        let fields = format!(r#","size":{size}{truncated}}}"#);
+        self.0.push(Part::Raw(fields.into()));
+        self
+    }
+
     /// Writes from `from` until `piece` has at least `max` bytes. Returns where to resume, or `None` when done.
     pub(crate) fn write(
         &self,

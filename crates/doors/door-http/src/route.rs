@@ -11,8 +11,8 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    access, admin, batches, brokers, cors, fetch, groups, metrics, nodes, poll, publish, status,
-    stream, subscriptions, ws,
+    access, admin, batches, brokers, browse, cors, fetch, groups, metrics, nodes, poll, publish,
+    status, stream, subscriptions, ws,
 };
 
 pub(crate) struct Route {
@@ -44,6 +44,8 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/topics/{topic}/stream", || post(stream::stream)),
     route("GET", "/topics/{topic}/ws", || get(ws::socket)),
     route("GET", "/topics/{topic}/last", || get(admin::last)),
+    route("GET", "/topics/{topic}/browse", || get(browse::browse)),
+    route("POST", "/topics/{topic}/browse", || post(browse::browse)),
     route("GET", "/admin/topics", || get(admin::list)),
     route("POST", "/admin/topics", || post(admin::create)),
     route("GET", "/admin/topics/{topic}", || get(admin::describe)),

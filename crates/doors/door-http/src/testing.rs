@@ -14,7 +14,7 @@ use crate::input::{
 };
 use crate::publish::{Chunk, LineBuffer, PublishQuery, RecordsQuery};
 use crate::ws::Decoder;
-use crate::{access, admin, batches, convert, fetch, follow, log_in, nodes, poll, route};
+use crate::{access, admin, batches, browse, convert, fetch, follow, log_in, nodes, poll, route};
 
 /// Parses a JSON body. Returns `None` if it is rejected.
 pub fn read_body<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
@@ -24,6 +24,11 @@ pub fn read_body<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
 /// Parses the body of `POST /poll` with and without a group, and returns the debug text of each valid result.
 pub fn read_poll(body: &[u8]) -> Vec<String> {
     polls(|| parse_json(body))
+}
+
+/// Parses the body of `POST /topics/{topic}/browse`, and returns the debug text of a valid result.
+pub fn read_browse(body: &[u8]) -> Option<String> {
+    browsing(parse_json(body))
 }
 
 /// Parses the body of `POST /publish`. Returns `None` if it is rejected.
@@ -123,7 +128,13 @@ fn parameters(uri: &Uri) -> Vec<String> {
         shown(read_query::<NoQuery>(uri)),
     ];
     let read = read.into_iter().flatten();
+    let read = read.chain(browsing(read_query(uri)));
     read.chain(polls(|| read_query(uri))).collect()
+}
+
+fn browsing(query: Result<browse::BrowseQuery, HttpError>) -> Option<String> {
+    let topic = topic_name("t").ok()?;
+    shown(browse::request(topic, query.ok()?, Timestamp::default()))
 }
 
 fn polls(read: impl Fn() -> Result<poll::PollQuery, HttpError>) -> Vec<String> {

@@ -66,6 +66,11 @@ fn reading(schemas: &mut Components) {
     let part = schemas.add::<BatchesPart>(&json!({"partition": 3, "from": 41, "bytes": 1093}));
     schemas.add::<BatchesAnswer>(&json!({"batches": [part], "cursor": CURSOR}));
     schemas.add::<LastAnswer<'_>>(&json!({"topic": "orders", "record": record}));
+    let browsed = schemas.add::<BrowsedRecordAnswer<'_>>(&json!({
+        "partition": 3, "offset": 41, "timestamp": TIME, "key": null, "message": "hel", "headers": {}, "size": 5,
+        "truncated": true,
+    }));
+    schemas.add::<BrowseAnswer<'_>>(&json!({"records": [browsed], "next": null, "head": CURSOR, "scanned": 1}));
     schemas.add::<SocketFrame<'_>>(&json!({"record": record, "cursor": CURSOR}));
 }
 

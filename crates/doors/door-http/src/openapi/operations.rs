@@ -8,6 +8,7 @@ use super::schemas::reference;
 use crate::access::{DeleteUserQuery, TokenQuery};
 use crate::admin::{CreateQuery, LastQuery};
 use crate::batches::{BatchQuery, ProducerQuery};
+use crate::browse::BrowseQuery;
 use crate::fetch::FetchQuery;
 use crate::follow::FollowQuery;
 use crate::groups::GroupQuery;
@@ -76,6 +77,7 @@ fn read() -> Vec<Operation> {
     let poll = |op: Operation| op.query::<PollQuery>().ok::<PollAnswer<'_>>("The records; none if the poll timed out.");
     let batches = |op: Operation| op.query::<FetchQuery>()
         .response(200, "The available batches.", &[(OCTETS, binary("A line of JSON, then record batches."))]);
+    let browse = |op: Operation| op.query::<BrowseQuery>().ok::<BrowseAnswer<'_>>("One page of records.");
     let events = "One event per record: its data is a `Record`, and its id is the cursor after it. A `gap` event holds \
                   a `Gap`. An `unavailable` event holds `{\"unavailable\": [Unavailable, …]}`, and is sent whenever \
                   the set of unreadable partitions changes. An `error` event holds an `ErrorBody` and ends the stream. \
@@ -117,6 +119,12 @@ fn read() -> Vec<Operation> {
             .response(101, "Text frames: `SocketFrame` to the client, `PublishLine` from the client.", &[]),
         op("GET /topics/{topic}/last", "last", "Get the newest message of a topic, by timestamp and then by offset")
             .query::<LastQuery>().ok::<LastAnswer<'_>>("The newest message, or null."),
+        browse(op("GET /topics/{topic}/browse", "browse", "Page through a topic, search it, or follow it")).describe(&[
+            "Never creates a topic or joins a group. Give at most one of `from`, `cursor` and `since`.",
+            "A search is bounded per request, so continue with `next` until it is null.",
+        ]),
+        browse(op("POST /topics/{topic}/browse", "browseByPost", "Browse with POST, for long cursors"))
+            .describe(&[in_body]).body_as(JSON, json!({"type": "object"})).body_is_optional(),
     ]
 }
 

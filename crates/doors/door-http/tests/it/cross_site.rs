@@ -79,6 +79,7 @@ async fn a_link_subscribes_no_node() {
         "/poll?topic=t&from=earliest",
         "/poll?topic=t&from=earliest&prefer=0",
         "/topics/t/last",
+        "/topics/t/browse",
         "/topics/t/batches?from=earliest",
     ] {
         let request = node.request(Method::GET, path);

@@ -18,7 +18,7 @@ const OVERHEAD_BYTES: usize = 2 << 20;
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 44] = [
+const CASES: [Case; 48] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -38,6 +38,10 @@ const CASES: [Case; 44] = [
     ("POST /topics/t/fetch", [r#"{"timeout_ms":0,"partition":"0"#, ",0", r#""}"#]),
     ("POST /topics/t/stream", [r#"{"partition":[0"#, ",0", "]}"]),
     ("POST /topics/t/stream", [r#"{"cursor":""#, "A", r#""}"#]),
+    ("POST /topics/t/browse", [r#"{"partition":[0"#, ",0", "]}"]),
+    ("POST /topics/t/browse", [r#"{"since":""#, "A", r#""}"#]),
+    ("POST /topics/t/browse", [r#"{"search":""#, "s", r#""}"#]),
+    ("POST /topics/t/browse", [r#"{"search_in":"key"#, ",key", r#""}"#]),
     ("POST /publish", [r#"{"topic":"t","message":[0"#, ",0", "]}"]),
     ("POST /publish", [r#"{"topic":"t","message":""#, "m", r#""}"#]),
     ("POST /publish", [r#"{"topic":"t","message":""#, r"\n", r#""}"#]),

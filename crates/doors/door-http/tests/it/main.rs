@@ -14,6 +14,7 @@ use peak_alloc::PeakAlloc;
 mod admin;
 mod bad_input;
 mod batches;
+mod browse;
 mod budget;
 mod bulk;
 mod cross_site;

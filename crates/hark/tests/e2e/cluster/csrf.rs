@@ -251,7 +251,11 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "partition" | "prefer" | "timeout_ms" => "0",
         "max" | "partitions" | "replication_factor" | "rf" => "1",
         "order" => "hlc",
-        "key" => "k",
+        "key" | "search" => "k",
+        "search_in" => "key",
+        "since" => cursor,
+        "truncate" => "10",
+        "subscribe" => "true",
         "mode" => "gossip",
         // These would commit offsets.
         "group" => return format!("group={GROUP}&consumer=c&cursor={cursor}"),

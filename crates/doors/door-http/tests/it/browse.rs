@@ -1,0 +1,145 @@
+//! `/topics/{topic}/browse`: parameters, the shape of responses, and large pages.
+
+use door_http::Limits;
+use memory::Plan;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::node::{cursor, messages, node, node_with, waiting_polls};
+use crate::slow::metric;
+
+fn text<'a>(response: &'a Value, field: &str) -> &'a str {
+    response[field].as_str().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_go_back_and_the_head_follows() {
+    let node = node().await;
+    for number in 0..3 {
+        node.publish("t", &number.to_string()).await;
+    }
+    let first = node.get_ok("/topics/t/browse?max=2").await;
+    assert_eq!(messages(&first), ["2", "1"]);
+    let second = node.post_ok(
+        "/topics/t/browse",
+        json!({"cursor": first["next"], "max": 2}),
+    );
+    let second = second.await;
+    assert_eq!(messages(&second), ["0"]);
+    assert_eq!(second.get("next"), Some(&Value::Null));
+
+    let path = format!("/topics/t/browse?since={}", text(&first, "head"));
+    let waiting = tokio::spawn(node.request(Method::GET, &path).send());
+    waiting_polls(&node, 1).await;
+    node.publish("t", "3").await;
+    let new: Value = waiting.await.unwrap().unwrap().json().await.unwrap();
+    assert_eq!(messages(&new), ["3"]);
+    node.publish("t", "4").await;
+    let newest = node.get_ok(&format!("{path}&max=1")).await;
+    assert_eq!(
+        (messages(&newest), &newest["skipped"]),
+        (vec!["4"], &json!(1))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_search_sees_the_bytes_that_truncation_cuts() {
+    let node = node().await;
+    let message = json!({
+        "topic": "t", "key": "customer", "message": "a€ Ärger", "headers": {"Trace": "abcdef"}, "timestamp": 7,
+    });
+    node.post_ok("/publish", message).await;
+    let record = json!({
+        "partition": 0, "offset": 0, "timestamp": 7, "key": "cus", "message": "a", "headers": {"Trace": "abc"},
+        "size": 11, "truncated": true,
+    });
+    for (search, parts, is_found) in [
+        ("ärger", "message", true),
+        ("ärger", "key,headers", false),
+        ("TOMER", "key", true),
+        ("trace", "headers", true),
+        ("DEF", "key,headers", true),
+        ("def", "key,message", false),
+    ] {
+        let body = json!({"search": search, "search_in": parts, "truncate": 3});
+        let page = node.post_ok("/topics/t/browse", body).await;
+        let expected = json!(Vec::from_iter(is_found.then_some(&record)));
+        assert_eq!(
+            (&page["records"], &page["scanned"]),
+            (&expected, &json!(1)),
+            "{search} {parts}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_parameters_are_rejected() {
+    let node = node().await;
+    node.publish("t", "0").await;
+    node.publish("t", "1").await;
+    let page = node.get_ok("/topics/t/browse?max=1").await;
+    let polled = node.get_ok("/poll?topic=t&from=0").await;
+    let (next, head, long) = (text(&page, "next"), text(&page, "head"), "x".repeat(1025));
+    for (query, code) in [
+        ("max=0".to_owned(), "invalid_query"),
+        ("order=hlc".to_owned(), "invalid_query"),
+        ("search=a&search_in=body".to_owned(), "invalid_query"),
+        ("from=soon".to_owned(), "invalid_from"),
+        ("partition=7".to_owned(), "unknown_partition"),
+        (format!("search={long}"), "invalid_query"),
+        (format!("cursor={next}&from=0"), "invalid_query"),
+        (format!("cursor={next}&order=oldest"), "invalid_query"),
+        (format!("since={head}&order=oldest"), "invalid_query"),
+        (format!("cursor={head}"), "invalid_cursor"),
+        (format!("since={next}"), "invalid_cursor"),
+        (format!("cursor={}", cursor(&polled)), "invalid_cursor"),
+    ] {
+        let (_, response) = node.get(&format!("/topics/t/browse?{query}")).await;
+        assert_eq!(response["error"]["code"], code, "{query}");
+    }
+    let (status, response) = node.get("/topics/missing/browse").await;
+    assert_eq!(
+        (status, text(&response["error"], "code")),
+        (404, "unknown_topic")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_evicted_page_is_read_again_from_the_topic_and_its_predecessor() {
+    let memory = Plan {
+        answers: 9_400_000,
+        ..Plan::default()
+    };
+    let node = node_with(Limits {
+        memory,
+        ..Limits::default()
+    })
+    .await;
+    for number in 0..8 {
+        if number == 4 {
+            node.post_ok("/admin/topics/t/mode", json!({"mode": "gossip"}))
+                .await;
+        }
+        node.publish("t", &number.to_string().repeat(1_000_000))
+            .await;
+    }
+    let start = || {
+        node.request(Method::GET, "/topics/t/browse?truncate=900000")
+            .send()
+    };
+    let (slow, other) = (start().await.unwrap(), start().await.unwrap());
+    // The second page is shorter, because the first one holds most of the memory.
+    for (response, records_min) in [(other, 1), (slow, 8)] {
+        let page: Value = response.json().await.unwrap();
+        let records = page["records"].as_array().unwrap();
+        assert!(records.len() >= records_min, "{}", records.len());
+        for (record, number) in records.iter().zip((0..8).rev()) {
+            assert!(text(record, "message") == number.to_string().repeat(900_000));
+            assert_eq!(
+                (&record["size"], &record["truncated"]),
+                (&json!(1_000_000), &json!(true))
+            );
+        }
+    }
+    assert!(metric(&node, "hark_http_answers_read_again_total").await > 0);
+}
