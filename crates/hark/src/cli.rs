@@ -17,7 +17,7 @@ use std::ffi::{OsStr, OsString};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use measure::{analyze, bench, load, simulate, verify};
-use pubsub::{key, last, publish, subscribe};
+use pubsub::{browse, key, last, publish, subscribe};
 use serve::{discovery, export};
 use terminal::advice;
 use terminal::exit::{CODES_HELP, Outcome};
@@ -73,6 +73,8 @@ pub(crate) enum Command {
     Sub(subscribe::SubscribeArgs),
     /// Show the newest message of a topic, or of one of its keys.
     Last(last::LastArgs),
+    /// Show the last messages of a topic, or search it.
+    Browse(browse::BrowseArgs),
     /// Create, rotate and show keys for sealed (end-to-end encrypted) messages.
     #[command(subcommand)]
     Key(key::KeyCommand),

@@ -13,7 +13,7 @@ pub(crate) mod topic;
 pub(crate) mod user;
 
 use measure::{analyze, bench, load, simulate, verify};
-use pubsub::{key, last, publish, subscribe};
+use pubsub::{browse, key, last, publish, subscribe};
 use serve::{ServeOptions, discovery, export};
 use terminal::context::{Settings, with_client};
 use terminal::exit::Outcome;
@@ -29,6 +29,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> 
         Command::Pub(args) => publish::run(args, settings.context()?),
         Command::Sub(args) => subscribe::run(args, settings.context()?),
         Command::Last(args) => with_client(&settings, |context| last::run(args, context)),
+        Command::Browse(args) => with_client(&settings, |context| browse::run(args, context)),
         Command::Key(command) => key::run(&command, settings.format),
         Command::Subscribe(args) => {
             with_client(&settings, |context| subscription::subscribe(args, context))

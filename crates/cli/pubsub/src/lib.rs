@@ -1,5 +1,6 @@
-//! The commands that move messages: `hark pub`, `sub` and `last`, which must be fast, and `hark key`.
+//! The commands that move messages: `hark pub`, `sub`, `last` and `browse`, which must be fast, and `hark key`.
 
+pub mod browse;
 pub mod key;
 pub mod last;
 pub mod publish;

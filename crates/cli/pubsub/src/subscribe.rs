@@ -45,6 +45,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 pub use self::args::SubscribeArgs;
+pub(crate) use self::args::checked_start;
 use self::args::{Order, Until, absolute_start, is_relative};
 use self::denied::Bookmark;
 pub use self::end_offsets::Ends;

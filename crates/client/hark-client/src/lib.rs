@@ -36,6 +36,7 @@ mod access;
 mod admin;
 mod backoff;
 pub mod batcher;
+mod browse;
 mod builder;
 mod call_error;
 mod client;
@@ -58,6 +59,7 @@ mod wait_limit;
 
 pub use access::{Access, Login, LoginFile, plain_http};
 pub use backoff::Backoff;
+pub use browse::BrowseOptions;
 pub use builder::ClientBuilder;
 pub use bytes::Bytes;
 pub use call_error::{CallError, ConnectError, InvalidServer};
@@ -66,9 +68,10 @@ pub use consumer::{Consumer, ConsumerBuilder, GroupConsumer, Start};
 pub use envelope;
 pub use error::Error;
 pub use http_api::{
-    CleanupName as Cleanup, ConfigRequest as TopicUpdate, CreateTopicRequest as NewTopic,
-    GapAnswer as Gap, ModeName as Mode, PartitionAnswer as PartitionDescription, Receipt,
-    TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
+    BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate,
+    CreateTopicRequest as NewTopic, GapAnswer as Gap, ModeName as Mode,
+    PartitionAnswer as PartitionDescription, Receipt, TopicAnswer as TopicDescription, TopicConfig,
+    TopicSummary,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};

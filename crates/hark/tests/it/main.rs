@@ -11,6 +11,7 @@ mod addresses;
 mod advice;
 mod allocator;
 mod bench;
+mod browse;
 mod client_commands;
 mod cluster_commands;
 mod command_line;

@@ -25,7 +25,7 @@ pub struct SubscribeArgs {
     /// Start position: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
     /// if there is none].
-    #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked)]
+    #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked_start)]
     pub(super) from: Option<String>,
     /// Stop position: `end` means everything published before the command started.
     #[arg(long, env = "HARK_SUB_UNTIL", value_name = "POSITION")]
@@ -219,7 +219,7 @@ impl SubscribeArgs {
     }
 }
 
-fn checked(text: &str) -> Result<String, String> {
+pub(crate) fn checked_start(text: &str) -> Result<String, String> {
     let start = parse_start(text, Timestamp::default());
     start.map_or_else(|| Err(format!("write {STARTS}")), |_| Ok(text.to_owned()))
 }

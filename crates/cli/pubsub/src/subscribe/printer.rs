@@ -116,7 +116,7 @@ impl Printer {
     }
 
     /// Warns about offsets that cannot be read.
-    pub(super) fn gaps(&self, gaps: &[GapAnswer]) {
+    pub(crate) fn gaps(&self, gaps: &[GapAnswer]) {
         for gap in gaps {
             note(&format!(
                 "hark: {}: offsets {} to {} cannot be read: {}",
