@@ -157,7 +157,7 @@ impl Access {
         }
     }
 
-    fn rules(&self, catalog: &Arc<Catalog>) -> Arc<Rules> {
+    pub(crate) fn rules(&self, catalog: &Arc<Catalog>) -> Arc<Rules> {
         let of_catalog = |(of, rules): &(Arc<Catalog>, Arc<Rules>)| {
             of.shares_access_with(catalog).then(|| Arc::clone(rules))
         };

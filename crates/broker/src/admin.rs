@@ -1,6 +1,8 @@
 //! Operations for administrators: topic descriptions, node status, cluster membership and record deletion.
 
 mod describe;
+mod health;
+mod list;
 pub(crate) mod nodes;
 
 use std::sync::Arc;
@@ -50,7 +52,7 @@ impl Admin {
         let topics = self.topics.all();
         let partitions = || topics.iter().flat_map(|topic| topic.known_partitions());
         let catalog = self.node.catalog();
-        let me = self.node.id();
+        let (me, health) = (self.node.id(), self.health_check());
         let storage_id = catalog.node(me).map(|node| node.storage);
         let (started, since) = self.started;
         NodeStatus {
@@ -69,8 +71,8 @@ impl Admin {
             partitions: PartitionCounts {
                 all: partitions().count(),
                 led: topics.iter().map(|topic| topic.led_count()).sum(),
-                lacking: self.under_replicated_partitions(),
-                unavailable: self.unavailable_partitions(),
+                lacking: health.under_replicated_partitions(),
+                unavailable: health.unavailable_partitions(),
             },
             groups: self.groups.coordinators.groups(),
             waits_for: self.node.registration.waits_for(),

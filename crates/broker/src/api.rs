@@ -2,8 +2,10 @@
 
 mod access;
 mod browse;
+mod diagnosis;
 mod groups;
 mod health;
+mod lists;
 mod read;
 mod search;
 pub(crate) mod settings;
@@ -24,8 +26,10 @@ pub use replica::Lag;
 
 pub use self::access::*;
 pub use self::browse::{Browse, Browsed, BrowsedRecord};
+pub use self::diagnosis::{Finding, GroupReport};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
+pub use self::lists::*;
 pub use self::read::*;
 pub use self::search::{Search, SearchFields};
 pub use self::settings::check_settings;
@@ -165,6 +169,8 @@ pub struct TopicDescription {
     pub predecessors: Vec<Predecessor>,
     /// Recent publishers, most recent first. Filled in only if the other nodes were queried.
     pub publishers: Vec<Publisher>,
+    /// Filled in only if the other nodes were queried, although it is judged locally.
+    pub health: Option<TopicHealth>,
 }
 
 impl TopicDescription {

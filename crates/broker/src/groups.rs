@@ -5,16 +5,20 @@
 
 mod activity;
 mod admin;
+mod backlog;
 mod blocked;
 mod commit;
 mod compat;
 mod coordinator;
 mod coordinators;
+mod diagnose;
 mod duplicate_names;
 mod error;
+mod extents;
 mod fallback;
 mod growth;
 mod handover;
+mod index;
 mod initial_offsets;
 mod lag;
 mod list;
@@ -27,6 +31,7 @@ mod predecessor;
 mod progress;
 mod route;
 mod slot;
+mod survey;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -37,6 +42,7 @@ pub(crate) use self::activity::ConsumerActivity;
 pub(crate) use self::compat::{legacy_log, migrate_legacy_groups};
 pub(crate) use self::coordinators::Coordinators;
 pub(crate) use self::fallback::FALLBACK_PARTITION;
+pub(crate) use self::index::GroupIndex;
 pub(crate) use self::log::GROUPS_TOPIC;
 pub(crate) use self::member::check_name;
 pub(crate) use self::progress::Progress;

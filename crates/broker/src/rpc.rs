@@ -287,6 +287,9 @@ impl Services {
             RequestKind::Health(health) => {
                 Response::Health(self.watchdog.on_health(from, health)).into()
             }
+            RequestKind::Survey(request) => {
+                Response::Survey(Box::pin(self.groups.serve_survey(request)).await).into()
+            }
             RequestKind::Visits { group } => {
                 Response::Visits(self.groups.activity_of(&group)).into()
             }

@@ -233,6 +233,7 @@ impl Topic {
             partitions: self.known_partitions().map(Partition::describe).collect(),
             predecessors: Vec::new(),
             publishers: Vec::new(),
+            health: None,
         }
     }
 }

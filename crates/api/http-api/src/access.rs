@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::lists::{Acls, Nodes, Tokens, Users, list};
+use crate::lists::{Acls, Nodes, Tokens, Users, list, operations};
 
 /// The response header that carries each warning for `POST /admin/acls`. Warnings cannot go in the body, because
 /// released clients reject unknown fields there.
@@ -42,6 +42,13 @@ pub struct WhoamiAnswer {
     /// The client addresses of the nodes, as `host:port`.
     #[serde(deserialize_with = "list::<Nodes, _, _>")]
     pub servers: Vec<String>,
+    /// The operations that the client may perform on the cluster, as spelt in rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "operations")]
+    pub allowed: Option<Vec<String>>,
+    /// True if there is a name under which the client may create a topic.
+    #[serde(default)]
+    pub can_create_topics: bool,
 }
 
 /// The body of `POST /admin/users`.

@@ -5,15 +5,24 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::lists::{Commits, Groups, Members, UnavailableEntries, Uncommitted, assignment, list};
+use crate::lists::{
+    Commits, Findings, Groups, Members, UnavailableEntries, Uncommitted, assignment, list,
+    operations,
+};
 
 /// The response to `GET /admin/groups`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct GroupsAnswer {
-    /// All groups, sorted by name.
+    /// The groups, sorted by name or by lag.
     #[serde(deserialize_with = "list::<Groups, _, _>")]
     pub groups: Vec<GroupAnswer>,
+    /// The number of matching groups on all pages. Present only if the request has parameters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total: Option<u64>,
+    /// The value of `after` for the next page. Omitted on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// Coordinators that did not respond. Their groups are missing from `groups`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
@@ -58,6 +67,37 @@ pub struct GroupAnswer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub last_commit: Option<i64>,
+    /// The timestamp of the oldest uncommitted message. Omitted without lag, if unknown, and in lists unless `max` is
+    /// at most 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
+    pub oldest_unread: Option<i64>,
+    /// The reasons why the group does not advance, most important first. Omitted if nothing is wrong, and in lists
+    /// unless `max` is at most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<Findings, _, _>")]
+    pub diagnosis: Vec<FindingAnswer>,
+    /// The operations that the client may perform on the group, as spelt in rules. Omitted in lists and after a reset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "operations")]
+    pub allowed: Option<Vec<String>>,
+}
+
+/// One reason why a group does not advance.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
+pub struct FindingAnswer {
+    /// A stable code. Later releases may add codes.
+    #[cfg_attr(feature = "schema", schemars(extend("examples" = [
+        "partition_unavailable", "no_members", "member_silent", "not_committing", "shared_name", "rebalancing",
+        "waiting_for_handover", "waiting_for_predecessor", "unassigned", "idle_members",
+    ])))]
+    pub reason: Cow<'static, str>,
+    /// One sentence that names the consumer, partition or node. Its wording may change.
+    pub message: String,
+    /// One sentence with the next step.
+    pub advice: String,
 }
 
 /// One member of a consumer group.
@@ -101,4 +141,9 @@ pub struct GroupCommitAnswer {
     /// A human-readable explanation of why `lag` is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// The timestamp of the first message at or after `offset`. Omitted without lag, if unknown, and in lists unless
+    /// `max` is at most 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
+    pub oldest_unread: Option<i64>,
 }

@@ -26,6 +26,7 @@ mod records;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod text;
+mod topic_list;
 mod unavailable;
 
 pub use access::*;
@@ -45,6 +46,7 @@ pub use placement::*;
 pub use record_answer::*;
 pub use records::*;
 pub use text::{list_text_or_null, owned_text_or_null};
+pub use topic_list::*;
 pub use unavailable::*;
 
 #[cfg(test)]

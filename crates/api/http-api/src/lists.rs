@@ -59,6 +59,8 @@ list_fields! {
     Users, "users", 1 << 20;
     Tokens, "tokens", 1 << 16;
     Acls, "acls", 1 << 20;
+    Findings, "diagnosis", 1 << 10;
+    Operations, "allowed", 1 << 10;
     Warnings, "warnings", 1 << 10;
     Nodes, "nodes", NODES;
     Leaders, "leaders", NODES;
@@ -87,6 +89,13 @@ pub(crate) fn list<'de, F: ListField, T: Deserialize<'de>, D: Deserializer<'de>>
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {
     deserializer.deserialize_seq(ListVisitor::<F, T>(PhantomData))
+}
+
+/// Deserializes a list of operations that may be omitted.
+pub(crate) fn operations<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Vec<String>>, D::Error> {
+    list::<Operations, _, _>(deserializer).map(Some)
 }
 
 struct ListVisitor<F, T>(PhantomData<(F, T)>);

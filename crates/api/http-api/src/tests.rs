@@ -170,6 +170,8 @@ fn unknown_settings_in_a_response_are_ignored() {
         records: None,
         bytes: None,
         predecessors: Vec::new(),
+        health: None,
+        allowed: None,
         node_names: NodeNameMap::default(),
     };
     let mut later = serde_json::to_value(&answer).unwrap();

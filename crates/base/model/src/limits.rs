@@ -97,6 +97,14 @@ pub const CURSOR_IN_HEAD_BYTES_MAX: usize = 15 * KIB;
 // -- groups -------------------------------------------------------------------
 
 pub const GROUPS_MAX: usize = 100_000;
+/// Maximum entries on one page of topics or groups.
+pub const LIST_ENTRIES_MAX: usize = 1_000;
+/// Maximum size of a page whose groups are diagnosed.
+pub const LIST_DIAGNOSED_GROUPS_MAX: usize = 100;
+/// Maximum positions at which one request reads the timestamp of the oldest uncommitted record.
+pub const BACKLOG_POSITIONS_MAX: usize = 10_000;
+/// The time without a commit or a request after which a diagnosis reports a member that has lag.
+pub const GROUP_STALL_TIME: Duration = Duration::from_secs(30);
 pub const GROUP_MEMBERS_MAX: usize = 10_000;
 pub const GROUP_TOPICS_PER_MEMBER_MAX: usize = 1_000;
 pub const SESSION_TIMEOUT_MIN: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 
 use super::Admin;
+use super::health::HealthCheck;
 use crate::api::{Condition, Lag, PartitionDescription, Predecessor, TopicDescription};
 use crate::directory::NodeNames;
 use crate::error::TopicError;
@@ -23,7 +24,8 @@ impl Admin {
         name: &TopicName,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.topics.find_topic(name).await?;
-        let detailed = self.detailed(Arc::clone(&topic));
+        let health = self.health_check();
+        let detailed = self.detailed(Arc::clone(&topic), &health);
         let (mut described, publishers) =
             tokio::join!(detailed, self.publish.publishers_of(topic.id));
         described.publishers = publishers;
@@ -37,12 +39,16 @@ impl Admin {
         if let Err(error) = self.topics.refresh().await {
             tracing::debug!(%error, "could not refresh the catalog; the topic list may be stale");
         }
-        let topics = stream::iter(self.topics.all());
-        let described = topics.map(|topic| self.detailed(topic));
+        let (topics, health) = (stream::iter(self.topics.all()), self.health_check());
+        let described = topics.map(|topic| self.detailed(topic, &health));
         described.buffered(CONCURRENT_TOPICS_MAX).collect().await
     }
 
-    async fn detailed(&self, topic: Arc<Topic>) -> TopicDescription {
+    pub(super) async fn detailed(
+        &self,
+        topic: Arc<Topic>,
+        health: &HealthCheck<'_>,
+    ) -> TopicDescription {
         let predecessors = stream::iter(self.topics.predecessors_of(&topic).into_iter().rev());
         let predecessors = predecessors.map(|it| self.describe_predecessor(it));
         let predecessors = predecessors.buffered(CONCURRENT_PREDECESSORS_MAX).collect();
@@ -51,6 +57,7 @@ impl Admin {
         TopicDescription {
             partitions,
             predecessors,
+            health: Some(health.of(topic.id)),
             ..self.topics.described(&topic)
         }
     }
@@ -155,20 +162,6 @@ impl Admin {
         lags.collect()
     }
 
-    pub(crate) fn unavailable_partitions(&self) -> usize {
-        let catalog = self.node.catalog();
-        let nodes = catalog.nodes().map(|node| node.id);
-        let is_up = |id: &NodeId| *id == self.node.id() || !self.node.cluster.is_down(*id);
-        let up: BTreeSet<NodeId> = nodes.filter(is_up).collect();
-        let is_unavailable =
-            |state: &&Arc<PartitionState>| state.leader.is_none_or(|id| !up.contains(&id));
-        let of_users = catalog
-            .topics()
-            .filter(|topic| topic.name.holds_user_records());
-        let partitions = of_users.flat_map(|topic| &topic.partitions);
-        partitions.filter(is_unavailable).count()
-    }
-
     /// Counts the replicas on this node that are out of sync although their leader is up.
     pub(crate) fn copies_behind(&self) -> usize {
         let (catalog, me) = (self.node.catalog(), self.node.id());
@@ -179,22 +172,6 @@ impl Admin {
         };
         let partitions = catalog.topics().flat_map(|topic| &topic.partitions);
         partitions.filter(is_behind).count()
-    }
-
-    pub(crate) fn under_replicated_partitions(&self) -> usize {
-        let catalog = self.node.catalog();
-        let lacks = |topic: &Arc<catalog::Topic>| {
-            let wanted = self
-                .topics
-                .target_replicas(topic.id)
-                .min(catalog.nodes().count());
-            let states = topic.partitions.iter();
-            states.filter(|state| state.isr.len() < wanted).count()
-        };
-        let of_users = catalog
-            .topics()
-            .filter(|topic| topic.name.holds_user_records());
-        of_users.map(lacks).sum()
     }
 }
 

@@ -1,5 +1,7 @@
 //! The authorization gate between clients and services, and the few queries that need no right.
 
+mod lists;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;

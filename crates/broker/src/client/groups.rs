@@ -28,9 +28,8 @@ impl Client {
     pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(group));
         let (group, consumer) = (group.to_owned(), consumer.to_owned());
-        let request = GroupRequest::Unsubscribe { group, consumer };
-        call(granted, |services| async {
-            services.groups.call_group(request).await?.done()
+        call(granted, |services| {
+            services.groups.leave_for_client(group, consumer)
         })
     }
 

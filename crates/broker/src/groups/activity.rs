@@ -20,6 +20,8 @@ struct ConsumerState {
     visit: Visit,
     /// True if the last response contained records, which the next poll commits.
     has_records: bool,
+    /// True if the consumer has asked to leave since its last poll began.
+    is_leaving: bool,
     /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
     /// coordinator learns of the topic before it learns of the consumer.
     subscribed_early: BTreeSet<TopicName>,
@@ -105,10 +107,10 @@ impl Groups {
             if known.subscribed_early.contains(&topic) {
                 poll.start = Start::Earliest;
             }
-            before = Some((known.visit.committed, known.has_records));
             known.visit.heard = begun;
+            known.is_leaving = false;
             if is_done && std::mem::take(&mut known.has_records) {
-                known.visit.committed = Some(begun);
+                before = Some(known.visit.committed.replace(begun));
             }
         });
         let request = GroupRequest::poll(poll, options);
@@ -118,8 +120,10 @@ impl Groups {
             .and_then(|answer| answer.polled());
         let polled = polled.inspect_err(|_| {
             self.visits.update(&group, &consumer, false, |known| {
-                if let Some(before) = before {
-                    (known.visit.committed, known.has_records) = before;
+                // Leaving makes a waiting poll fail, but after its commit. A later commit must be kept too.
+                let may_have_failed = !known.is_leaving && known.visit.committed == Some(begun);
+                if let Some(before) = before.filter(|_| may_have_failed) {
+                    (known.visit.committed, known.has_records) = (before, true);
                 }
             });
         })?;
@@ -155,6 +159,17 @@ impl Groups {
             known.has_records = false;
         });
         Ok(())
+    }
+
+    pub(crate) async fn leave_for_client(
+        &self,
+        group: String,
+        consumer: String,
+    ) -> Result<(), GroupError> {
+        self.visits
+            .update(&group, &consumer, false, |known| known.is_leaving = true);
+        let request = GroupRequest::Unsubscribe { group, consumer };
+        self.call_group(request).await?.done()
     }
 
     /// Sends a request that returns a group description, and adds lags and member activity to it.

@@ -15,7 +15,7 @@ use crate::api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start};
 use crate::error::GroupError;
 
 impl Coordinator {
-    fn names(&self) -> Vec<GroupName> {
+    pub(super) fn names(&self) -> Vec<GroupName> {
         let Some(Ok(Answer::List(list))) = self.call_now(Request::List) else {
             return Vec::new();
         };
@@ -72,7 +72,7 @@ impl Groups {
             }
             // Skip a group that was deleted since it was listed.
             if let Ok(group) = self.group(groups, name.as_str()) {
-                size += 64 + 300 * (group.members.len() + group.commits.len());
+                size += size_estimate(&group);
                 found.push(group);
             }
         }
@@ -189,6 +189,11 @@ impl Groups {
             is_shared: false,
         }
     }
+}
+
+/// Estimates the encoded size of a description.
+pub(super) const fn size_estimate(group: &GroupDescription) -> usize {
+    64 + 300 * (group.members.len() + group.commits.len())
 }
 
 const fn state(state: StateName) -> &'static str {

@@ -128,10 +128,7 @@ impl Coordinator {
     }
 
     pub(crate) fn count(&self) -> usize {
-        match self.call_now(Request::List) {
-            Some(Ok(Answer::List(list))) => list.len(),
-            _ => 0,
-        }
+        self.machine.lock().coordinator.group_count()
     }
 
     pub(crate) fn stop(&self) {

@@ -3,9 +3,10 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::groups::{
-    Answer, Claim, Deliveries, Delivery, Grant, GroupName, GroupState, InstanceId, Request,
+    Answer, Claim, Deliveries, Delivery, Grant, GroupName, GroupState, InstanceId, Request, Stall,
 };
 use model::{Instant, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
@@ -70,6 +71,11 @@ impl Coordinator {
             slot.changed.notify_waiters();
         }
         result
+    }
+
+    pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<Stall> {
+        let ledger = self.ledgers.of(group);
+        ledger.deliveries.lock().stalls(self.node.now(), age_min)
     }
 
     pub(super) fn claim(&self, slot: &ConsumerSlot, claim: &Claim<'_>) -> Grant {

@@ -1,28 +1,18 @@
 //! Computes the end offsets and lags of a group's partitions. Without a commit, the lag counts from the log start.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use futures_util::{StreamExt, stream};
 use model::{Offset, PartitionIndex, TopicName};
 
 use super::Groups;
+use super::extents::TopicExtents;
 use crate::api::{GroupCommit, GroupDescription};
-use crate::partition::extent;
 use crate::remote::message::origin::LogExtent;
 use crate::topic::Topic;
 
-const CONCURRENT_TOPICS_MAX: usize = 16;
-
-/// A topic with the offset range of each partition, or the reason why that is unknown.
-struct TopicExtents {
-    topic: Arc<Topic>,
-    partitions: BTreeMap<PartitionIndex, Result<LogExtent, String>>,
-}
-
 impl Groups {
-    /// Adds end offsets, lags and uncommitted partitions to group descriptions. Sends one request per leader and topic,
-    /// regardless of the number of groups.
+    /// Adds end offsets, lags and uncommitted partitions to group descriptions. Sends at most one request per leader
+    /// and topic, regardless of the number of groups.
     pub(crate) async fn add_offsets_and_lags(&self, groups: &mut [GroupDescription]) {
         self.measure_lags(groups, false).await;
     }
@@ -40,13 +30,18 @@ impl Groups {
             topics.extend(self.topics.predecessors_of(&topic).into_iter().rev());
             topics.push(topic);
         }
-        let measured = stream::iter(topics).map(|topic| self.measured(topic));
-        let measured: Vec<TopicExtents> = measured.buffered(CONCURRENT_TOPICS_MAX).collect().await;
+        let measured = self.extents_of(topics).await;
+        let mut by_name = BTreeMap::<&TopicName, Vec<&TopicExtents>>::new();
+        for extents in &measured {
+            by_name
+                .entry(&extents.topic.name)
+                .or_default()
+                .push(extents);
+        }
         for group in groups {
             for name in topics_of(group) {
-                let of_name = measured.iter().filter(|it| it.topic.name == name);
-                let of_name: Vec<_> = of_name.collect();
-                let (finished, uncommitted) = self.measure_topic_lags(group, &name, &of_name);
+                let of_name = by_name.get(&name).map(Vec::as_slice).unwrap_or_default();
+                let (finished, uncommitted) = self.measure_topic_lags(group, &name, of_name);
                 match only_lags {
                     true => group.commits.extend(finished),
                     false => group.uncommitted.extend(uncommitted),
@@ -62,30 +57,6 @@ impl Groups {
         groups
     }
 
-    async fn measured(&self, topic: Arc<Topic>) -> TopicExtents {
-        let partitions = if let Some(topic) = topic.as_gossip() {
-            let logs = self.gossip.logs_anywhere(&topic).await.into_iter();
-            logs.map(|log| (log.index, Ok(log))).collect()
-        } else {
-            let whole = |index, extent| LogExtent {
-                index,
-                extent,
-                skipped: Vec::new(),
-            };
-            let local = topic.indexes().filter_map(|index| {
-                let led = topic.led(index)?;
-                Some((index, Ok(whole(index, extent(&led)))))
-            });
-            let mut all: BTreeMap<_, _> = local.collect();
-            let remote = topic.indexes().filter(|index| !all.contains_key(index));
-            let remote = self.remote.extents(topic.id, remote.collect()).await;
-            let remote = remote.into_iter();
-            all.extend(remote.map(|(index, it)| (index, it.map(|extent| whole(index, extent)))));
-            all
-        };
-        TopicExtents { topic, partitions }
-    }
-
     /// Adds the lags for one topic name; `topics` are its predecessors and the current topic. Returns the commits in
     /// fully read predecessors, which it removes from `group`, and the partitions without a commit.
     fn measure_topic_lags(
@@ -97,7 +68,9 @@ impl Groups {
         let (mut finished, mut committed) = (Vec::new(), BTreeSet::new());
         let commits = std::mem::take(&mut group.commits);
         for mut commit in commits {
-            let place = topics.iter().position(|it| self.is_in(&it.topic, &commit));
+            let place = topics
+                .iter()
+                .position(|it| self.is_in(&it.topic, commit.partition, commit.offset));
             let topic = place.and_then(|place| topics.get(place));
             let Some(topic) = topic.filter(|_| commit.topic == *name) else {
                 group.commits.push(commit);
@@ -136,12 +109,12 @@ impl Groups {
 
     /// Returns whether a commit belongs to this topic rather than to its successor, whose offsets are higher. A commit
     /// at the topic's final offset belongs to this topic.
-    fn is_in(&self, topic: &Topic, commit: &GroupCommit) -> bool {
+    pub(super) fn is_in(&self, topic: &Topic, partition: PartitionIndex, commit: Offset) -> bool {
         let Some(after) = self.topics.succession(topic) else {
             return true;
         };
-        let end = after.end_of(commit.partition);
-        end.map_or_else(|| !after.is_complete(), |end| commit.offset <= end)
+        let end = after.end_of(partition);
+        end.map_or_else(|| !after.is_complete(), |end| commit <= end)
     }
 }
 
@@ -162,7 +135,7 @@ fn never_committed(
     }
 }
 
-fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
+pub(super) fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
     let held = group.members.iter().flat_map(|member| &member.partitions);
     let held = held.map(|(topic, _)| topic.clone());
     let committed = group.commits.iter().map(|commit| commit.topic.clone());

@@ -26,7 +26,8 @@ impl Groups {
 }
 
 impl Remote {
-    async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<SilentCoordinator>) {
+    /// Returns the other nodes that coordinate groups, and an entry for the groups without a coordinator, if any.
+    pub(super) fn other_coordinators(&self) -> (Vec<NodeId>, Option<SilentCoordinator>) {
         let catalog = self.cluster.catalog();
         let states = catalog.topic_by_id(GROUPS_ID);
         let states = states
@@ -39,14 +40,22 @@ impl Remote {
         });
         let others = leaders.into_iter().flatten();
         let others = others.filter(|node| *node != self.cluster.me());
-        let asked = others.map(|node| self.groups_of(node, catalog.revision()));
+        (others.collect(), leaderless)
+    }
+
+    async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<SilentCoordinator>) {
+        let (others, leaderless) = self.other_coordinators();
+        let revision = self.cluster.catalog().revision();
+        let asked = others
+            .into_iter()
+            .map(|node| self.groups_of(node, revision));
         let (groups, silent): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
         let silent = silent.into_iter().flatten().chain(leaderless);
         (groups.into_iter().flatten().collect(), silent.collect())
     }
 
     /// Fetches a node's groups page by page. On failure, returns the pages received so far and the reason.
-    async fn groups_of(
+    pub(super) async fn groups_of(
         &self,
         node: NodeId,
         revision: u64,

@@ -3,6 +3,7 @@
 //! The coordinator is the leader of the `__groups` partition that the group's name hashes to. That topic is created
 //! together with the first group.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,6 +118,32 @@ impl Groups {
             }
             remote => Box::pin(self.remote.call_coordinator(remote, request.clone())).await,
         }
+    }
+
+    /// Returns the nodes that may hold a group's state: its coordinator, and the fallback coordinator if it needs one.
+    pub(super) fn coordinator_nodes(&self, group: &str) -> BTreeSet<NodeId> {
+        let regular = match self.remote.coordinator(group) {
+            Some(Ok(Location::Local(_))) => Some(self.node.id()),
+            Some(Ok(Location::Remote { node, .. })) => Some(node),
+            Some(Err(_)) | None => None,
+        };
+        regular
+            .into_iter()
+            .chain(self.fallback_node(group))
+            .collect()
+    }
+
+    /// Returns this node's running coordinators that may have a group, the fallback coordinator first.
+    pub(super) fn running_coordinators_of(
+        &self,
+        group: &str,
+    ) -> impl Iterator<Item = Arc<Coordinator>> {
+        let catalog = self.node.catalog();
+        let regular = catalog
+            .topic_by_id(GROUPS_ID)
+            .map(|topic| partition_of(topic, group));
+        let indexes = [FALLBACK_PARTITION].into_iter().chain(regular);
+        indexes.filter_map(|index| self.coordinators.at(index))
     }
 
     fn has_next_coordinator(&self, group: &str) -> bool {

@@ -20,6 +20,7 @@ pub(crate) mod origin;
 pub(crate) mod profile;
 pub(crate) mod receipt;
 mod replication;
+pub(crate) mod survey;
 
 use std::time::Duration;
 
@@ -39,6 +40,7 @@ use self::receipt::PeerReceipt;
 pub(crate) use self::replication::{
     ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
 };
+use self::survey::{SurveyRequest, SurveyResponse};
 use super::codec::{Reader, Rpc, Writer};
 use crate::api::{
     Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, NodeHealth, Poll, Polled,
@@ -110,6 +112,7 @@ pub(crate) enum RequestKind {
     Groups {
         after: Option<String>,
     },
+    Survey(SurveyRequest),
     /// A replication fetch, which long-polls for at most `wait`.
     Follow {
         session: Session,
@@ -255,6 +258,7 @@ pub(crate) enum Response {
         groups: Vec<GroupDescription>,
         more: bool,
     },
+    Survey(SurveyResponse),
     /// Like `AppendOutcome`, with the number of disks that have each batch. Sent from cluster version 1 on.
     Published {
         outcomes: Vec<Result<PeerReceipt, PublishError>>,
@@ -334,6 +338,7 @@ impl RequestKind {
             | Self::Last { topic, partitions } => Some((*topic, partitions.clone())),
             Self::Group { .. }
             | Self::Groups { .. }
+            | Self::Survey(_)
             | Self::Visits { .. }
             | Self::Publishers { .. }
             | Self::Time
@@ -417,6 +422,7 @@ wire::coded! { Rpc:
         6 => DeleteRecords { topic, partition, before },
         7 => Group { coordinator, request },
         8 => Groups { after },
+        70 => Survey(request),
         9 => Follow { session, copies, moved, max_bytes, wait },
         10 => Ended { node, incarnation },
         13 => Poll(poll),
@@ -456,6 +462,7 @@ wire::coded! { Rpc:
         10 => Group(answer),
         11 => GroupFailed(error),
         12 => Groups { groups, more },
+        70 => Survey(response),
         13 => Published { outcomes, copies },
         14 => ReplicaUpdate(parts),
         15 => Noted,

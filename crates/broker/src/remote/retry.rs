@@ -22,6 +22,7 @@ impl RequestKind {
             | Self::Await { .. }
             | Self::Logs { .. }
             | Self::Groups { .. }
+            | Self::Survey(_)
             | Self::Visits { .. }
             | Self::Publishers { .. }
             | Self::Understands { .. }

@@ -2,6 +2,7 @@
 
 mod errors;
 mod strategies;
+mod survey;
 
 use bytes::Bytes;
 use proptest::collection::vec;

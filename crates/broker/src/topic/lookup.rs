@@ -210,6 +210,28 @@ pub(crate) fn find_time(
     Ok(first.map_or(base, |(offset, _)| offset))
 }
 
+/// Returns the timestamp of the first retained record at or after an offset, or `None` if there is none or it cannot be
+/// read.
+pub(crate) fn timestamp_at(store: &dyn Store, replica: &Replica, at: Offset) -> Option<Timestamp> {
+    let mut next = at.max(replica.start());
+    while next < replica.end() {
+        let batch = store
+            .read(replica.id, next, ONE_BATCH)
+            .ok()?
+            .into_iter()
+            .next()?;
+        let header = batch.header();
+        if !header.is_control {
+            let mut records = compress::records(&batch).ok()?.map_while(Result::ok);
+            if let Some((_, record)) = records.find(|(offset, _)| *offset >= next) {
+                return record.timestamp;
+            }
+        }
+        next = header.last_offset.max(next).saturating_add(1);
+    }
+    None
+}
+
 pub(crate) fn read_failed(error: ReadError, topic: &Topic, replica: &Replica) -> FetchError {
     let partition = replica.id.index;
     match error {

@@ -72,12 +72,16 @@ impl Topics {
 
     pub(crate) fn target_replicas(&self, topic: TopicId) -> usize {
         let catalog = self.node.catalog();
+        let topic = catalog.topic_by_id(topic);
+        topic.map_or(1, |topic| self.target_replicas_in(&catalog, topic))
+    }
+
+    pub(crate) fn target_replicas_in(&self, catalog: &Catalog, topic: &catalog::Topic) -> usize {
         // No replication while any node runs a release without it.
-        let has_copies = catalog.version() >= VERSION_OF_REPLICATION;
-        let topic = catalog.topic_by_id(topic).filter(|_| has_copies);
-        topic.map_or(1, |topic| {
-            plan::wanted(&catalog, topic, self.default_copies())
-        })
+        match catalog.version() >= VERSION_OF_REPLICATION {
+            true => plan::wanted(catalog, topic, self.default_copies()),
+            false => 1,
+        }
     }
 
     /// Returns the replica assignment for a new topic, with `copies` replicas or the node's default. `None` means that

@@ -1,6 +1,7 @@
 //! Consumer groups: assignment, takeover, commits and fencing.
 
 mod admin;
+mod diagnosis;
 mod failures;
 mod handover;
 mod lag;

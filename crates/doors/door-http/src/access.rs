@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode};
-use broker::{AccessError, TokenDescription, UserChanges, UserDescription};
+use broker::{AccessError, Client, Resource, TokenDescription, UserChanges, UserDescription};
 use http_api::{
     Acl, AclsAnswer, ChangeUserRequest, CreateTokenRequest, CreateUserRequest, DeletedAnswer,
     EffectName, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WARNING_HEADER, WhoamiAnswer,
@@ -26,7 +26,18 @@ pub(crate) async fn whoami(door: Door, _: NoQuery) -> Reply {
         cluster: client.cluster().map(|id| id.to_string()),
         time: client.now().as_millis(),
         servers: client.addresses().into_values().collect(),
+        allowed: Some(allowed(client, Resource::Cluster)),
+        can_create_topics: client.can_create_topics()?,
     })
+}
+
+/// Returns the names of the operations that the client may perform on a resource.
+pub(crate) fn allowed(client: &Client, resource: Resource<'_>) -> Vec<String> {
+    let operations = client.allowed(resource).into_iter();
+    operations
+        .map(login::operation_name)
+        .map(str::to_owned)
+        .collect()
 }
 
 pub(crate) async fn users(door: Door, _: NoQuery) -> Reply {

@@ -4,7 +4,7 @@ use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
 use http_api::{
     ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer, LastAnswer, ModeName,
-    ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicNamesAnswer, TopicsAnswer, record_answer,
+    ModeRequest, ReplicaAnswer, ReplicasAnswer, record_answer,
 };
 use listener::UNCOUNTED_BYTES;
 use model::{ErrorCode, Offset, PartitionIndex};
@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::convert::{
     changes, followers, mode_name, mode_of, new_topic, node_names, numbers, partition_answer,
-    topic_answer, topic_details, topic_summary,
+    topic_answer, topic_details,
 };
 use crate::door::Door;
 use crate::error::HttpError;
@@ -73,22 +73,6 @@ pub(crate) async fn create(
         StatusCode::CREATED,
         &client.shown(topic_answer(&topic, door.client())),
     ))
-}
-
-pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
-    let topics = door.client().topics_detailed().await;
-    reply::ok(&TopicsAnswer {
-        topics: topics.iter().map(topic_summary).collect(),
-        node_names: node_names(door.client()),
-    })
-}
-
-/// `GET /topic-names`: served locally, so that readers can poll it for new topics every second.
-pub(crate) async fn names(door: Door, _: NoQuery) -> Reply {
-    let names = door.client().topic_names();
-    reply::ok(&TopicNamesAnswer {
-        topics: names.iter().map(ToString::to_string).collect(),
-    })
 }
 
 pub(crate) async fn describe(

@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use broker::{Commit, GroupSubscribe};
+use broker::{Commit, GroupSubscribe, Resource};
 use http_api::{
     AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, NodeRef, ResetRequest,
     SubscribeRequest, UnsubscribeRequest,
@@ -10,7 +10,8 @@ use http_api::{
 use model::{ErrorCode, TopicName};
 use serde::Deserialize;
 
-use crate::convert::{assignment, cursor, group_answer, groups_answer};
+use crate::access::allowed;
+use crate::convert::{assignment, cursor, group_answer};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
@@ -141,12 +142,10 @@ impl FromRequestParts<()> for Group {
     }
 }
 
-pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
-    reply::ok(&groups_answer(door.client().groups().await))
-}
-
 pub(crate) async fn describe(door: Door, Group(group): Group) -> Reply {
-    reply::ok(&group_answer(door.client().group(&group).await?))
+    let mut answer = group_answer(door.client().group_report(&group).await?);
+    answer.allowed = Some(allowed(door.client(), Resource::Group(&group)));
+    reply::ok(&answer)
 }
 
 pub(crate) async fn delete(door: Door, Group(group): Group) -> Reply {
@@ -162,5 +161,5 @@ pub(crate) async fn reset(
     let topic = topic_name(&request.topic)?;
     let start = parse_from(&request.from, door.client().now())?;
     let description = door.client().reset_group(&group, &topic, &start).await?;
-    reply::ok(&group_answer(description))
+    reply::ok(&group_answer(description.into()))
 }

@@ -21,6 +21,7 @@ mod follow;
 mod groups;
 mod hosts;
 mod input;
+mod lists;
 mod log_in;
 mod metrics;
 mod nodes;

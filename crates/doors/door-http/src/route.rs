@@ -11,8 +11,7 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    access, admin, batches, brokers, browse, cors, fetch, groups, metrics, nodes, poll, publish,
-    status, stream, subscriptions, ws,
+    access, admin, batches, brokers, browse, cors, fetch, groups, metrics, nodes, poll, publish, status, stream, subscriptions, ws, lists,
 };
 
 pub(crate) struct Route {
@@ -31,10 +30,10 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/poll", || post(poll::poll)),
     route("POST", "/subscribe", || post(groups::subscribe)),
     route("POST", "/unsubscribe", || post(groups::unsubscribe)),
-    route("GET", "/topic-names", || get(admin::names)),
+    route("GET", "/topic-names", || get(lists::topic_names)),
     route("GET", "/subscribers", || get(subscriptions::list)),
     route("POST", "/commit", || post(groups::commit)),
-    route("GET", "/topics", || get(admin::list)),
+    route("GET", "/topics", || get(lists::topics)),
     route("POST", "/topics/{topic}/records", || post(publish::records)),
     route("POST", "/producers", || post(batches::producers)),
     route("POST", "/topics/{topic}/batches", || post(batches::append)),
@@ -46,7 +45,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/topics/{topic}/last", || get(admin::last)),
     route("GET", "/topics/{topic}/browse", || get(browse::browse)),
     route("POST", "/topics/{topic}/browse", || post(browse::browse)),
-    route("GET", "/admin/topics", || get(admin::list)),
+    route("GET", "/admin/topics", || get(lists::topics)),
     route("POST", "/admin/topics", || post(admin::create)),
     route("GET", "/admin/topics/{topic}", || get(admin::describe)),
     route("PATCH", "/admin/topics/{topic}", || patch(admin::configure)),
@@ -57,7 +56,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/topics/{topic}/delete-records", || {
         post(admin::delete_records)
     }),
-    route("GET", "/admin/groups", || get(groups::list)),
+    route("GET", "/admin/groups", || get(lists::groups)),
     route("GET", "/admin/groups/{group}", || get(groups::describe)),
     route("DELETE", "/admin/groups/{group}", || delete(groups::delete)),
     route("POST", "/admin/groups/{group}/reset", || {

@@ -17,8 +17,15 @@ const NOTES_MAX: usize = 20;
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]
 pub(crate) enum GroupCommand {
-    /// List all groups.
-    List,
+    /// List groups.
+    List {
+        /// Only groups whose name contains this text, ignoring case.
+        #[arg(long, env = "HARK_GROUP_LIST_CONTAINS", value_name = "TEXT")]
+        contains: Option<String>,
+        /// Only groups that read this topic.
+        #[arg(long, env = "HARK_GROUP_LIST_TOPIC")]
+        topic: Option<TopicName>,
+    },
     /// Show one group: members, progress and lag, to find out why a consumer is stuck.
     Describe {
         /// The group.
@@ -49,7 +56,10 @@ pub(crate) enum GroupCommand {
 
 pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome {
     match command {
-        GroupCommand::List => list(&mut context).await?,
+        GroupCommand::List { contains, topic } => {
+            let request = Request::get(&["admin", "groups"]).query_opt("contains", contains);
+            list(&request.query_opt("topic", topic), &mut context).await?;
+        }
         GroupCommand::Describe { name } => {
             let request = group_request(&name, Request::get, &[])?;
             let group: GroupAnswer = context.client.call(&request).await?;
@@ -77,11 +87,8 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
     context.out.flush()
 }
 
-async fn list(context: &mut Context) -> Outcome {
-    let answer: GroupsAnswer = context
-        .client
-        .call(&Request::get(&["admin", "groups"]))
-        .await?;
+async fn list(request: &Request, context: &mut Context) -> Outcome {
+    let answer: GroupsAnswer = context.client.call(request).await?;
     context.out.show(&answer, || table::list(&answer.groups))?;
     context.out.flush()?;
     for silent in &answer.unavailable {
@@ -103,6 +110,11 @@ fn show(group: &GroupAnswer, out: &mut Out) -> Outcome {
     }
     out.line(&table::summary(group).text())?;
     out.line("")?;
+    for finding in &group.diagnosis {
+        out.line(&escaped(&finding.message))?;
+        out.line(&format!("  {}", escaped(&finding.advice)))?;
+        out.line("")?;
+    }
     out.line(&table::members(group).text())?;
     for remark in table::remarks(group) {
         out.line(&escaped(&remark))?;

@@ -30,8 +30,12 @@ const NOTES_MAX: usize = 20;
 pub(crate) enum TopicCommand {
     /// Create a topic.
     Create(CreateArgs),
-    /// List all topics.
-    List,
+    /// List topics.
+    List {
+        /// Only topics whose name contains this text, ignoring case.
+        #[arg(long, env = "HARK_TOPIC_LIST_CONTAINS", value_name = "TEXT")]
+        contains: Option<String>,
+    },
     /// Show one topic: settings and partitions.
     Describe {
         /// The topic.
@@ -188,7 +192,7 @@ impl<T: std::str::FromStr> std::str::FromStr for OrDefault<T> {
 pub(crate) async fn run(command: TopicCommand, mut context: Context) -> Outcome {
     match command {
         TopicCommand::Create(args) => create(args, &mut context).await?,
-        TopicCommand::List => list(&mut context).await?,
+        TopicCommand::List { contains } => list(contains, &mut context).await?,
         TopicCommand::Describe { name } => describe(&name, &mut context).await?,
         TopicCommand::Config(args) => config(args, &mut context).await?,
         TopicCommand::Mode(args) => switch_mode(&args, &mut context).await?,
@@ -224,11 +228,9 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
     context.out.show(&topic, || summary(&topic))
 }
 
-async fn list(context: &mut Context) -> Outcome {
-    let answer: TopicsAnswer = context
-        .client
-        .call(&Request::get(&["admin", "topics"]))
-        .await?;
+async fn list(contains: Option<String>, context: &mut Context) -> Outcome {
+    let request = Request::get(&["admin", "topics"]).query_opt("contains", contains);
+    let answer: TopicsAnswer = context.client.call(&request).await?;
     context.out.show(&answer, || table::list(&answer))?;
     context.out.flush()?;
     let incomplete = answer.topics.iter().filter(|it| !it.unavailable.is_empty());

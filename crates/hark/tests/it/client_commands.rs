@@ -37,6 +37,10 @@ fn topics_are_made_shown_changed_and_deleted() {
         list.starts_with("TOPIC") && list.contains("orders"),
         "{list}"
     );
+    for (text, total) in [("RDER", 1), ("other", 0)] {
+        let list = node.json(&["topic", "list", "--contains", text]);
+        assert_eq!(list["total"], total);
+    }
     node.ok(&["topic", "delete", "orders", "--yes"]);
     assert_eq!(
         node.json(&["topic", "list"])["topics"],
@@ -275,7 +279,17 @@ fn a_group_resumes_at_its_commit_and_can_be_reset() {
     assert_eq!(group["commits"][0]["offset"], 3);
     assert_eq!(group["members"], Value::Array(vec![]), "it has left");
     assert!(node.ok(&["group", "list"]).contains("empty"));
+    for (option, text, total) in [
+        ("--topic", "t", 1),
+        ("--topic", "u", 0),
+        ("--contains", "x", 0),
+    ] {
+        assert_eq!(node.json(&["group", "list", option, text])["total"], total);
+    }
     node.ok(&["group", "reset", "g", "t", "--from", "1"]);
+    let shown = node.ok(&["group", "describe", "g"]);
+    let is_diagnosed = shown.contains("oldest unread") && shown.contains("but no members");
+    assert!(is_diagnosed, "{shown}");
     assert_eq!(read("1"), "two\n");
     node.ok(&["group", "delete", "g"]);
     assert_eq!(

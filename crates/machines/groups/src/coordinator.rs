@@ -87,6 +87,10 @@ impl Coordinator {
         self.timers.first().map(|(at, _)| *at)
     }
 
+    pub fn group_count(&self) -> usize {
+        self.groups.len()
+    }
+
     /// Returns all persisted state, for compacting the internal topic. In-flight writes are not included, and must be
     /// appended after it.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {

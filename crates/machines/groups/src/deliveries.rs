@@ -9,6 +9,7 @@
 
 mod consumer;
 mod pace;
+mod stall;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,6 +22,7 @@ use wire::cursor::Cursor;
 
 use self::consumer::{Consumer, Hold, partitions_of};
 use self::pace::{Batch, Pace};
+pub use self::stall::Stall;
 use crate::InstanceId;
 
 #[derive(Debug, Default)]
@@ -28,6 +30,8 @@ pub struct Deliveries {
     consumers: BTreeMap<InstanceId, Consumer>,
     /// The consumer that last claimed each partition. No other consumer can hold that partition.
     readers: BTreeMap<PartitionId, InstanceId>,
+    /// The first delivered and uncommitted offset of each partition, and since when it has been the first.
+    first_uncommitted: BTreeMap<PartitionId, (Offset, Instant)>,
     /// The latest batch limit of any consumer, which new consumers inherit.
     pace: Option<Pace>,
     has_released: bool,
@@ -169,6 +173,10 @@ impl Deliveries {
                 .holds
                 .get(&id)
                 .map_or(offsets.start, |it| it.offsets.start);
+            let first = self.first_uncommitted.entry(id).or_insert((start, now));
+            if first.0 != start {
+                *first = (start, now);
+            }
             let (offsets, wanted) = (start..offsets.end, None);
             consumer.holds.insert(id, Hold { offsets, wanted });
         }
@@ -199,6 +207,13 @@ impl Deliveries {
             consumer.progressed = now;
             for (partition, next) in positions {
                 self.has_released |= consumer.commit(*partition, *next);
+                let first = self.first_uncommitted.get(partition);
+                if first.is_some_and(|(offset, _)| next > offset) {
+                    match consumer.holds.contains_key(partition) {
+                        true => self.first_uncommitted.insert(*partition, (*next, now)),
+                        false => self.first_uncommitted.remove(partition),
+                    };
+                }
             }
         }
     }
@@ -258,6 +273,7 @@ impl Deliveries {
                     .map_or(SESSION_TIMEOUT_MAX, |_| longest)
         });
         self.readers.retain(|id, _| !is_deleted(id.topic));
+        self.first_uncommitted.retain(|id, _| !is_deleted(id.topic));
         !self.consumers.is_empty()
     }
 

@@ -70,7 +70,7 @@ mod topics;
 
 pub use commits::Commit;
 pub use coordinator::Coordinator;
-pub use deliveries::{Claim, Deliveries, Delivery, Grant, GroupState};
+pub use deliveries::{Claim, Deliveries, Delivery, Grant, GroupState, Stall};
 pub use error::Error;
 pub use input::{
     CommitRequest, Departure, Fence, FetchCommits, Input, Join, Leave, MemberSubscription, Request,

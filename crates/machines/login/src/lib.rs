@@ -20,7 +20,7 @@ pub use advice::rule_warnings;
 pub use catalog::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource as Pattern};
 pub use names::{
     Invalid, applies_to, check_no_credential, check_password, check_rule, check_token_name,
-    check_user_name, operation_name, parse_operation, parse_pattern, pattern_parts,
+    check_user_name, operation_name, operations_on, parse_operation, parse_pattern, pattern_parts,
 };
 pub use proof::{Proof, Secret};
 pub use rejected::{Attempt, RejectedLogins, Rejection};

@@ -11,7 +11,7 @@ use crate::Operation::{
     Admin, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
     IdempotentWrite, Read, Write,
 };
-use crate::{ANONYMOUS, AclEntry, EVERYBODY, Operation, Pattern, Token};
+use crate::{ANONYMOUS, AclEntry, EVERYBODY, Operation, Pattern, Resource, Token};
 
 const OPERATIONS: [Operation; 12] = [
     Read,
@@ -90,6 +90,17 @@ pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
         ),
         Pattern::TransactionalId(_) => matches!(operation, Write),
     }
+}
+
+/// Returns the operations on a kind of resource, without `admin` and `all`, which only stand for others.
+pub fn operations_on(resource: Resource<'_>) -> impl Iterator<Item = Operation> + use<> {
+    let kind = match resource {
+        Resource::Cluster => Pattern::Cluster,
+        Resource::Topic(_) => Pattern::Topic(String::new()),
+        Resource::Group(_) => Pattern::Group(String::new()),
+    };
+    let all = OPERATIONS.into_iter();
+    all.filter(move |it| !matches!(it, Admin | All) && applies_to(*it, &kind))
 }
 
 /// Refuses a rule that could never apply.

@@ -1,5 +1,7 @@
 //! Evaluates ACL rules. A check costs a few hash lookups, regardless of the number of rules.
 
+mod search;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
@@ -106,14 +108,17 @@ impl Rules {
     }
 
     fn verdict(&self, user: Option<&str>, resource: Resource<'_>) -> Verdict {
-        let principals = [user.or(Some(ANONYMOUS)), user.and(Some(EVERYBODY))];
-        let rights = principals.into_iter().filter_map(|name| self.0.get(name?));
-        let verdicts = rights.map(|rights| match resource {
+        let verdicts = self.rights_of(user).map(|rights| match resource {
             Resource::Cluster => rights.cluster,
             Resource::Topic(name) => rights.topics.verdict(name.as_str()),
             Resource::Group(name) => rights.groups.verdict(name),
         });
         verdicts.fold(Verdict::default(), Verdict::and)
+    }
+
+    fn rights_of(&self, user: Option<&str>) -> impl Iterator<Item = &Rights> {
+        let principals = [user.or(Some(ANONYMOUS)), user.and(Some(EVERYBODY))];
+        principals.into_iter().filter_map(|name| self.0.get(name?))
     }
 }
 
@@ -147,10 +152,15 @@ impl NameIndex {
     }
 
     fn verdict(&self, name: &str) -> Verdict {
+        let exact = self.exact.get(name).copied().unwrap_or_default();
+        self.prefix_verdict(name).and(exact)
+    }
+
+    /// Returns the verdict of the prefix rules alone, which also holds for every longer name.
+    fn prefix_verdict(&self, name: &str) -> Verdict {
         let prefixes = self.lengths.iter().filter_map(|length| name.get(..*length));
         let found = prefixes.filter_map(|prefix| self.prefixes.get(prefix));
-        let found = found.chain(self.exact.get(name)).copied();
-        found.fold(Verdict::default(), Verdict::and)
+        found.copied().fold(Verdict::default(), Verdict::and)
     }
 }
 

@@ -44,6 +44,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         extent().prop_map(Response::Deleted),
         fetch_error().prop_map(Response::FetchFailed),
         group_response().prop_map(|answer| Response::Group(Box::new(answer))),
+        super::survey::response().prop_map(Response::Survey),
         vec(visit(), 0..3).prop_map(Response::Visits),
         time().prop_map(Response::Time),
         vec(publisher(), 0..3).prop_map(Response::Publishers),
@@ -147,6 +148,7 @@ fn request_kind() -> impl Strategy<Value = RequestKind> {
             }
         }),
         (topic(), led()).prop_map(|(topic, partition)| RequestKind::Producers { topic, partition }),
+        super::survey::request().prop_map(RequestKind::Survey),
         text().prop_map(|group| RequestKind::Visits { group }),
         Just(RequestKind::Time),
         topic().prop_map(|topic| RequestKind::Publishers { topic }),
@@ -215,7 +217,7 @@ fn pushed() -> impl Strategy<Value = Pushed> {
     })
 }
 
-fn log() -> impl Strategy<Value = PartitionId> {
+pub(super) fn log() -> impl Strategy<Value = PartitionId> {
     (topic(), index()).prop_map(|(topic, index)| PartitionId { topic, index })
 }
 
@@ -298,7 +300,7 @@ fn group_response() -> impl Strategy<Value = GroupResponse> {
     ]
 }
 
-fn group_description() -> impl Strategy<Value = GroupDescription> {
+pub(super) fn group_description() -> impl Strategy<Value = GroupDescription> {
     let states = [
         "empty",
         "preparing_rebalance",
@@ -454,7 +456,7 @@ fn place() -> impl Strategy<Value = PeerReceipt> {
     )
 }
 
-fn extent() -> impl Strategy<Value = Extent> {
+pub(super) fn extent() -> impl Strategy<Value = Extent> {
     (offset(), offset(), any::<u64>()).prop_map(|(start, end, bytes)| Extent { start, end, bytes })
 }
 
@@ -465,11 +467,11 @@ fn led() -> impl Strategy<Value = PartitionEpoch> {
     })
 }
 
-fn topic() -> impl Strategy<Value = TopicId> {
+pub(super) fn topic() -> impl Strategy<Value = TopicId> {
     any::<[u8; 16]>().prop_map(TopicId::from_bytes)
 }
 
-fn topic_name() -> impl Strategy<Value = TopicName> {
+pub(super) fn topic_name() -> impl Strategy<Value = TopicName> {
     "[a-z0-9_-]{1,20}".prop_map(|name| name.parse().unwrap())
 }
 
@@ -497,11 +499,11 @@ fn publisher() -> impl Strategy<Value = Publisher> {
     })
 }
 
-fn time() -> impl Strategy<Value = Timestamp> {
+pub(super) fn time() -> impl Strategy<Value = Timestamp> {
     (0..i64::MAX).prop_map(|millis| Timestamp::from_millis(millis).unwrap())
 }
 
-fn duration() -> impl Strategy<Value = Duration> {
+pub(super) fn duration() -> impl Strategy<Value = Duration> {
     any::<u64>().prop_map(Duration::from_micros)
 }
 

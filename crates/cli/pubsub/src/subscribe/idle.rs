@@ -147,6 +147,9 @@ mod tests {
             uncommitted: Vec::new(),
             lag: None,
             last_commit: None,
+            oldest_unread: None,
+            diagnosis: Vec::new(),
+            allowed: None,
         }
     }
 

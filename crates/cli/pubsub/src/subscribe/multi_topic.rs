@@ -326,7 +326,7 @@ pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<
 
 async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
     match client.ask(&Request::get(&["topic-names"])).await {
-        Ok(TopicNamesAnswer { topics }) => Ok(topics),
+        Ok(TopicNamesAnswer { topics, .. }) => Ok(topics),
         // Earlier releases have only the endpoint with full descriptions.
         Err(error) if error.code() == Some(ErrorCode::NotFound) => {
             let answer: TopicsAnswer = client.ask(&Request::get(&["admin", "topics"])).await?;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    Client, Lag, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
-    TopicDescription, TopicKind, TopicSettings,
+    Client, Lag, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, Resource,
+    TopicChanges, TopicDescription, TopicKind, TopicSettings,
 };
 use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, ModeName,
@@ -14,6 +14,7 @@ use http_api::{
 use model::{Mode, Timestamp};
 
 use super::cluster::{Addresses, node_names, numbers};
+use crate::access::allowed;
 use crate::error::HttpError;
 use crate::input::topic_name;
 
@@ -99,6 +100,8 @@ pub(crate) fn topic_answer(topic: &TopicDescription, client: &Client) -> TopicAn
         records: None,
         bytes: None,
         predecessors: Vec::new(),
+        health: topic.health.map(|health| health.as_str().into()),
+        allowed: None,
         node_names: node_names(client),
     }
 }
@@ -119,6 +122,7 @@ pub(crate) fn topic_details(topic: &TopicDescription, client: &Client) -> TopicA
         records: Some(totals.records),
         bytes: Some(totals.bytes),
         predecessors: predecessors.collect(),
+        allowed: Some(allowed(client, Resource::Topic(&topic.name))),
         ..topic_answer(topic, client)
     }
 }
@@ -218,6 +222,7 @@ pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
         bytes: totals.bytes,
         leaders: numbers(&topic.leaders()),
         placement: placement.collect(),
+        health: topic.health.map(|health| health.as_str().into()),
         unavailable: silent(topic),
         created: topic.created.as_millis(),
     }

@@ -2,35 +2,57 @@
 
 use std::borrow::Cow;
 
-use broker::{GroupCommit, GroupDescription, GroupList, GroupMember, SilentCoordinator};
+use broker::{Finding, GroupCommit, GroupMember, GroupReport, SilentCoordinator};
 use http_api::{
-    GroupAnswer, GroupCommitAnswer, GroupMemberAnswer, GroupsAnswer, SilentCoordinatorAnswer,
+    FindingAnswer, GroupAnswer, GroupCommitAnswer, GroupMemberAnswer, GroupsAnswer,
+    SilentCoordinatorAnswer,
 };
+use model::Timestamp;
 
 use super::records::by_topic;
 
-pub(crate) fn groups_answer(list: GroupList) -> GroupsAnswer {
+pub(crate) fn groups_answer(
+    groups: Vec<GroupReport>,
+    unavailable: Vec<SilentCoordinator>,
+) -> GroupsAnswer {
     let silent = |it: SilentCoordinator| SilentCoordinatorAnswer {
         node: it.node.map(|node| node.0),
         reason: it.reason,
     };
     GroupsAnswer {
-        groups: list.groups.into_iter().map(group_answer).collect(),
-        unavailable: list.silent.into_iter().map(silent).collect(),
+        groups: groups.into_iter().map(group_answer).collect(),
+        total: None,
+        next: None,
+        unavailable: unavailable.into_iter().map(silent).collect(),
     }
 }
 
-pub(crate) fn group_answer(group: GroupDescription) -> GroupAnswer {
-    let positions = group.commits.iter().chain(&group.uncommitted);
+pub(crate) fn group_answer(report: GroupReport) -> GroupAnswer {
+    let positions = |all: &[GroupCommit]| {
+        let all = all.iter();
+        all.map(|it| position(it, report.oldest_unread_at(it)))
+            .collect()
+    };
     GroupAnswer {
-        lag: positions.map(|position| position.lag).sum(),
-        name: group.name,
-        state: Cow::Borrowed(group.state),
-        generation: group.generation,
-        members: group.members.into_iter().map(member).collect(),
-        commits: group.commits.into_iter().map(position).collect(),
-        uncommitted: group.uncommitted.into_iter().map(position).collect(),
-        last_commit: group.committed.map(|time| time.as_millis()),
+        lag: report.group.lag(),
+        oldest_unread: report.oldest_unread().map(Timestamp::as_millis),
+        commits: positions(&report.group.commits),
+        uncommitted: positions(&report.group.uncommitted),
+        name: report.group.name,
+        state: Cow::Borrowed(report.group.state),
+        generation: report.group.generation,
+        members: report.group.members.into_iter().map(member).collect(),
+        last_commit: report.group.committed.map(Timestamp::as_millis),
+        diagnosis: report.diagnosis.into_iter().map(finding).collect(),
+        allowed: None,
+    }
+}
+
+fn finding(finding: Finding) -> FindingAnswer {
+    FindingAnswer {
+        reason: Cow::Borrowed(finding.reason),
+        message: finding.message,
+        advice: finding.advice,
     }
 }
 
@@ -45,13 +67,14 @@ fn member(member: GroupMember) -> GroupMemberAnswer {
     }
 }
 
-fn position(commit: GroupCommit) -> GroupCommitAnswer {
+fn position(commit: &GroupCommit, oldest_unread: Option<Timestamp>) -> GroupCommitAnswer {
     GroupCommitAnswer {
         topic: commit.topic.to_string(),
         partition: commit.partition.0,
         offset: commit.offset.get(),
         end: commit.end.map(|end| end.get()),
         lag: commit.lag,
-        reason: commit.reason,
+        reason: commit.reason.clone(),
+        oldest_unread: oldest_unread.map(Timestamp::as_millis),
     }
 }

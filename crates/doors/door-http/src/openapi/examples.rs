@@ -90,7 +90,7 @@ fn groups(schemas: &mut Components) {
         "assignment": {"orders": [0, 1]}, "client": "127.0.0.1:50312", "last_heard": TIME}],
         "commits": [{"topic": "orders", "partition": 0, "offset": 40, "end": 42, "lag": 2}],
         "uncommitted": [{"topic": "orders", "partition": 1, "offset": 0, "end": 7, "lag": 7}], "lag": 9,
-        "last_commit": TIME,
+        "last_commit": TIME, "oldest_unread": TIME, "allowed": ["read", "describe", "describe-configs"],
     }));
     schemas.add::<GroupsAnswer>(&json!({
         "groups": [{"name": "billing", "state": "stable", "generation": 2, "members": [{"member_id": "c1-0",
@@ -122,9 +122,9 @@ fn topics(schemas: &mut Components) {
     let summary = schemas.add::<TopicSummary>(&json!({
         "name": "orders", "id": ID, "mode": "leader", "partitions": 1, "replication_factor": 1, "records": 42,
         "bytes": 4096, "created": TIME, "leaders": [3], "placement": [{"partition": 0, "leader": 3, "replicas": [3],
-        "isr": [3]}],
+        "isr": [3]}], "health": "ok",
     }));
-    schemas.add::<TopicsAnswer>(&json!({"topics": [summary]}));
+    schemas.add::<TopicsAnswer>(&json!({"topics": [summary], "total": 2, "next": "orders"}));
     schemas.add::<TopicNamesAnswer>(&json!({"topics": ["audit", "orders"]}));
     schemas.add::<ReplicasAnswer>(&json!({
         "topic": "orders", "mode": "leader", "partitions": [{"partition": 0, "leader": 3,
@@ -170,7 +170,8 @@ fn cluster(schemas: &mut Components) {
 fn users(schemas: &mut Components) {
     schemas.add::<WhoamiAnswer>(&json!({
         "user": "alice", "admin": false, "login": "required", "cluster": "0123456789abcdef0123456789abcdef",
-        "time": TIME, "servers": ["10.0.0.1:7070"],
+        "time": TIME, "servers": ["10.0.0.1:7070"], "allowed": ["describe", "describe-configs"],
+        "can_create_topics": false,
     }));
     schemas.add::<CreateUserRequest>(&json!({"name": "alice", "password": "correct horse", "admin": false}));
     schemas.add::<ChangeUserRequest>(&json!({"password": "battery staple"}));

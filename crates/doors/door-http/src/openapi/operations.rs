@@ -12,6 +12,7 @@ use crate::browse::BrowseQuery;
 use crate::fetch::FetchQuery;
 use crate::follow::FollowQuery;
 use crate::groups::GroupQuery;
+use crate::lists::{GroupsQuery, NamesQuery, TopicsQuery};
 use crate::nodes::LossQuery;
 use crate::poll::PollQuery;
 use crate::publish::{PublishQuery, RecordsQuery};
@@ -140,7 +141,7 @@ fn groups() -> Vec<Operation> {
             .ok_either::<CommitAnswer, SubscriptionAnswer>("The consumer has left, or the node is unsubscribed."),
         op("POST /commit", "commit", "Commit a group's offsets")
             .body::<CommitRequest>().ok::<CommitAnswer>("The commit is on disk."),
-        op("GET /admin/groups", "listGroups", "List groups").ok::<GroupsAnswer>("The groups."),
+        op("GET /admin/groups", "listGroups", "List groups").query::<GroupsQuery>().ok::<GroupsAnswer>("The groups."),
         op("GET /admin/groups/{group}", "describeGroup", "Describe a group")
             .query::<GroupQuery>().ok::<GroupAnswer>("The group."),
         op("DELETE /admin/groups/{group}", "deleteGroup", "Delete a group without members")
@@ -154,12 +155,12 @@ fn groups() -> Vec<Operation> {
 fn topics() -> Vec<Operation> {
     vec![
         op("GET /topic-names", "topicNames", "List the topic names known to this node")
-            .ok::<TopicNamesAnswer>("The names."),
+            .query::<NamesQuery>().ok::<TopicNamesAnswer>("The names."),
         op("GET /subscribers", "subscribers", "List topics with their subscribed nodes")
             .ok::<SubscribersAnswer>("The topics."),
         op("GET /topics", "listTopicsAlias", "List topics (an alias of GET /admin/topics)")
-            .ok::<TopicsAnswer>("The topics."),
-        op("GET /admin/topics", "listTopics", "List topics").ok::<TopicsAnswer>("The topics."),
+            .query::<TopicsQuery>().ok::<TopicsAnswer>("The topics."),
+        op("GET /admin/topics", "listTopics", "List topics").query::<TopicsQuery>().ok::<TopicsAnswer>("The topics."),
         op("POST /admin/topics", "createTopic", "Create a topic, from query parameters or a body")
             .query::<CreateQuery>().body::<CreateTopicRequest>().body_is_optional()
             .status::<TopicAnswer>(201, "The new topic."),

@@ -21,6 +21,7 @@ mod cross_site;
 mod groups;
 mod half_closed;
 mod large;
+mod lists;
 mod many_partitions;
 mod missing_topic;
 mod node;

@@ -274,6 +274,9 @@ async fn lists_leave_out_what_the_client_may_not_see() {
         "/admin/topics",
         "/admin/groups",
         "/admin/groups/open",
+        "/admin/groups?max=1",
+        "/admin/topics?max=1",
+        "/topic-names?max=1",
         "/subscribers",
         "/topic-names",
         "/admin/acls",
@@ -284,8 +287,48 @@ async fn lists_leave_out_what_the_client_may_not_see() {
             .to_string();
         assert!(list.contains("open") && !list.contains("secret"), "{list}");
     }
+    for (path, total) in [
+        ("/admin/topics?max=1", 1),
+        ("/topic-names?max=1", 1),
+        ("/admin/groups?max=1", 1),
+        ("/admin/groups?topic=secret", 0),
+    ] {
+        let list = as_ann(&node, &format!("GET {path}"), "").await.1;
+        assert_eq!((&list["total"], list.get("next")), (&json!(total), None));
+    }
     let users = as_ann(&node, "GET /admin/users", "").await.1.to_string();
     assert!(users.contains("ann") && !users.contains("root"), "{users}");
+}
+
+#[tokio::test]
+async fn descriptions_list_the_allowed_operations() {
+    let node = node().await;
+    let join = json!({"topic": "t", "group": "g", "consumer": "c"});
+    node.publish("t", "m").await;
+    node.post_ok("/subscribe", join).await;
+    assert_eq!(node.get_ok("/whoami").await["can_create_topics"], true);
+    let node = guarded(node, &["write topic t", "delete group g"]).await;
+    for (route, expected) in [
+        ("GET /whoami", &[][..]),
+        (
+            "GET /admin/topics/t",
+            &["write", "describe", "describe-configs"],
+        ),
+        (
+            "GET /admin/groups/g",
+            &["delete", "describe", "describe-configs"],
+        ),
+    ] {
+        assert_eq!(as_ann(&node, route, "").await.1["allowed"], json!(expected));
+        let as_root = request(&node, route, "").basic_auth("root", Some("secret"));
+        let all = execute(as_root).await.1["allowed"].take();
+        assert!(all.as_array().unwrap().contains(&json!("alter")), "{all}");
+    }
+    let can_create = async || as_ann(&node, "GET /whoami", "").await.1["can_create_topics"].take();
+    assert_eq!(can_create().await, false);
+    let create = rule(Effect::Allow, "create topic ann.*");
+    node.broker.add_rule(&create).await.unwrap();
+    assert_eq!(can_create().await, true);
 }
 
 #[tokio::test]

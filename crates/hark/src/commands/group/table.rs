@@ -36,6 +36,9 @@ pub(super) fn summary(group: &GroupAnswer) -> Table {
     table.row(["state", &state]);
     table.row(["generation", &group.generation.to_string()]);
     table.row(["lag", &or_unknown(lag(group))]);
+    if let Some(time) = group.oldest_unread {
+        table.row(["oldest unread", &ago(time)]);
+    }
     table.row(["last commit", &last_commit]);
     table
 }
@@ -55,13 +58,17 @@ pub(super) fn members(group: &GroupAnswer) -> Table {
     table
 }
 
-/// Returns warnings about duplicate consumer names and idle members, each with a remedy.
+/// Returns warnings about duplicate consumer names and idle members, each with a remedy, unless the diagnosis has them.
 pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
-    let shared = group.members.iter().filter(|member| member.is_shared);
+    let is_new = |reason: &str| group.diagnosis.iter().all(|it| it.reason != reason);
+    let shared = group
+        .members
+        .iter()
+        .filter(|member| member.is_shared && is_new("shared_name"));
     let shared = shared.filter_map(|member| member.consumer.as_ref()).map(|name| {
         format!("two programs use the name '{name}', so both get the same messages: give each its own name")
     });
-    let crowds = topics(group).into_iter();
+    let crowds = topics(group).into_iter().filter(|_| is_new("idle_members"));
     let crowds = crowds.filter_map(|topic| Crowd::of(group, topic));
     let crowds = crowds.map(|crowd| {
         format!(
@@ -152,6 +159,7 @@ mod tests {
             end,
             lag: end.map(|end| end - offset),
             reason: end.is_none().then(|| "node 2 is down".to_owned()),
+            oldest_unread: None,
         }
     }
 
@@ -172,6 +180,9 @@ mod tests {
             uncommitted: vec![position(1, 0, Some(5000))],
             lag: None,
             last_commit: None,
+            oldest_unread: None,
+            diagnosis: Vec::new(),
+            allowed: None,
         }
     }
 

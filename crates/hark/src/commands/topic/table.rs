@@ -10,7 +10,11 @@ use terminal::text::escaped;
 use terminal::time::rfc3339;
 use terminal::units::{Size, Span};
 
-pub(super) fn list(TopicsAnswer { topics, node_names }: &TopicsAnswer) -> Table {
+pub(super) fn list(
+    TopicsAnswer {
+        topics, node_names, ..
+    }: &TopicsAnswer,
+) -> Table {
     let mut table = Table::new(&[
         "TOPIC",
         "MODE",

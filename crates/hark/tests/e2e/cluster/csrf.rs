@@ -19,9 +19,10 @@ const GROUP: &str = "work";
 /// The time to read a response body. Streams never end on their own.
 const ANSWER_WAIT: Duration = Duration::from_millis(20);
 /// Response fields that change without any request, and are excluded from the comparison.
-const VOLATILE_FIELDS: [&str; 10] = [
+const VOLATILE_FIELDS: [&str; 11] = [
     "bytes",
     "client",
+    "diagnosis",
     "disk",
     "followers",
     "last",
@@ -257,6 +258,9 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "truncate" => "10",
         "subscribe" => "true",
         "mode" => "gossip",
+        "contains" => "r",
+        "degraded" => "true",
+        "sort" => "lag",
         // These would commit offsets.
         "group" => return format!("group={GROUP}&consumer=c&cursor={cursor}"),
         "cursor" => return format!("cursor={cursor}&group={GROUP}&consumer=c"),

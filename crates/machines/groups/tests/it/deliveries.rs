@@ -233,3 +233,24 @@ fn only_consumers_with_a_batch_are_remembered_for_long() {
     world.pass(LATE_COMMIT_MAX / 2);
     assert!(!world.deliveries.prune(world.now, |_| false));
 }
+
+#[test]
+fn only_a_commit_ends_a_stall() {
+    let stalls = |world: &World| {
+        let stalls = world.deliveries.stalls(world.now, SECOND).into_iter();
+        Vec::from_iter(stalls.map(|it| (it.offset.get(), it.age.as_secs())))
+    };
+    let mut world = World::default();
+    world.read("a");
+    assert_eq!(stalls(&world), []);
+    world.pass(2 * SECOND);
+    world.read("a");
+    world.pass(SECOND);
+    assert_eq!(stalls(&world), [(0, 3)], "a redelivery keeps the age");
+    world.commit("a", 10);
+    world.pass(SECOND);
+    assert_eq!(stalls(&world), [(10, 1)]);
+    world.commit("a", 500);
+    world.pass(SECOND);
+    assert_eq!(stalls(&world), []);
+}

@@ -1,0 +1,91 @@
+//! The age of a group's backlog, and the reasons why the group does not advance.
+
+use std::time::Duration;
+
+use broker::{GroupPoll, GroupReport, LoginOptions};
+use model::Mode;
+
+use super::{commit, group_poll, poll};
+use crate::node::{Engine, Node, time, until_waiting};
+
+async fn report(node: &Node) -> GroupReport {
+    let client = node.broker.client(LoginOptions::default());
+    client.group_report("g").await.unwrap()
+}
+
+fn reasons(report: &GroupReport) -> Vec<&str> {
+    report.diagnosis.iter().map(|it| it.reason).collect()
+}
+
+#[tokio::test]
+async fn a_consumer_that_never_commits_is_named_until_it_does() {
+    let node = Node::new(Engine::Log).await;
+    let name = node.topic("t", 1).await;
+    node.send(&name, &["a"]).await;
+    let polling = GroupPoll {
+        session_timeout: Duration::from_secs(600),
+        ..group_poll(&name, "one")
+    };
+    poll(&node, polling.clone()).await;
+    assert_eq!(report(&node).await.diagnosis, []);
+
+    node.clock.pass(Duration::from_secs(45));
+    let silent = report(&node).await;
+    assert_eq!(reasons(&silent), ["member_silent", "not_committing"]);
+    let again = poll(&node, polling).await;
+    node.send(&name, &["b"]).await;
+    let failing = report(&node).await;
+    assert_eq!(reasons(&failing), ["not_committing"]);
+    let message = &failing.diagnosis[0].message;
+    let words = "'one' has not committed offset 0 in partition 0 of topic 't'";
+    assert!(message.contains(words), "{message}");
+    assert_eq!(failing.oldest_unread(), Some(time(1_000_000)));
+
+    let cursor = again.polled.cursor;
+    commit(&node, Some("one"), cursor).await.unwrap();
+    let healthy = report(&node).await;
+    assert_eq!(healthy.diagnosis, []);
+    assert_eq!(healthy.oldest_unread(), Some(time(1_045_000)));
+}
+
+#[tokio::test]
+async fn the_oldest_message_may_be_in_a_predecessor() {
+    let node = Node::new(Engine::Log).await;
+    let name = node.topic("t", 1).await;
+    node.send(&name, &["a"]).await;
+    let polled = poll(&node, group_poll(&name, "one")).await;
+    let cursor = polled.polled.cursor;
+    commit(&node, Some("one"), cursor).await.unwrap();
+    assert_eq!(report(&node).await.oldest_unread(), None);
+
+    node.clock.set(2_000_000);
+    node.send(&name, &["b"]).await;
+    let switched = node.broker.switch_mode(&name, Mode::Gossip, None);
+    switched.await.unwrap();
+    node.clock.set(2_001_000);
+    node.send(&name, &["c"]).await;
+    let report = report(&node).await;
+    assert_eq!(report.group.lag(), Some(2));
+    assert_eq!(report.oldest_unread(), Some(time(2_000_000)));
+    let found = reasons(&report);
+    assert!(found.contains(&"waiting_for_predecessor"), "{report:?}");
+}
+
+#[tokio::test]
+async fn leaving_during_a_poll_keeps_the_time_of_its_commit() {
+    let node = Node::new(Engine::Log).await;
+    let name = node.topic("t", 1).await;
+    node.send(&name, &["a"]).await;
+    let polled = poll(&node, group_poll(&name, "one")).await;
+    let polling = GroupPoll {
+        done: Some(polled.polled.cursor),
+        wait: Duration::from_secs(30),
+        ..group_poll(&name, "one")
+    };
+    let leave = async {
+        until_waiting(&node.broker, 1).await;
+        node.broker.group_unsubscribe("g", "one").await.unwrap();
+    };
+    let _ = tokio::join!(node.broker.group_poll(polling, None), leave);
+    assert_eq!(report(&node).await.group.committed, Some(time(1_000_000)));
+}

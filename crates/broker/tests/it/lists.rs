@@ -1,0 +1,124 @@
+//! Pages of topics and groups in a cluster.
+
+use broker::{
+    Client, Commit, GroupFilter, LoginOptions, NameFilter, NewTopic, Start, TopicFilter,
+    TopicHealth,
+};
+use model::NodeId;
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::gossip::{numbered_texts, send};
+use crate::node::{eventually, poll, topic};
+
+/// More than are measured with a request per topic.
+const COUNT: usize = 24;
+
+/// Creates the topics `t00`… and the groups `g00`…. Group N reads topic N, and has a lag of N.
+async fn populate(nodes: &[ClusterNode]) -> Client {
+    let broker = &nodes[0].broker;
+    for n in 0..COUNT {
+        let name = topic(&format!("t{n:02}"));
+        let new = NewTopic {
+            partitions: Some(1),
+            ..NewTopic::named(name.clone())
+        };
+        broker.create_topic(new).await.unwrap();
+        send(broker, &name, &numbered_texts(0, 0..1)).await;
+        let polled = broker.poll(poll(&name, Start::Earliest)).await.unwrap();
+        let commit = Commit {
+            group: format!("g{n:02}"),
+            consumer: None,
+            cursor: polled.cursor,
+        };
+        broker.commit(commit).await.unwrap();
+        if n > 0 {
+            send(broker, &name, &numbered_texts(1, 0..n)).await;
+        }
+    }
+    broker.client(LoginOptions::default())
+}
+
+fn first(max: usize) -> GroupFilter {
+    let mut filter = GroupFilter::default();
+    filter.names.max = Some(max);
+    filter
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_cover_the_groups_of_all_coordinators() {
+    let (_hub, nodes) = Hub::of(3).await;
+    let client = populate(&nodes).await;
+    let (mut filter, mut seen) = (first(5), Vec::new());
+    loop {
+        let list = client.group_page(&filter).await;
+        assert_eq!((list.page.total, list.silent), (COUNT, vec![]));
+        for report in list.page.entries {
+            let has_lag = report.group.lag() > Some(0);
+            assert_eq!(report.oldest_unread().is_some(), has_lag, "{report:?}");
+            let reason = report.diagnosis.first().map(|it| it.reason);
+            assert_eq!(reason, has_lag.then_some("no_members"));
+            seen.push((report.group.lag(), report.group.name));
+        }
+        filter.names.after = list.page.next;
+        if filter.names.after.is_none() {
+            break;
+        }
+    }
+    let expected = (0..COUNT).map(|n| (Some(n as u64), format!("g{n:02}")));
+    assert_eq!(seen, Vec::from_iter(expected));
+
+    let mut by_lag = first(2);
+    by_lag.by_lag = true;
+    let mut by_topic = first(2);
+    by_topic.topic = Some(topic("t07"));
+    let mut by_text = first(2);
+    by_text.names.contains = Some("G1".to_owned());
+    let cases: [(_, &[&str], _); 3] = [
+        (by_lag, &["g23", "g22"], COUNT - 1),
+        (by_topic, &["g07"], 1),
+        (by_text, &["g10", "g11"], 10),
+    ];
+    for (filter, names, total) in cases {
+        let page = client.group_page(&filter).await.page;
+        let found = Vec::from_iter(page.entries.iter().map(|it| it.group.name.as_str()));
+        assert_eq!((&found[..], page.total), (names, total), "{filter:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_report_what_an_unreachable_node_holds() {
+    const DOWN: NodeId = NodeId(2);
+    let (hub, nodes) = Hub::of(3).await;
+    let client = populate(&nodes).await;
+    let mut degraded = TopicFilter {
+        names: NameFilter::default(),
+        mode: None,
+        only_degraded: true,
+    };
+    assert_eq!(client.topic_page(&degraded).await.total, 0);
+    let mut lost = client.topics_detailed().await;
+    lost.retain(|topic| topic.partitions[0].leader == Some(DOWN));
+    assert!(lost.len() > 1);
+
+    hub.cut(DOWN, true);
+    let groups = client.group_page(&first(100)).await;
+    let silent = Vec::from_iter(groups.silent.iter().map(|it| it.node));
+    assert_eq!(silent, [Some(DOWN)]);
+    assert!((1..COUNT).contains(&groups.page.total));
+    for report in &groups.page.entries {
+        let read = &report.group.commits[0].topic;
+        let is_lost = lost.iter().any(|topic| topic.name == *read);
+        let reason = report.diagnosis.first().map(|it| it.reason);
+        assert_eq!(report.group.lag().is_none(), is_lost, "{report:?}");
+        assert_eq!(reason == Some("partition_unavailable"), is_lost);
+    }
+
+    hub.fence(DOWN, true);
+    let unavailable = || nodes[0].broker.monitor().status().partitions.unavailable;
+    eventually("the node is down", || unavailable() == lost.len()).await;
+    degraded.names.max = Some(1);
+    let page = client.topic_page(&degraded).await;
+    assert_eq!(page.total, lost.len());
+    assert_eq!(page.next.as_deref(), Some(lost[0].name.as_str()));
+    assert_eq!(page.entries[0].health, Some(TopicHealth::Unavailable));
+}

@@ -1,0 +1,42 @@
+//! Finds partitions in which a delivered record stays uncommitted.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::{Instant, Offset, PartitionId};
+
+use super::Deliveries;
+use crate::InstanceId;
+
+/// A partition's first record that was delivered and not committed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stall {
+    pub partition: PartitionId,
+    pub offset: Offset,
+    /// The consumer that last claimed the partition.
+    pub consumer: InstanceId,
+    /// The time since the record's first delivery, or since the commit that reached it. Redeliveries do not reset it.
+    pub age: Duration,
+    /// True if another member has claimed the partition, and waits for the commit.
+    pub is_awaited: bool,
+}
+
+impl Deliveries {
+    /// Returns the partitions whose first uncommitted record was delivered at least `age_min` ago.
+    pub fn stalls(&self, now: Instant, age_min: Duration) -> Vec<Stall> {
+        let pending = self.first_uncommitted.iter();
+        let old = pending.filter(|(_, (_, since))| now.since(*since) >= age_min);
+        let stalls = old.filter_map(|(partition, (offset, since))| {
+            let consumer = self.readers.get(partition)?;
+            let hold = self.consumers.get(consumer)?.holds.get(partition);
+            Some(Stall {
+                partition: *partition,
+                offset: *offset,
+                consumer: consumer.clone(),
+                age: now.since(*since),
+                is_awaited: hold.is_some_and(|hold| hold.wanted.is_some()),
+            })
+        });
+        stalls.collect()
+    }
+}

@@ -1,0 +1,93 @@
+//! Decides whether the rules allow an operation on at least one topic name.
+
+use model::TopicName;
+
+use super::{Resource, Rules, Verdict, bit};
+use crate::Operation;
+
+const NAME_CHARACTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+
+impl Rules {
+    /// Returns whether some valid name exists for which [`allow`](Self::allow) is true.
+    #[must_use]
+    pub fn allow_some_topic(&self, user: Option<&str>, operation: Operation) -> bool {
+        let indexes = || self.rights_of(user).map(|rights| &rights.topics);
+        let mut exact = indexes().flat_map(|index| index.exact.keys());
+        let prefixes = indexes().flat_map(|index| index.prefixes.keys());
+        let mut prefixes = prefixes.map(String::as_str).chain([""]);
+        exact.any(|name| self.allow_name(user, operation, name))
+            || prefixes.any(|prefix| self.allow_extension(user, operation, prefix))
+    }
+
+    fn allow_name(&self, user: Option<&str>, operation: Operation, name: &str) -> bool {
+        user_topic(name).is_some_and(|name| self.allow(user, operation, Resource::Topic(&name)))
+    }
+
+    /// Searches the names that start with `prefix`. It descends only past a name that an exact rule denies, which bounds
+    /// the search.
+    fn allow_extension(&self, user: Option<&str>, operation: Operation, prefix: &str) -> bool {
+        if !matches!(prefix, "" | "." | "..") && user_topic(prefix).is_none() {
+            return false;
+        }
+        let verdicts = self.rights_of(user).map(|rights| {
+            let verdict = rights.topics.prefix_verdict(prefix);
+            match operation {
+                Operation::Create => verdict.and(rights.cluster),
+                _ => verdict,
+            }
+        });
+        let verdict = verdicts.fold(Verdict::default(), Verdict::and);
+        if verdict.allowed & !verdict.denied & bit(operation) == 0 {
+            return false;
+        }
+        let mut longer = NAME_CHARACTERS.chars().map(|it| format!("{prefix}{it}"));
+        self.allow_name(user, operation, prefix)
+            || longer.any(|prefix| self.allow_extension(user, operation, &prefix))
+    }
+}
+
+fn user_topic(name: &str) -> Option<TopicName> {
+    let name = name.parse::<TopicName>().ok();
+    name.filter(|name| !name.is_internal())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::tests::rule;
+
+    fn may_create(rules: &str) -> bool {
+        let rules = Vec::from_iter(rules.split(';').map(rule));
+        Rules::new(&rules).allow_some_topic(Some("ann"), Operation::Create)
+    }
+
+    #[test]
+    fn a_creatable_name_is_found_if_one_exists() {
+        let cases = [
+            ("+ ann write topic *", false),
+            ("+ bob create topic *", false),
+            ("+ * create topic a", true),
+            ("+ ann create cluster", true),
+            ("+ ann admin topic a.*", true),
+            ("+ ann create topic __*", false),
+            ("+ ann create topic a; - ann all topic a", false),
+            ("+ ann create topic a*; - ann create topic a", true),
+            ("+ ann create topic a*; - ann create topic aa*", true),
+            ("+ ann create topic ab*; - * create topic a*", false),
+            ("+ ann create topic *; - ann create cluster", false),
+            ("+ ann create cluster; - ann create topic *", false),
+        ];
+        for (rules, expected) in cases {
+            assert_eq!(may_create(rules), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn denials_can_cover_a_prefix_between_them() {
+        let denials = NAME_CHARACTERS.chars();
+        let denials = String::from_iter(denials.map(|it| format!("; - ann create topic a{it}*")));
+        let rules = format!("+ ann create topic a*{denials}");
+        assert!(may_create(&rules));
+        assert!(!may_create(&format!("{rules}; - ann create topic a")));
+    }
+}
