@@ -4,6 +4,9 @@ mod describe;
 mod health;
 mod list;
 pub(crate) mod nodes;
+mod progress;
+mod stats;
+mod switch_progress;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +47,7 @@ pub(crate) struct Admin {
     pub(crate) publish: Arc<PublishService>,
     pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) connections: stats::ConnectionGauge,
     pub(crate) started: (Timestamp, model::Instant),
 }
 

@@ -6,10 +6,13 @@ mod diagnosis;
 mod groups;
 mod health;
 mod lists;
+mod node_set;
+mod progress;
 mod read;
 mod search;
 pub(crate) mod settings;
 mod share;
+mod stats;
 mod totals;
 
 use std::time::Duration;
@@ -30,10 +33,13 @@ pub use self::diagnosis::{Finding, GroupReport};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
 pub use self::lists::*;
+pub use self::node_set::NodeSet;
+pub use self::progress::*;
 pub use self::read::*;
 pub use self::search::{Search, SearchFields};
 pub use self::settings::check_settings;
 pub use self::share::Share;
+pub use self::stats::{ClusterStats, Link, NodeStats};
 pub use self::totals::{Predecessor, Totals};
 use crate::error::{InvalidSetting, PublishError, TopicError};
 
@@ -288,7 +294,7 @@ impl std::str::FromStr for Acks {
 }
 
 /// The acknowledgement of one record of a [`Publish`], or of one batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
     pub mode: Mode,
     pub partition: PartitionIndex,
@@ -298,9 +304,21 @@ pub struct Receipt {
     pub leader_epoch: LeaderEpoch,
     /// The number of disks that have the record.
     pub copies: u16,
+    /// The nodes of those disks. Empty if a node of an earlier release accepted the record.
+    pub nodes: NodeSet,
     pub timestamp: Timestamp,
     /// True for a retry that was recognised by producer id and sequence number, and not stored again.
     pub duplicate: bool,
+}
+
+impl Receipt {
+    /// Records that these nodes have the record on disk too.
+    pub(crate) fn add_nodes(&mut self, nodes: &NodeSet) {
+        if !nodes.is_empty() {
+            self.nodes = self.nodes.union(nodes);
+            self.copies = self.nodes.copies();
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

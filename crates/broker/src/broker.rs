@@ -137,6 +137,15 @@ impl Broker {
         Client::new(Arc::clone(&self.services), Arc::new(login))
     }
 
+    /// Sets the source of the number of client connections in this node's statistics. Only the first call has an effect.
+    pub fn count_connections_with(&self, count: impl Fn() -> u64 + Send + Sync + 'static) {
+        self.services
+            .admin
+            .connections
+            .0
+            .get_or_init(|| Box::new(count));
+    }
+
     pub fn monitor(&self) -> Monitor {
         Monitor(Arc::clone(&self.services))
     }

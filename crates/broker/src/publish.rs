@@ -123,11 +123,11 @@ impl PublishService {
         }
         let mut receipts: Vec<_> = entries.iter().map(|it| it.receipt(&outcomes)).collect();
         if let Some(last) = receipts.iter().flatten().next_back() {
-            let copies = self.until_spread(checked, *last, 1).await?;
+            let nodes = self.until_spread(checked, last, 1).await?;
             receipts
                 .iter_mut()
                 .flatten()
-                .for_each(|it| it.copies = it.copies.max(copies));
+                .for_each(|it| it.add_nodes(&nodes));
         }
         let refusal = match (refusal, publish) {
             (Some(cause), Some(rest))

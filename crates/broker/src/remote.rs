@@ -17,6 +17,7 @@ mod failover;
 mod fetches;
 mod gather;
 pub(crate) mod message;
+mod monitoring;
 mod profiles;
 pub(crate) mod replication;
 mod retry;
@@ -44,6 +45,7 @@ pub(crate) use self::message::{
     Pushed, ReplicaUpdate, Response, Session,
 };
 use self::message::{Request, RequestKind};
+pub(crate) use self::monitoring::{NodeReplicas, REPORT_TIMEOUT};
 use crate::environment::{CallError, Cluster};
 use crate::error::Outage;
 use crate::node::counts::Counts;

@@ -1,5 +1,7 @@
 //! The server side of calls between brokers.
 
+mod append;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,17 +11,15 @@ use futures_util::future::BoxFuture;
 use model::limits::FETCH_BYTES_MAX;
 use model::{Incarnation, NodeId, Offset, PartitionIndex, TopicId};
 use tokio::time::timeout;
-use wire::Batch;
 
 use crate::api::{Acks, ReadRequest, Start, deadline};
 use crate::directory::Profile;
-use crate::error::{PublishError, TopicError};
+use crate::error::TopicError;
 use crate::groups::FALLBACK_PARTITION;
 use crate::node::budget::ResponseMemory;
 use crate::partition::extent;
 use crate::remote::FetchSize;
 use crate::remote::answer::{ReservedResponse, not_leader};
-use crate::remote::message::receipt::PeerReceipt;
 use crate::remote::message::{
     GroupRequest, GroupResponse, PartitionEpoch, Request, RequestKind, Response,
 };
@@ -115,7 +115,7 @@ impl Services {
                 batches,
             } => {
                 let appended = self.serve_append(topic, partition, batches, Acks::All);
-                Box::pin(appended).await?
+                self.without_nodes(Box::pin(appended).await?).into()
             }
             RequestKind::AppendQuickly {
                 topic,
@@ -123,7 +123,16 @@ impl Services {
                 batches,
             } => {
                 let appended = self.serve_append(topic, partition, batches, Acks::Leader);
-                Box::pin(appended).await?
+                self.without_nodes(Box::pin(appended).await?).into()
+            }
+            RequestKind::AppendWithNodes {
+                topic,
+                partition,
+                batches,
+                acks,
+            } => {
+                let appended = self.serve_append(topic, partition, batches, acks);
+                Response::Receipts(Box::pin(appended).await?).into()
             }
             RequestKind::Resolve {
                 topic,
@@ -209,6 +218,15 @@ impl Services {
                 let copies = taken.as_ref().map_or(0, |receipt| receipt.copies);
                 let taken = taken.map(|receipt| (receipt.partition, receipt.into()));
                 Response::TakenFor { taken, copies }.into()
+            }
+            RequestKind::TakeWithNodes { topic, batch, acks } => {
+                let taken = self.publish.append_for_drained(topic, batch, acks);
+                Response::Receipt(Box::pin(taken).await).into()
+            }
+            RequestKind::Stats => Response::Stats(Box::new(self.admin.local_stats())).into(),
+            RequestKind::Replicas { topic } => {
+                let (logs, followers) = self.admin.local_replicas(topic);
+                Response::Replicas(logs, followers).into()
             }
             RequestKind::Ended { node, incarnation } => {
                 Box::pin(self.watchdog.on_failure(node, Incarnation(incarnation))).await;
@@ -309,24 +327,6 @@ impl Services {
         })
     }
 
-    async fn serve_append(
-        &self,
-        topic: TopicId,
-        partition: PartitionEpoch,
-        batches: Vec<Batch>,
-        acks: Acks,
-    ) -> HandlerResult {
-        let topic = self.led_topic(topic, &[partition])?;
-        let partition = topic.partition(partition.index);
-        let partition = partition.ok_or_else(|| not_leader(&self.node, None))?;
-        let outcomes = self
-            .publish
-            .append_forwarded(&topic, partition, batches, acks)
-            .await;
-        let outcomes = outcomes.into_iter().map(|it| it.map(PeerReceipt::from));
-        Ok(self.published(outcomes.collect()).into())
-    }
-
     async fn serve_delete_records(
         &self,
         topic: TopicId,
@@ -339,20 +339,6 @@ impl Services {
         let deleted = self.admin.delete_local_records(&topic, led, before).await;
         let answer = deleted.map_or_else(Response::FetchFailed, Response::Deleted);
         Ok(answer.into())
-    }
-
-    /// Builds the append response in a form that the cluster version supports.
-    fn published(&self, outcomes: Vec<Result<PeerReceipt, PublishError>>) -> Response {
-        if self.node.catalog().version() == 0 {
-            return Response::AppendOutcome(outcomes);
-        }
-        let copies = outcomes
-            .iter()
-            .map(|outcome| outcome.as_ref().map_or(0, |place| place.copies));
-        Response::Published {
-            copies: copies.collect(),
-            outcomes,
-        }
     }
 
     async fn serve_fetch(

@@ -138,6 +138,7 @@ impl Services {
             read: read.clone(),
             groups: groups.clone(),
             remote,
+            connections: Default::default(),
             started: (node.clock.wall(), node.now()),
         });
         reconciler.open_topics().await?;

@@ -4,6 +4,7 @@ pub(crate) mod applied;
 pub(crate) mod change;
 mod expected;
 pub(crate) mod internal;
+pub(crate) mod last_known;
 pub(crate) mod placement;
 mod provisional;
 pub(crate) mod replicas;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::applied::{AppliedCatalog, Inventory};
 use self::expected::AwaitedTopics;
+use self::last_known::LastKnown;
 use self::replicas::ReplicaResources;
 use self::snapshots::Snapshots;
 use crate::ages::Ages;
@@ -45,6 +47,7 @@ pub(crate) struct Topics {
     pub(crate) expected: AwaitedTopics,
     pub(crate) applied: AppliedCatalog,
     pub(crate) ages: Ages,
+    pub(crate) last_known: LastKnown,
     pub(crate) shared: ReplicaResources,
     snapshots: Snapshots,
 }
@@ -81,6 +84,7 @@ impl Topics {
             expected: AwaitedTopics::default(),
             applied: AppliedCatalog::new(inventory),
             ages: Ages::new(ages),
+            last_known: LastKnown::default(),
             shared: ReplicaResources::new(&node),
             snapshots: Snapshots::default(),
             node,

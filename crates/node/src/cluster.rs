@@ -124,6 +124,10 @@ impl Cluster for NodeCluster {
         })
     }
 
+    fn is_relayed(&self, node: NodeId) -> bool {
+        self.links.routes().relay_for(node).is_some()
+    }
+
     fn overview(&self) -> ClusterOverview {
         let (catalog, status) = (self.control.view(), self.control.status());
         let majority = self.majority(&status);

@@ -300,6 +300,8 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
     };
     let client = broker.client(plan.access.login_options(&plan.data));
     let listener = Listener::new(limits, plan.access.tls.clone());
+    let counted = listener.clone();
+    broker.count_connections_with(move || counted.connections());
     let proxies = plan.trusted_proxies.clone();
     Door::behind(proxies, plan.name.clone(), address, client, listener)
 }

@@ -72,6 +72,8 @@ list_fields! {
     Replicas, "replicas", NODES;
     InSync, "isr", NODES;
     Followers, "followers", NODES;
+    Links, "links", NODES;
+    Logs, "logs", PARTITIONS_PER_CLUSTER_MAX;
     SilentVoters, "silent_voters", NODES;
     SkewedClocks, "clocks_off", NODES;
 }
@@ -96,6 +98,23 @@ pub(crate) fn operations<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<String>>, D::Error> {
     list::<Operations, _, _>(deserializer).map(Some)
+}
+
+/// A list of node ids that its clones share, for use with `with`. The receipts of a batch then share one allocation.
+pub(crate) mod shared_ids {
+    use std::sync::Arc;
+
+    use serde::{Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(ids: &[u16], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(ids)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Arc<[u16]>, D::Error> {
+        super::list::<super::Nodes, _, _>(deserializer).map(Arc::from)
+    }
 }
 
 struct ListVisitor<F, T>(PhantomData<(F, T)>);

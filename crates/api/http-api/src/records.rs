@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::headers::Headers;
 use crate::lists::{
     AllPartitions, Batches, Gaps, Records, Topics, UnavailableEntries, list, optional_assignment,
+    shared_ids,
 };
 use crate::text::{owned_text_or_null, text_or_null};
 use crate::{ErrorBody, ModeName, UnavailableAnswer};
@@ -115,6 +117,14 @@ pub struct Receipt {
     pub epoch: u32,
     /// The number of replicas that have the message on disk.
     pub copies: u16,
+    /// The ids of those replicas' nodes, sorted. Omitted if a node of an earlier release accepted the message.
+    #[serde(
+        default,
+        skip_serializing_if = "<[u16]>::is_empty",
+        with = "shared_ids"
+    )]
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<u16>"))]
+    pub nodes: Arc<[u16]>,
     /// True if this was a retry of a batch that is already stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,

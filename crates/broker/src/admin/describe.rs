@@ -6,6 +6,7 @@ use std::sync::Arc;
 use catalog::{Catalog, PartitionState};
 use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use tokio::time::timeout;
 
 use super::Admin;
 use super::health::HealthCheck;
@@ -13,6 +14,8 @@ use crate::api::{Condition, Lag, PartitionDescription, Predecessor, TopicDescrip
 use crate::directory::NodeNames;
 use crate::error::TopicError;
 use crate::partition::Partition;
+use crate::remote::REPORT_TIMEOUT;
+use crate::topic::gossiped::origin_of;
 use crate::topic::{GossipTopic, Topic};
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
@@ -42,6 +45,16 @@ impl Admin {
         let (topics, health) = (stream::iter(self.topics.all()), self.health_check());
         let described = topics.map(|topic| self.detailed(topic, &health));
         described.buffered(CONCURRENT_TOPICS_MAX).collect().await
+    }
+
+    /// Adds the offset ranges of remote partitions to a local description, unless their leaders are slow to respond.
+    pub(crate) async fn with_offsets(&self, mut described: TopicDescription) -> TopicDescription {
+        if let Some(topic) = self.topics.by_id(described.id)
+            && let Ok(partitions) = timeout(REPORT_TIMEOUT, self.describe_partitions(&topic)).await
+        {
+            described.partitions = partitions;
+        }
+        described
     }
 
     pub(super) async fn detailed(
@@ -100,8 +113,7 @@ impl Admin {
         let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
         let nodes = self.gossip.storing_nodes(topic);
         let described = logs.into_iter().map(|log| {
-            let origin = catalog.nodes().find(|node| node.slot.0 == log.index.0);
-            let leader = origin.map(|node| node.id);
+            let leader = origin_of(&catalog, log.index);
             let replicas = nodes.iter().copied();
             let replicas: BTreeSet<NodeId> = replicas.chain(leader).collect();
             let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));

@@ -11,7 +11,7 @@ use super::Resource::Cluster;
 use super::{Call, Client, call};
 use crate::access::Right;
 use crate::admin::nodes::NodeChange;
-use crate::api::{Counters, GroupDescription, NodeHealth, NodeStatus};
+use crate::api::{ClusterStats, Counters, GroupDescription, NodeHealth, NodeStatus};
 use crate::directory::NodeNames;
 use crate::environment::ClusterOverview;
 use crate::error::{Denied, NodeError};
@@ -43,6 +43,11 @@ impl Monitor {
 
     pub fn counters(&self) -> Counters {
         self.0.node.counters()
+    }
+
+    /// Collects the counters and links of all nodes that respond within half a second.
+    pub fn cluster_stats(&self) -> BoxFuture<'_, ClusterStats> {
+        Box::pin(self.0.admin.cluster_stats())
     }
 
     /// Returns statistics on the time that publishes have waited for this node's store since it started.

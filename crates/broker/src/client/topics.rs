@@ -3,12 +3,12 @@
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 
 use super::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
-use super::Resource::Topic;
+use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
 use crate::access::Right;
 use crate::api::{
     LoginMode, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
-    TopicDescription, TopicKind, TopicSettings, check_settings,
+    TopicDescription, TopicKind, TopicProgress, TopicSettings, check_settings,
 };
 use crate::error::{FetchError, TopicError};
 
@@ -37,6 +37,16 @@ impl<'a> Client {
     pub fn topic_detailed(&'a self, name: &'a TopicName) -> TopicCall<'a> {
         let granted = self.authorize(Describe, Topic(name));
         call(granted, |services| services.admin.topic_detailed(name))
+    }
+
+    /// Reports how far each node is with a topic, and how far its latest change of mode or partitions has come. Waits
+    /// about half a second for other nodes, and never subscribes a node.
+    pub fn topic_progress(&'a self, name: &'a TopicName) -> Call<'a, TopicProgress, TopicError> {
+        let granted = self.authorize(Describe, Topic(name));
+        let is_visible = |group: &str| self.check(Describe, Group(group)).is_ok();
+        call(granted, |services| {
+            services.admin.topic_progress(name, is_visible)
+        })
     }
 
     /// Applies several changes in sequence, not atomically.
@@ -105,8 +115,9 @@ impl<'a> Client {
         partitions: Option<u32>,
     ) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
-        call(granted, |(services, permit)| {
-            services.topics.switch_mode(name, mode, partitions, permit)
+        call(granted, |(services, permit)| async move {
+            let switched = services.topics.switch_mode(name, mode, partitions, permit);
+            Ok(services.admin.with_offsets(switched.await?).await)
         })
     }
 

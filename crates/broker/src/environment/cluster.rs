@@ -46,6 +46,11 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>>;
+    /// Returns true if calls to a node go through a third node, because the direct link is cut.
+    fn is_relayed(&self, node: NodeId) -> bool {
+        let _ = node;
+        false
+    }
     fn overview(&self) -> ClusterOverview;
     /// Returns true if a majority of the voters is believed to be reachable.
     fn has_majority(&self) -> bool {

@@ -3,14 +3,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use model::{NodeId, Offset, PartitionId};
 use overlay::Peer;
 use tokio::time::{Instant, timeout_at};
 
 use super::Gossip;
+use crate::api::NodeSet;
 use crate::error::{InvalidSetting, Outage, PublishError, TopicError, TopicRef};
 use crate::remote::Response;
 use crate::topic::GossipTopic;
@@ -45,16 +46,16 @@ impl Gossip {
         }
     }
 
-    /// Waits until enough other nodes have this node's log up to `end`. Returns the number of disks that store it.
+    /// Waits until enough other nodes have this node's log up to `end`. Returns the nodes that store it.
     pub(crate) async fn until_on_disks(
         &self,
         log: PartitionId,
         end: Offset,
         disks: RequiredDisks,
         until: Instant,
-    ) -> Result<u16, PublishError> {
+    ) -> Result<NodeSet, PublishError> {
         let mut others = match disks {
-            RequiredDisks::Own => return Ok(1),
+            RequiredDisks::Own => return Ok(NodeSet::of(self.node.id())),
             RequiredDisks::AtLeast(_) | RequiredDisks::All => {
                 match self.topics.gossip_by_id(log.topic) {
                     Some(topic) => self.others_nearest_first(&topic),
@@ -66,25 +67,25 @@ impl Gossip {
             RequiredDisks::AtLeast(count) => usize::from(count).saturating_sub(1),
             _ => others.len(),
         };
-        let (mut confirmed, mut pending) = (0, FuturesUnordered::new());
-        while confirmed < wanted {
-            while pending.len() + confirmed < wanted
+        let (mut confirmed, mut pending) = (Vec::new(), FuturesUnordered::new());
+        while confirmed.len() < wanted {
+            while pending.len() + confirmed.len() < wanted
                 && let Some(node) = others.pop_front()
             {
-                pending.push(self.remote.has(node, log, end, until));
+                let has = self.remote.has(node, log, end, until);
+                pending.push(has.map(move |is_stored| is_stored.then_some(node)));
             }
             match timeout_at(until, pending.next()).await {
-                Ok(Some(is_stored)) => confirmed += usize::from(is_stored),
+                Ok(Some(node)) => confirmed.extend(node),
                 Ok(None) | Err(_) => break,
             }
         }
-        // The count fits, because node ids are 16 bits.
-        let count = 1 + confirmed as u16;
-        if confirmed >= wanted {
-            return Ok(count);
+        let nodes: NodeSet = confirmed.into_iter().chain([self.node.id()]).collect();
+        if nodes.len() > wanted {
+            return Ok(nodes);
         }
         Err(PublishError::OutcomeUnknown(Outage::NotSpread {
-            disks: count,
+            disks: nodes.copies(),
             wanted: wanted + 1,
         }))
     }

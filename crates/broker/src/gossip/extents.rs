@@ -1,18 +1,12 @@
 //! Finds the offset ranges of a gossip topic's logs, from another node if this one does not store the topic.
 
 use super::Gossip;
-use crate::partition::extent;
 use crate::remote::message::origin::LogExtent;
 use crate::topic::GossipTopic;
 
 impl Gossip {
     pub(crate) fn local_logs(&self, topic: &GossipTopic) -> Vec<LogExtent> {
-        let logs = topic.replicas().map(|log| LogExtent {
-            index: log.id.index,
-            extent: extent(&log),
-            skipped: log.origin.skipped.ranges(),
-        });
-        logs.collect()
+        topic.replicas().map(|log| LogExtent::of(&log)).collect()
     }
 
     /// Returns the offset ranges of all the topic's logs, sorted by index.

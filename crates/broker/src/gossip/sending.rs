@@ -71,12 +71,16 @@ impl Gossip {
                 PushPart::Unavailable => Some(Answer::Refuses),
             });
         }
+        let logs: Vec<PartitionId> = pushed.iter().map(|part| part.log).collect();
         let ends = match pushed.is_empty() {
             true => Ok(Vec::new()),
             false => self.remote.push(node, revision, pushed).await,
         };
         let mut ends = match ends {
-            Ok(ends) => ends.into_iter(),
+            Ok(ends) => {
+                self.remember_ends(node, &logs, &ends);
+                ends.into_iter()
+            }
             Err(why) => {
                 tracing::debug!(%node, why, "could not push records");
                 return vec![Input::Silent(peer)];
@@ -90,6 +94,15 @@ impl Gossip {
             by: peer,
             answers: answers.collect(),
         }]
+    }
+
+    fn remember_ends(&self, node: NodeId, logs: &[PartitionId], ends: &[Option<Offset>]) {
+        let (last_known, now) = (&self.topics.last_known, self.node.time());
+        for (log, end) in logs.iter().zip(ends) {
+            if let Some(end) = *end {
+                last_known.update(log.topic, node, |it| it.note_end(log.index, end, now));
+            }
+        }
     }
 
     /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.

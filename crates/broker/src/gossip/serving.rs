@@ -144,6 +144,10 @@ impl Gossip {
                     .into_iter()
                     .for_each(|partition| partition.observe_end(*end));
             }
+            if topic.is_listed() {
+                let (last_known, now) = (&self.topics.last_known, self.node.time());
+                last_known.update(topic.id, from, |it| it.note_heads(heads, is_all, now));
+            }
             self.compare_heads(from.into(), &topic, heads, is_all)
         });
         Response::Ahead(ahead.unwrap_or_default())

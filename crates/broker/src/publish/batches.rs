@@ -21,7 +21,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn receipt(&self, outcomes: &[AppendOutcome]) -> Option<Receipt> {
-        let of_batch = *outcomes.get(self.batch)?.as_ref().ok()?;
+        let of_batch = outcomes.get(self.batch)?.as_ref().ok()?.clone();
         Some(Receipt {
             offset: of_batch.offset.saturating_add(self.index.into()),
             timestamp: self.timestamp,

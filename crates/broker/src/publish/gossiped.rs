@@ -9,13 +9,14 @@ use wire::{Batch, BatchHeader};
 
 use super::PublishService;
 use super::check::{CheckedPublish, Route};
-use crate::api::{Acks, Receipt};
+use crate::api::{Acks, NodeSet, Receipt};
 use crate::error::{Outage, PublishError, TopicRef};
 use crate::remote::replication::CALL_TIMEOUT;
 use crate::remote::version::VERSION_OF_DRAINING;
 use crate::replica::{AppendOutcome, Replica};
 use crate::topic::GossipTopic;
 use crate::topic::duplicates::find;
+use crate::topic::gossiped::origin_of;
 
 /// The time that a drained node appends locally after finding that all other nodes run an older release.
 const LOCAL_FALLBACK_PERIOD: Duration = Duration::from_secs(5);
@@ -39,9 +40,9 @@ impl PublishService {
                 .find_map(|log| log.receipt_of(&batch))
         });
         let mut receipt = if let Some(known) = known {
-            known
+            self.with_origin(known)
         } else if let Some(found) = self.find_elsewhere(topic, own, header).await {
-            return Ok(Some(found));
+            return Ok(Some(self.with_origin(found)));
         } else {
             match self.append_one(checked, own, batch.clone()).await {
                 Ok(Some(receipt)) => receipt,
@@ -59,21 +60,31 @@ impl PublishService {
                 .note_duplicates(topic.partition_id(own), &[header])
                 .await;
         }
-        let copies = self.until_spread(checked, receipt, header.record_count);
-        receipt.copies = receipt.copies.max(copies.await?);
+        let nodes = self
+            .until_spread(checked, &receipt, header.record_count)
+            .await?;
+        receipt.add_nodes(&nodes);
         Ok(Some(receipt))
     }
 
-    /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns the
-    /// number of disks.
+    /// Adds the writer of the origin log to the receipt of a batch that was found on this node's disk.
+    fn with_origin(&self, mut receipt: Receipt) -> Receipt {
+        if let Some(origin) = origin_of(&self.node.catalog(), receipt.partition) {
+            receipt.add_nodes(&NodeSet::of(origin));
+        }
+        receipt
+    }
+
+    /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns their
+    /// nodes, or none if the records are not in this node's origin log.
     pub(super) async fn until_spread(
         &self,
         checked: &CheckedPublish<'_>,
-        first: Receipt,
+        first: &Receipt,
         count: u32,
-    ) -> Result<u16, PublishError> {
+    ) -> Result<NodeSet, PublishError> {
         let Route::OwnLog { disks, .. } = checked.route else {
-            return Ok(1);
+            return Ok(NodeSet::EMPTY);
         };
         let (log, until) = (
             checked.topic.partition_id(first.partition),
@@ -102,7 +113,8 @@ impl PublishService {
             leader_epoch: LeaderEpoch(0),
             timestamp: header.max_timestamp,
             duplicate: true,
-            copies: 2,
+            copies: 1,
+            nodes: NodeSet::of(self.node.id()),
         })
     }
 
@@ -114,7 +126,7 @@ impl PublishService {
         acks: Acks,
     ) -> AppendOutcome {
         if let Some(known) = topic.replicas().find_map(|log| log.receipt_of(&batch)) {
-            return Ok(known);
+            return Ok(self.with_origin(known));
         }
         // Upgrade `Acks::None`: without a response, this node cannot know that the other node took the batch.
         let acks = match acks {

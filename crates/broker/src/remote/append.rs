@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use wire::Batch;
 
 use super::message::{PartitionEpoch, RequestKind, Response};
+use super::version::VERSION_OF_MONITORING;
 use super::{Remote, RpcError, unexpected_response};
 use crate::api::{Acks, Receipt};
 use crate::error::{Outage, PublishError};
@@ -276,8 +277,16 @@ impl Remote {
         let can_retry = batches.iter().all(is_idempotent);
         let PartitionId { topic, index } = to.partition;
         let (leader, partition, revision) = self.leader(topic, index)?;
-        // Nodes of cluster version 0 know only `Append`.
         let request = match to.acks {
+            acks if self.has_announced(leader, VERSION_OF_MONITORING) => {
+                RequestKind::AppendWithNodes {
+                    topic,
+                    partition,
+                    batches,
+                    acks,
+                }
+            }
+            // Nodes of cluster version 0 know only `Append`.
             Acks::None | Acks::Leader if self.cluster.catalog().version() > 0 => {
                 RequestKind::AppendQuickly {
                     topic,
@@ -302,6 +311,7 @@ impl Remote {
         };
         let answer = self.unless_deposed(to.partition, (leader, partition), grace, answer);
         let (outcomes, copies) = match answer.await? {
+            Response::Receipts(outcomes) if outcomes.len() == count => return Ok(outcomes),
             Response::AppendOutcome(outcomes) if outcomes.len() == count => {
                 (outcomes, vec![1; count])
             }

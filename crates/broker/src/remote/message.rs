@@ -16,11 +16,13 @@
 //! gets `NotLeader`, and retries with the right node.
 
 pub(crate) mod groups;
+pub(crate) mod monitoring;
 pub(crate) mod origin;
 pub(crate) mod profile;
 pub(crate) mod receipt;
 mod replication;
 pub(crate) mod survey;
+mod size;
 
 use std::time::Duration;
 
@@ -33,6 +35,7 @@ use wire::codec::DecodeError;
 
 use self::groups::Visit;
 pub(crate) use self::groups::{GroupRequest, GroupResponse};
+use self::monitoring::FollowerEnd;
 use self::origin::LogExtent;
 pub(crate) use self::origin::Pushed;
 use self::profile::Profile;
@@ -43,8 +46,8 @@ pub(crate) use self::replication::{
 use self::survey::{SurveyRequest, SurveyResponse};
 use super::codec::{Reader, Rpc, Writer};
 use crate::api::{
-    Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, NodeHealth, Poll, Polled,
-    Publisher, Start,
+    Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, NodeHealth, NodeStats, Poll,
+    Polled, Publisher, Receipt, Start,
 };
 use crate::error::{FetchError, GroupError, Limit, PublishError};
 use crate::metadata::provisional::Stage;
@@ -196,6 +199,24 @@ pub(crate) enum RequestKind {
         batch: Batch,
         acks: Acks,
     },
+    /// Like `Take`, with a receipt that names its nodes.
+    TakeWithNodes {
+        topic: TopicId,
+        batch: Batch,
+        acks: Acks,
+    },
+    /// Like `Append` and `AppendQuickly`, with receipts that name their nodes.
+    AppendWithNodes {
+        topic: TopicId,
+        partition: PartitionEpoch,
+        batches: Vec<Batch>,
+        acks: Acks,
+    },
+    Stats,
+    /// Lists the receiver's replicas of a leader-mode topic, and the followers of those that it leads.
+    Replicas {
+        topic: TopicId,
+    },
     Time,
     /// Returns the ages of the records in the receiver's replicas of these logs.
     Ages {
@@ -287,6 +308,10 @@ pub(crate) enum Response {
         taken: Result<(PartitionIndex, PeerReceipt), PublishError>,
         copies: u16,
     },
+    Receipts(Vec<Result<Receipt, PublishError>>),
+    Receipt(Result<Receipt, PublishError>),
+    Stats(Box<NodeStats>),
+    Replicas(Vec<LogExtent>, Vec<FollowerEnd>),
     Time(Timestamp),
     /// For each log, pairs of an offset and the minimum age of all records before it.
     Ages(Vec<Vec<(Offset, Duration)>>),
@@ -319,6 +344,9 @@ impl RequestKind {
                 topic, partition, ..
             }
             | Self::AppendQuickly {
+                topic, partition, ..
+            }
+            | Self::AppendWithNodes {
                 topic, partition, ..
             }
             | Self::DeleteRecords {
@@ -355,6 +383,9 @@ impl RequestKind {
             | Self::Subscribe { .. }
             | Self::Logs { .. }
             | Self::Take { .. }
+            | Self::TakeWithNodes { .. }
+            | Self::Stats
+            | Self::Replicas { .. }
             | Self::Provisional { .. }
             | Self::Health(_)
             | Self::Profiles { .. }
@@ -367,20 +398,6 @@ impl RequestKind {
     pub(super) const fn describes(&self) -> bool {
         matches!(self, Self::Extents { .. } | Self::Lags { .. })
     }
-
-    fn bytes_guess(&self) -> usize {
-        match self {
-            Self::Append { batches, .. } | Self::AppendQuickly { batches, .. } => {
-                64 + batches.iter().map(sized).sum::<usize>()
-            }
-            Self::Take { batch, .. } => 64 + sized(batch),
-            Self::Push { parts } => {
-                let batches = parts.iter().flat_map(|part| &part.batches);
-                64 + parts.len() * 64 + batches.map(sized).sum::<usize>()
-            }
-            _ => 256,
-        }
-    }
 }
 
 impl Response {
@@ -392,20 +409,6 @@ impl Response {
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         Reader::shared(&bytes).version(VERSION)?.last()
     }
-
-    fn bytes_guess(&self) -> usize {
-        match self {
-            Self::Fetched(parts) => {
-                let batches = parts.iter().flat_map(|part| part.batches.iter().flatten());
-                64 + parts.len() * 32 + batches.map(sized).sum::<usize>()
-            }
-            _ => 256,
-        }
-    }
-}
-
-fn sized(batch: &Batch) -> usize {
-    batch.bytes().len() + 4
 }
 
 wire::coded! { Rpc:
@@ -439,6 +442,10 @@ wire::coded! { Rpc:
         23 => Producers { topic, partition },
         24 => Visits { group },
         25 => Take { topic, batch, acks },
+        80 => AppendWithNodes { topic, partition, batches, acks },
+        81 => TakeWithNodes { topic, batch, acks },
+        82 => Stats,
+        83 => Replicas { topic },
         45 => Provisional { topic, name },
         30 => Time,
         31 => Ages { logs },
@@ -476,6 +483,10 @@ wire::coded! { Rpc:
         23 => Producers { table, up_to },
         24 => Visits(visits),
         25 => TakenFor { taken, copies },
+        80 => Receipts(outcomes),
+        81 => Receipt(outcome),
+        82 => Stats(stats),
+        83 => Replicas(logs, followers),
         45 => Stage(stage),
         30 => Time(time),
         31 => Ages(ages),

@@ -21,6 +21,8 @@ impl RequestKind {
             | Self::Pull { .. }
             | Self::Await { .. }
             | Self::Logs { .. }
+            | Self::Stats
+            | Self::Replicas { .. }
             | Self::Groups { .. }
             | Self::Survey(_)
             | Self::Visits { .. }

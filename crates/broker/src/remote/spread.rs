@@ -10,6 +10,7 @@ use wire::Batch;
 use super::message::origin::LogExtent;
 use super::message::receipt::PeerReceipt;
 use super::message::{Pushed, RequestKind, Response};
+use super::version::VERSION_OF_MONITORING;
 use super::{Remote, RpcError, unexpected, unexpected_response};
 use crate::api::{Acks, FetchedPartition, Receipt};
 use crate::error::{Outage, PublishError};
@@ -91,8 +92,12 @@ impl Remote {
         (batch, acks): (Batch, Acks),
         request_timeout: Duration,
     ) -> Result<Receipt, PublishError> {
-        let request = RequestKind::Take { topic, batch, acks };
+        let request = match self.has_announced(node, VERSION_OF_MONITORING) {
+            true => RequestKind::TakeWithNodes { topic, batch, acks },
+            false => RequestKind::Take { topic, batch, acks },
+        };
         match self.request(node, revision, request, request_timeout).await {
+            Ok(Response::Receipt(outcome)) => outcome,
             Ok(Response::TakenFor { taken, copies }) => {
                 taken.map(|(log, place)| PeerReceipt { copies, ..place }.receipt(Mode::Gossip, log))
             }

@@ -26,6 +26,9 @@ pub(crate) const VERSION_OF_USERS: u8 = 9;
 /// Adds announcing and discarding provisional topics.
 pub(crate) const VERSION_OF_PROVISIONAL_TOPICS: u8 = 10;
 pub(crate) const VERSION_OF_GUARDS: u8 = 11;
+/// Adds the nodes of receipts, the statistics of a node and the progress of a topic. The cluster version is never
+/// raised for them: a caller checks each node that it calls.
+pub(super) const VERSION_OF_MONITORING: u8 = 12;
 
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;
 
@@ -91,6 +94,14 @@ impl Remote {
             Ok(Response::Refused(_)) => Err(Outage::UnknownVersion { node, version }),
             answer => answer.map(drop).map_err(RpcError::into_cause),
         }
+    }
+
+    /// Returns true if a node announced `version` when it last registered. Makes no call.
+    pub(super) fn has_announced(&self, node: NodeId, version: u8) -> bool {
+        let catalog = self.cluster.catalog();
+        catalog
+            .node(node)
+            .is_some_and(|node| node.announced_version() >= Some(version))
     }
 
     /// Returns true if a node's release does not support this version, or `None` if the node does not respond.

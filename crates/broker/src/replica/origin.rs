@@ -90,7 +90,7 @@ impl Replica {
         last
     }
 
-    /// Returns the receipt of a batch that this log has already committed.
+    /// Returns the receipt of a batch that this log has already committed. It names only this node.
     pub(crate) fn receipt_of(&self, batch: &Batch) -> Option<Receipt> {
         let header = batch.header();
         let producer = header.producer?;
@@ -101,7 +101,6 @@ impl Replica {
         };
         (original.base_offset < self.end()).then(|| Receipt {
             duplicate: true,
-            copies: 2,
             ..self.receipt(original.base_offset, original.timestamp)
         })
     }

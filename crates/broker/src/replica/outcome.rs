@@ -13,7 +13,7 @@ use wire::{Batch, BatchHeader};
 
 use super::producers::Remembered;
 use super::{Log, Replica};
-use crate::api::{Acks, Receipt};
+use crate::api::{Acks, NodeSet, Receipt};
 use crate::error::{Outage, PublishError};
 
 /// The cause for batches that were uncommitted when leadership moved.
@@ -51,16 +51,17 @@ struct PendingBatch {
 
 /// Outcomes to send once all locks are released.
 #[must_use]
-pub(super) struct Due(Vec<(PendingBatch, Result<u16, PublishError>)>);
+pub(super) struct Due(Vec<(PendingBatch, Result<NodeSet, PublishError>)>);
 
 impl Due {
     pub(super) fn send(self) {
         for (waiting, outcome) in self.0 {
             let receipt = |duplicate| {
-                let copies = outcome.clone()?;
+                let nodes = outcome.clone()?;
                 Ok(Receipt {
                     duplicate,
-                    copies,
+                    copies: nodes.copies(),
+                    nodes,
                     ..waiting.receipt
                 })
             };
@@ -126,7 +127,7 @@ impl Replica {
         };
         let reply = match acks {
             Acks::None | Acks::Leader => {
-                let _ = reply.send(Ok(receipt));
+                let _ = reply.send(Ok(receipt.clone()));
                 None
             }
             _ => Some(reply),
@@ -192,8 +193,8 @@ impl Replica {
         let done = outcomes.waiting.partition_point(|it| it.end <= committed);
         let mut due = Vec::with_capacity(done);
         for waiting in outcomes.waiting.drain(..done) {
-            let copies = outcomes.replica.copies(waiting.end);
-            due.push((waiting, Ok(u16::try_from(copies).unwrap_or(u16::MAX))));
+            let nodes = outcomes.replica.synced_replicas(waiting.end).collect();
+            due.push((waiting, Ok(nodes)));
         }
         Due(due)
     }
@@ -260,10 +261,14 @@ impl Replica {
         let base = original.base_offset;
         let mut waiting = outcomes.waiting.iter_mut();
         if base < self.end() {
-            let copies = outcomes.replica.copies(base.saturating_add(1));
+            let nodes: NodeSet = outcomes
+                .replica
+                .synced_replicas(base.saturating_add(1))
+                .collect();
             let receipt = Receipt {
                 duplicate: true,
-                copies: u16::try_from(copies).unwrap_or(u16::MAX),
+                copies: nodes.copies(),
+                nodes,
                 ..self.receipt(base, original.timestamp)
             };
             let _ = reply.send(Ok(receipt));
@@ -306,6 +311,7 @@ impl Replica {
             offset,
             leader_epoch: self.leader_epoch(),
             copies: 1,
+            nodes: NodeSet::of(self.context.me),
             timestamp,
             duplicate: false,
         }

@@ -258,6 +258,11 @@ impl Replica {
         self.outcomes.lock().replica.lags(now, start)
     }
 
+    /// Returns each follower's last reported end offset, and the time of the report. Empty unless this node leads.
+    pub(crate) fn follower_ends(&self) -> Vec<(NodeId, Offset, Instant)> {
+        self.outcomes.lock().replica.follower_ends().collect()
+    }
+
     /// Returns the time for which this node has led with an unchanged ISR.
     pub(crate) fn steady_for(&self, now: Instant) -> Duration {
         self.outcomes.lock().replica.steady_for(now)

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use catalog::PartitionState;
-use model::{Instant, LeaderEpoch, PartitionIndex, Timestamp};
+use catalog::{Catalog, PartitionState};
+use model::{Instant, LeaderEpoch, NodeId, PartitionIndex, Timestamp};
 use wire::Batch;
 
 use super::Topic;
@@ -145,4 +145,10 @@ impl GossipTopic {
         let next = Timestamp::from_millis(newest_received.saturating_add(1));
         next.map_or(now, |next| next.max(now))
     }
+}
+
+/// Returns the node that writes an origin log, unless it was removed.
+pub(crate) fn origin_of(catalog: &Catalog, log: PartitionIndex) -> Option<NodeId> {
+    let origin = catalog.nodes().find(|node| node.slot.0 == log.0);
+    origin.map(|node| node.id)
 }

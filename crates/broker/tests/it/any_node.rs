@@ -45,7 +45,11 @@ pub(crate) fn led_by(broker: &Broker, name: &TopicName, node: NodeId) -> Vec<u32
 
 pub(crate) async fn send(broker: &Broker, name: &TopicName, partition: u32, text: &str) -> Receipt {
     let publish = Publish::new(name, vec![record(text)]).to(PartitionIndex(partition));
-    broker.publish(publish, Acks::Usual).await.unwrap()[0]
+    broker
+        .publish(publish, Acks::Usual)
+        .await
+        .unwrap()
+        .remove(0)
 }
 
 fn spawn_poll(node: &ClusterNode, poll: Poll) -> JoinHandle<Result<Polled, broker::FetchError>> {

@@ -78,7 +78,7 @@ fn plain(node: &Arc<Node>, name: &TopicName, partition: u32, number: usize) -> P
     tokio::spawn(async move {
         let text = format!("plain {number}");
         let receipts = node.send_to(&name, partition, &[&text]).await.ok()?;
-        Some((receipts[0], text))
+        Some((receipts[0].clone(), text))
     })
 }
 

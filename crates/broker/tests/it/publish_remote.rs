@@ -76,6 +76,7 @@ async fn receipts_say_where_the_records_are() {
         offset: crate::node::offset(offset),
         leader_epoch: LeaderEpoch(0),
         copies: 1,
+        nodes: broker::NodeSet::of(NodeId(1)),
         timestamp: receipts[0].timestamp,
         duplicate: false,
     };
@@ -198,7 +199,7 @@ async fn a_lost_response_is_retried_with_a_producer_id() {
     let pair = Pair::new().await;
     pair.local().new_producer().await.unwrap();
     pair.hub.lose_answers(NodeId(1), 1);
-    let receipt = pair.send(&["a"]).await.unwrap()[0];
+    let receipt = pair.send(&["a"]).await.unwrap().remove(0);
     assert!(receipt.offset.get() == 0 && !receipt.duplicate);
     pair.hub.lose_answers(NodeId(1), 2);
     let unknown = pair.send(&["b"]).await.unwrap_err();

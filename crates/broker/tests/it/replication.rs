@@ -95,7 +95,7 @@ impl Replicas {
     async fn send(&self, through: NodeId, text: &str) -> Result<Receipt, PublishError> {
         let publish = Publish::new(&self.name, vec![record(text)]);
         let node = self.node(through);
-        Ok(node.broker.publish(publish, Acks::Usual).await?[0])
+        Ok(node.broker.publish(publish, Acks::Usual).await?.remove(0))
     }
 
     async fn send_retrying(&self, through: NodeId, text: &str) -> Receipt {

@@ -130,7 +130,7 @@ async fn partitions_of_a_removed_node_restart_empty_on_another() {
     let described = || nodes[0].broker.topic(&topic("t")).unwrap().partitions;
     let is_local = || described().iter().all(|partition| partition.held.is_some());
     eventually("the partitions are created on node 0", is_local).await;
-    let receipt = publish().await.unwrap()[0];
+    let receipt = publish().await.unwrap().remove(0);
     assert!(receipt.leader_epoch.0 > 0, "under another leader epoch");
     // A consumer with an old cursor gets the new record, and a gap for the lost offsets.
     let more = nodes[0].broker.poll(poll(&name, after(&read)));

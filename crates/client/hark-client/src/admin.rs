@@ -1,4 +1,4 @@
-//! Topic administration.
+//! Topic administration, and the statistics of the cluster.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use serde::de::DeserializeOwned;
 
 use crate::error::topic_name;
 use crate::{
-    Backoff, Client, Error, NewTopic, Request, TopicDescription, TopicSummary, TopicUpdate,
+    Backoff, Client, ClusterStats, Error, NewTopic, Request, TopicDescription, TopicProgress,
+    TopicSummary, TopicUpdate,
 };
 
 /// The retry period, which covers the election of a new controller.
@@ -45,6 +46,17 @@ impl Client {
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         let request = topic_request(Request::delete, name)?;
         self.administer::<DeletedAnswer>(request).await.map(drop)
+    }
+
+    /// Returns how many records each node lacks of a topic, and how far its latest change of mode has come.
+    pub async fn topic_progress(&self, name: &str) -> Result<TopicProgress, Error> {
+        let request = Request::get(&["admin", "topics", topic_name(name)?.as_str(), "progress"]);
+        self.administer(request).await
+    }
+
+    /// Returns the counters of every node, and each node's view of the others.
+    pub async fn cluster_stats(&self) -> Result<ClusterStats, Error> {
+        self.administer(Request::get(&["admin", "stats"])).await
     }
 
     async fn administer<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {

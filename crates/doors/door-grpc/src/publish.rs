@@ -213,6 +213,7 @@ fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
         mode: receipt.mode.as_str().to_owned(),
         epoch: receipt.leader_epoch.0,
         copies: receipt.copies.into(),
+        nodes: receipt.nodes.iter().map(|node| node.0.into()).collect(),
     }
 }
 

@@ -53,6 +53,9 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/topics/{topic}/mode", || {
         post(admin::switch_mode)
     }),
+    route("GET", "/admin/topics/{topic}/progress", || {
+        get(crate::progress::progress)
+    }),
     route("POST", "/admin/topics/{topic}/delete-records", || {
         post(admin::delete_records)
     }),
@@ -71,6 +74,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/nodes/{node}/replace", || {
         post(nodes::replace)
     }),
+    route("GET", "/admin/stats", || get(crate::stats::stats)),
     route("GET", "/admin/users", || get(access::users)),
     route("POST", "/admin/users", || post(access::add_user)),
     route("PATCH", "/admin/users/{user}", || {

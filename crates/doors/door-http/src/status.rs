@@ -154,7 +154,7 @@ const fn clock((node, ahead_ms): (NodeId, i64)) -> ClockAnswer {
     ClockAnswer { node, ahead_ms }
 }
 
-const fn counters(counters: Counters) -> CountersAnswer {
+pub(crate) const fn counters(counters: Counters) -> CountersAnswer {
     CountersAnswer {
         records_published: counters.published.records,
         bytes_published: counters.published.bytes,

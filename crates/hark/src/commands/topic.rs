@@ -1,5 +1,6 @@
 //! `hark topic`: create, list, describe, configure and delete topics.
 
+mod progress;
 mod table;
 
 use std::io::IsTerminal as _;
@@ -45,6 +46,11 @@ pub(crate) enum TopicCommand {
     Config(ConfigArgs),
     /// Change the mode of a topic while it is in use.
     Mode(ModeArgs),
+    /// Show how far each node is with a topic, and how far a change of mode has come.
+    Progress {
+        /// The topic.
+        name: TopicName,
+    },
     /// Delete a topic and all its records permanently.
     Delete(DeleteArgs),
 }
@@ -196,6 +202,7 @@ pub(crate) async fn run(command: TopicCommand, mut context: Context) -> Outcome 
         TopicCommand::Describe { name } => describe(&name, &mut context).await?,
         TopicCommand::Config(args) => config(args, &mut context).await?,
         TopicCommand::Mode(args) => switch_mode(&args, &mut context).await?,
+        TopicCommand::Progress { name } => progress::show(&name, &mut context).await?,
         TopicCommand::Delete(args) => delete(&args, &mut context).await?,
     }
     context.out.flush()

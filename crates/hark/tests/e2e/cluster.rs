@@ -10,6 +10,7 @@ mod gossip;
 mod identity;
 mod no_majority;
 mod partition;
+mod progress;
 mod provisional;
 mod recover;
 mod replication;

@@ -135,6 +135,7 @@ async fn a_message_comes_back_as_it_was_through_grpc_and_http() {
         (receipt.offset, receipt.copies, &*receipt.mode),
         (0, 1, "leader")
     );
+    assert_eq!(receipt.nodes, [0]);
     let (read, cursor) = records(&mut live, 1).await;
     let got = (
         &read[0].key,

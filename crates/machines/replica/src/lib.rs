@@ -221,10 +221,19 @@ impl Replica {
         (there < min_isr).then_some((there, min_isr))
     }
 
-    /// Returns the number of replicas that the leader knows to have synced up to `end`, including itself.
-    pub fn copies(&self, end: Offset) -> usize {
-        let term = self.term.as_ref();
-        1 + term.map_or(0, |term| term.followers.count_synced(end))
+    /// Returns the replicas that the leader knows to have synced up to `end`, beginning with itself.
+    pub fn synced_replicas(&self, end: Offset) -> impl Iterator<Item = NodeId> {
+        let followers = self
+            .term
+            .iter()
+            .flat_map(move |term| term.followers.synced(end));
+        core::iter::once(self.me).chain(followers)
+    }
+
+    /// Returns each follower's end offset at its last fetch from this leader, and the time of that fetch. Includes
+    /// followers that have since left the ISR, so use it only for reports.
+    pub fn follower_ends(&self) -> impl Iterator<Item = (NodeId, Offset, Instant)> {
+        self.term.iter().flat_map(|term| term.followers.last_ends())
     }
 
     /// Returns true if a follower's fetch can skip [`compare`]: its log already matched in this epoch, and either is

@@ -8,7 +8,11 @@ use crate::LAG_TIME_MAX;
 
 /// The followers that have fetched in the current leader epoch.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Followers(BTreeMap<NodeId, Follower>);
+pub(crate) struct Followers {
+    current: BTreeMap<NodeId, Follower>,
+    /// The last state of forgotten followers. It is reported, but never counts towards a commit.
+    forgotten: BTreeMap<NodeId, Follower>,
+}
 
 #[derive(Debug, Clone, Copy)]
 struct Follower {
@@ -33,7 +37,7 @@ impl Followers {
         own_end: Offset,
         now: Instant,
     ) {
-        let before = self.0.get(&node).copied();
+        let before = self.current.get(&node).copied();
         let caught_up = match before {
             _ if end >= own_end => Some(now),
             Some(before) if end >= before.last_fetch.1 => Some(before.last_fetch.0),
@@ -41,7 +45,7 @@ impl Followers {
         };
         let caught_up = caught_up.max(before.and_then(|before| before.caught_up));
         let last_fetch = (now, own_end);
-        self.0.insert(
+        self.current.insert(
             node,
             Follower {
                 start: before.map_or(Offset::ZERO, |before| before.start),
@@ -54,50 +58,58 @@ impl Followers {
     }
 
     pub(crate) fn set_start(&mut self, node: NodeId, start: Offset) {
-        if let Some(follower) = self.0.get_mut(&node) {
+        if let Some(follower) = self.current.get_mut(&node) {
             follower.start = start;
         }
     }
 
     pub(crate) fn forget(&mut self, is_gone: impl Fn(&NodeId) -> bool) {
-        self.0.retain(|node, _| !is_gone(node));
+        let gone = self.current.extract_if(.., |node, _| is_gone(node));
+        self.forgotten.extend(gone);
     }
 
     /// Stops counting a follower as keeping up until its next fetch.
     pub(crate) fn disqualify(&mut self, node: NodeId) {
-        if let Some(follower) = self.0.get_mut(&node) {
+        if let Some(follower) = self.current.get_mut(&node) {
             follower.is_disqualified = true;
         }
     }
 
     pub(crate) fn has(&self, node: NodeId) -> bool {
-        self.0.contains_key(&node)
+        self.current.contains_key(&node)
     }
 
     pub(crate) fn last_fetch(&self, node: NodeId) -> Option<Instant> {
-        self.0.get(&node).map(|it| it.last_fetch.0)
+        self.current.get(&node).map(|it| it.last_fetch.0)
     }
 
     pub(crate) fn start(&self, node: NodeId) -> Offset {
-        self.0.get(&node).map_or(Offset::ZERO, |it| it.start)
+        self.current.get(&node).map_or(Offset::ZERO, |it| it.start)
     }
 
     pub(crate) fn end(&self, node: NodeId) -> Offset {
-        self.0.get(&node).map_or(Offset::ZERO, |it| it.end)
+        self.current.get(&node).map_or(Offset::ZERO, |it| it.end)
     }
 
     pub(crate) fn caught_up(&self, node: NodeId) -> Option<Instant> {
-        self.0.get(&node).and_then(|it| it.caught_up)
+        self.current.get(&node).and_then(|it| it.caught_up)
     }
 
     /// Returns true if the follower was caught up within [`LAG_TIME_MAX`].
     pub(crate) fn keeps_up(&self, node: NodeId, now: Instant) -> bool {
-        let follower = self.0.get(&node).filter(|it| !it.is_disqualified);
+        let follower = self.current.get(&node).filter(|it| !it.is_disqualified);
         let caught_up = follower.and_then(|it| it.caught_up);
         caught_up.is_some_and(|at| now.since(at) < LAG_TIME_MAX)
     }
 
-    pub(crate) fn count_synced(&self, end: Offset) -> usize {
-        self.0.values().filter(|it| it.end >= end).count()
+    pub(crate) fn synced(&self, end: Offset) -> impl Iterator<Item = NodeId> {
+        let synced = self.current.iter().filter(move |(_, it)| it.end >= end);
+        synced.map(|(node, _)| *node)
+    }
+
+    pub(crate) fn last_ends(&self) -> impl Iterator<Item = (NodeId, Offset, Instant)> {
+        let forgotten = self.forgotten.iter().filter(|(node, _)| !self.has(**node));
+        let all = self.current.iter().chain(forgotten);
+        all.map(|(node, it)| (*node, it.end, it.last_fetch.0))
     }
 }

@@ -54,6 +54,9 @@ pub struct Receipt {
     /// The number of replicas that have the message on disk.
     #[prost(uint32, tag = "7")]
     pub copies: u32,
+    /// The ids of those replicas' nodes, sorted. Empty if a node of an earlier release accepted the message.
+    #[prost(uint32, repeated, tag = "8")]
+    pub nodes: ::prost::alloc::vec::Vec<u32>,
 }
 /// The result for one message of a publish stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,7 +6,9 @@ use model::{Offset, PartitionId, PartitionIndex};
 use wire::Batch;
 
 use crate::api::Extent;
+use crate::partition::extent;
 use crate::remote::codec::Rpc;
+use crate::replica::Replica;
 
 /// One node's replica of an origin log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +20,14 @@ pub(crate) struct LogExtent {
 }
 
 impl LogExtent {
+    pub(crate) fn of(replica: &Replica) -> Self {
+        Self {
+            index: replica.id.index,
+            extent: extent(replica),
+            skipped: replica.origin.skipped.ranges(),
+        }
+    }
+
     /// Returns the number of readable messages in a range of offsets.
     pub(crate) fn records(&self, offsets: Range<Offset>) -> u64 {
         // Deleted messages do not count.

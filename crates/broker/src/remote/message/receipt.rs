@@ -1,10 +1,13 @@
-//! The form of a receipt in messages between nodes.
+//! The forms of a receipt in messages between nodes.
 
-use model::{LeaderEpoch, Mode, Offset, PartitionIndex, Timestamp};
+use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
+use wire::codec::{Coded, DecodeError};
 
-use crate::api::Receipt;
+use crate::api::{NodeSet, Receipt};
+use crate::remote::codec::{Reader, Rpc, Writer};
 
-/// A [`Receipt`] without mode and partition, which the caller knows.
+/// A [`Receipt`] in the messages of earlier releases: without its nodes, and without mode and partition, which the
+/// caller knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PeerReceipt {
     pub(crate) offset: Offset,
@@ -23,6 +26,7 @@ impl PeerReceipt {
             offset: self.offset,
             leader_epoch: self.leader_epoch,
             copies: self.copies,
+            nodes: NodeSet::EMPTY,
             timestamp: self.timestamp,
             duplicate: self.duplicate,
         }
@@ -38,5 +42,30 @@ impl From<Receipt> for PeerReceipt {
             duplicate: receipt.duplicate,
             copies: receipt.copies,
         }
+    }
+}
+
+wire::coded! { Rpc:
+    enum Mode { 0 => Leader, 1 => Gossip }
+    struct Receipt {
+        mode, partition, offset, leader_epoch, copies, nodes, timestamp, duplicate
+        => |it| it.copies == it.nodes.copies()
+    }
+}
+
+/// Encoded as a 16-bit count and the ids in ascending order.
+impl Coded<Rpc> for NodeSet {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.copies()).items(self.iter());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (count, mut previous) = (from.get::<u16>()?, None);
+        let ids = (0..count).map(|_| {
+            let id: NodeId = from.get()?;
+            from.check(previous.replace(id) < Some(id), "nodes")?;
+            Ok(id)
+        });
+        ids.collect()
     }
 }

@@ -1,5 +1,7 @@
 //! Proptest strategies for requests and responses.
 
+mod monitoring;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -47,6 +49,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         super::survey::response().prop_map(Response::Survey),
         vec(visit(), 0..3).prop_map(Response::Visits),
         time().prop_map(Response::Time),
+        monitoring::response(),
         vec(publisher(), 0..3).prop_map(Response::Publishers),
         vec(vec((offset(), duration()), 0..3), 0..3).prop_map(Response::Ages),
         health().prop_map(Response::Health),
@@ -151,6 +154,7 @@ fn request_kind() -> impl Strategy<Value = RequestKind> {
         super::survey::request().prop_map(RequestKind::Survey),
         text().prop_map(|group| RequestKind::Visits { group }),
         Just(RequestKind::Time),
+        monitoring::request(),
         topic().prop_map(|topic| RequestKind::Publishers { topic }),
         vec(log(), 0..3).prop_map(|logs| RequestKind::Ages { logs }),
         (led(), group_request()).prop_map(|(coordinator, request)| RequestKind::Group {

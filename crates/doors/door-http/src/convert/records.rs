@@ -107,6 +107,7 @@ pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> Receipt {
         mode: mode_name(receipt.mode),
         epoch: receipt.leader_epoch.0,
         copies: receipt.copies,
+        nodes: receipt.nodes.iter().map(|node| node.0).collect(),
         duplicate: receipt.duplicate,
     }
 }

@@ -11,7 +11,9 @@ const CURSOR: &str = "AQABAgMEBQYHCAkKCwwNDg8BAAB6oS-5";
 
 pub(super) fn all() -> Components {
     let mut components = Components::new();
-    for add in [publishing, reading, groups, topics, cluster, users] {
+    for add in [
+        publishing, reading, groups, topics, cluster, monitoring, users,
+    ] {
         add(&mut components);
     }
     components
@@ -35,6 +37,7 @@ fn publishing(schemas: &mut Components) {
     }));
     schemas.add::<Receipt>(&json!({
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
+        "nodes": [0],
     }));
     schemas.add::<BatchReceipt>(&json!({
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
@@ -135,6 +138,32 @@ fn topics(schemas: &mut Components) {
     }));
     schemas.add::<SubscribersAnswer>(&json!({
         "topics": [subscribers], "node_names": {"0": "A", "1": "B", "2": "C", "3": "D", "4": "E"},
+    }));
+}
+
+#[rustfmt::skip]
+fn monitoring(schemas: &mut Components) {
+    let link = schemas.add::<LinkAnswer>(&json!({"node": 1, "liveness": "alive", "round_trip_us": 180}));
+    let node = schemas.add::<NodeStatsAnswer>(&json!({
+        "id": 0, "uptime_ms": 5000, "connections": 2, "partitions_led": 3, "counters": CountersAnswer::default(),
+        "links": [link],
+    }));
+    let down = schemas.add::<UnavailableNodeAnswer>(&json!({"node": 2, "reason": "node 2 is down"}));
+    schemas.add::<StatsAnswer>(&json!({"time": TIME, "nodes": [node], "unavailable": [down]}));
+    let log = schemas.add::<LogProgressAnswer>(&json!({"partition": 0, "writer": 0, "records": 120}));
+    let replica = schemas.add::<ReplicaProgressAnswer>(&json!({"partition": 0, "behind": 20}));
+    let node = schemas.add::<NodeProgressAnswer>(&json!({
+        "node": 1, "role": "assigned", "reachable": false, "heard": TIME, "logs": [replica],
+    }));
+    let state = schemas.add::<SwitchNodeAnswer>(&json!({"node": 1, "state": "switched"}));
+    let group = schemas.add::<SwitchGroupAnswer>(&json!({"name": "billing", "remaining": 7}));
+    let switch = schemas.add::<SwitchAnswer>(&json!({
+        "from": "leader", "to": "gossip", "from_partitions": 8, "time": TIME, "done": false, "nodes": [state],
+        "groups": [group], "groups_total": 1,
+    }));
+    schemas.add::<ProgressAnswer>(&json!({
+        "topic": "orders", "mode": "gossip", "time": TIME, "node": 0, "logs": [log], "nodes": [node],
+        "converged": false, "switch": switch, "node_names": {"0": "A", "1": "B"},
     }));
 }
 

@@ -171,6 +171,8 @@ fn topics() -> Vec<Operation> {
             .ok::<DeletedAnswer>("The topic is deleted."),
         op("POST /admin/topics/{topic}/mode", "switchMode", "Change the mode of a topic while it is in use")
             .body::<ModeRequest>().ok::<TopicAnswer>("The updated topic."),
+        op("GET /admin/topics/{topic}/progress", "topicProgress", "Show how far each node is with a topic")
+            .ok::<ProgressAnswer>("The progress of the replicas, and of the latest change of mode or partitions."),
         op("POST /admin/topics/{topic}/delete-records", "deleteRecords", "Delete records before an offset")
             .body::<DeleteRecordsRequest>().ok::<PartitionAnswer>("The updated partition."),
         op("GET /replicas/{topic}", "replicas", "List the replicas of a topic").ok::<ReplicasAnswer>("The replicas."),
@@ -182,6 +184,8 @@ fn cluster() -> Vec<Operation> {
     let updated = "The updated cluster.";
     vec![
         op("GET /admin/nodes", "listNodes", "List the nodes").ok::<ClusterAnswer>("This node's view of the cluster."),
+        op("GET /admin/stats", "clusterStats", "Get the counters and links of all nodes")
+            .ok::<StatsAnswer>("The nodes that responded within half a second, and the others."),
         op("DELETE /admin/nodes/{node}", "removeNode", "Remove a node permanently; its id is never reused")
             .query::<LossQuery>().ok::<ClusterAnswer>(updated),
         op("POST /admin/nodes/{node}/drain", "drainNode", "Move a node's replicas away, and assign it no new ones")

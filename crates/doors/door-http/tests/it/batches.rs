@@ -103,7 +103,7 @@ async fn a_retry_gets_the_offset_of_the_original() {
     let batch = numbered(&me, 0, &["a", "b", "c"]);
     let (status, receipt) = send(&node, &target, batch.clone()).await;
     let mut expected = json!({"topic": "t", "partition": 0, "offset": 1, "last_offset": 3,
-        "timestamp": 7, "mode": "leader", "epoch": 0, "copies": 1});
+        "timestamp": 7, "mode": "leader", "epoch": 0, "copies": 1, "nodes": [0]});
     assert_eq!((status, &receipt), (200, &expected));
 
     expected["duplicate"] = json!(true);

@@ -53,6 +53,7 @@ POST /subscribe | {"topic":"t"} | subscribe
 POST /unsubscribe | {"topic":"t"} | subscribe
 POST /admin/topics?name=t | | create a topic
 GET /admin/topics/{topic} | | describe a topic
+GET /admin/topics/{topic}/progress | | describe a topic
 GET /replicas/{topic} | | describe a topic
 PATCH /admin/topics/{topic} | {"retention_ms":60000} | `retention_ms`
 PATCH /admin/topics/{topic} | {"retention_bytes":null} | `retention_bytes`
@@ -70,6 +71,7 @@ POST /admin/topics/{topic}/delete-records | {"partition":0,"before":1} | delete 
 DELETE /admin/topics/{topic} | | delete a topic
 GET /status | | see the status
 GET /metrics | | see the status
+GET /admin/stats | | see the status
 GET /admin/nodes | | see the status
 POST /admin/nodes/{node}/drain | | drain
 POST /admin/nodes/{node}/activate | | drain
@@ -329,6 +331,23 @@ async fn descriptions_list_the_allowed_operations() {
     let create = rule(Effect::Allow, "create topic ann.*");
     node.broker.add_rule(&create).await.unwrap();
     assert_eq!(can_create().await, true);
+}
+
+#[tokio::test]
+async fn a_switch_counts_only_the_groups_that_the_user_may_describe() {
+    let node = node().await;
+    node.publish("t", "m").await;
+    for group in ["open", "secret"] {
+        let poll = format!("/poll?topic=t&group={group}&consumer=c");
+        node.get_ok(&poll).await;
+    }
+    let gossip = json!({"mode": "gossip"});
+    node.post_ok("/admin/topics/t/mode", gossip).await;
+    let node = guarded(node, &["describe topic t", "describe group open"]).await;
+    let (_, progress) = as_ann(&node, "GET /admin/topics/t/progress", "").await;
+    let switch = &progress["switch"];
+    assert_eq!(switch["groups"], json!([{"name": "open", "remaining": 1}]));
+    assert_eq!(switch["groups_total"], 1);
 }
 
 #[tokio::test]

@@ -180,7 +180,7 @@ fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
     }
 }
 
-fn or_unknown(value: Option<impl ToString>) -> String {
+pub(super) fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }
 

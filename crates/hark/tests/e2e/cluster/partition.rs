@@ -88,6 +88,12 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
         )
         .await;
     }
+    until("the statistics show the relay", DEADLINE, async || {
+        let member = cluster.nodes.get(usize::from(other)).unwrap();
+        let stats = member.get("/admin/stats").await.unwrap();
+        stats["unavailable"].is_null() && stats.to_string().contains(r#""relayed":true"#)
+    })
+    .await;
     eprintln!("publishing resumed {:?} after a link is cut", cut.elapsed());
     links
         .iter()

@@ -1,0 +1,65 @@
+//! Receipts, statistics and the progress of a topic on real nodes, one of which is killed and restarted.
+
+use serde_json::{Value, json};
+
+use super::{DEADLINE, hark_ok};
+use crate::fixtures::Cluster;
+use crate::until;
+
+const PROGRESS: &str = "/admin/topics/news/progress";
+
+fn each(list: &Value, field: &str) -> Value {
+    list.as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it[field].clone())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_killed_node_falls_behind_and_converges() {
+    let mut cluster = Cluster::form(3).await.unwrap();
+    let server = cluster.node(0).url();
+    hark_ok(&server, &["topic", "create", "news", "--mode", "gossip"]);
+    let message = || Some(json!({"topic": "news", "message": "m"}));
+    let first = cluster.node(0);
+    let receipt = first.post("/publish?acks=all", message()).await.unwrap();
+    assert_eq!(receipt["nodes"], json!([0, 1, 2]));
+    assert_eq!(first.get(PROGRESS).await.unwrap()["converged"], true);
+    let stats = first.get("/admin/stats").await.unwrap();
+    assert_eq!(each(&stats["nodes"], "id"), json!([0, 1, 2]));
+    assert_eq!(each(&stats["nodes"][1]["links"], "node"), json!([0, 2]));
+    assert!(
+        stats["nodes"][0]["connections"].as_u64() > Some(0),
+        "{stats}"
+    );
+
+    cluster.node(2).kill();
+    let first = cluster.node(0);
+    first.post("/publish", message()).await.unwrap();
+    let far = &first.get(PROGRESS).await.unwrap()["nodes"][2];
+    assert_eq!(
+        (&far["reachable"], each(&far["logs"], "behind")),
+        (&json!(false), json!([1]))
+    );
+    let stats = first.get("/admin/stats").await.unwrap();
+    assert_eq!(each(&stats["unavailable"], "node"), json!([2]));
+    let table = hark_ok(&server, &["topic", "progress", "news"]);
+    assert!(
+        table.contains("not converged") && table.contains(" ago"),
+        "{table}"
+    );
+
+    cluster.node(2).up().await.unwrap();
+    let first = cluster.nth(0).unwrap();
+    until("the topic converges", DEADLINE, async || {
+        first.get(PROGRESS).await.unwrap()["converged"] == true
+    })
+    .await;
+    hark_ok(&server, &["topic", "mode", "news", "leader"]);
+    until("the change is done", DEADLINE, async || {
+        let table = hark_ok(&server, &["topic", "progress", "news"]);
+        table.contains("from gossip to leader mode") && table.contains("is done")
+    })
+    .await;
+}
