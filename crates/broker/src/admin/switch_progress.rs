@@ -9,7 +9,9 @@ use model::{Mode, NodeId, Offset, OriginEpoch, PartitionIndex, TopicName};
 use tokio::time::timeout;
 
 use super::Admin;
-use crate::api::{GroupCommit, GroupDescription, GroupList, SwitchProgress, SwitchState};
+use crate::api::{
+    GroupCommit, GroupDescription, GroupFilter, GroupList, SwitchProgress, SwitchState,
+};
 use crate::remote::REPORT_TIMEOUT;
 use crate::topic::Topic;
 use crate::topic::gossiped::origin_of;
@@ -69,12 +71,15 @@ impl Admin {
 
     /// Returns the groups that read a topic, sorted by name and with their lags.
     async fn groups_reading(&self, topic: &TopicName) -> GroupList {
-        let mut list = self.groups.all_groups().await;
-        list.groups.retain(|group| {
-            let mut partitions = group.commits.iter().chain(&group.uncommitted);
-            partitions.any(|it| it.topic == *topic)
-        });
-        list
+        let filter = GroupFilter {
+            topic: Some(topic.clone()),
+            ..GroupFilter::default()
+        };
+        let mut index = self.groups.index(&filter).await;
+        let names = index.names();
+        let groups = self.groups.describe_indexed(&mut index, &names).await;
+        let silent = index.silent;
+        GroupList { groups, silent }
     }
 
     async fn switch_state(

@@ -6,13 +6,16 @@ use model::{Offset, PartitionIndex, Timestamp, TopicName};
 
 use super::{GroupCommit, GroupDescription};
 
+/// A topic, a partition and its end offset, which distinguishes the partition from those of predecessors.
+type PositionKey = (TopicName, PartitionIndex, Option<Offset>);
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupReport {
     pub group: GroupDescription,
     /// At most one finding per reason, most important first.
     pub diagnosis: Vec<Finding>,
     /// The timestamp of the first record at or after each position that has lag.
-    pub(crate) timestamps: BTreeMap<(TopicName, PartitionIndex, Offset), Timestamp>,
+    pub(crate) timestamps: BTreeMap<PositionKey, Timestamp>,
     /// Counted before hidden topics are removed, which makes their readers look idle.
     pub(crate) idle_members: usize,
 }
@@ -71,7 +74,7 @@ impl GroupDescription {
 }
 
 impl GroupCommit {
-    pub(crate) fn key(&self) -> (TopicName, PartitionIndex, Offset) {
-        (self.topic.clone(), self.partition, self.offset)
+    pub(crate) fn key(&self) -> PositionKey {
+        (self.topic.clone(), self.partition, self.end)
     }
 }

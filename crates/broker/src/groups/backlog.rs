@@ -56,12 +56,13 @@ impl Groups {
         found.filter_map(|(at, time)| Some((at, time?))).collect()
     }
 
-    /// Returns the topic, or the predecessor, that holds the record at a position.
+    /// Returns the topic, or the predecessor, that holds the unread records of a position with lag.
     pub(super) fn topic_of_next_record(&self, commit: &GroupCommit) -> Option<Arc<Topic>> {
         let current = self.topics.by_name(&commit.topic)?;
-        let after_record = commit.offset.saturating_add(1);
+        // The position's offset does not identify the log, because every origin log starts at 0.
+        let end = commit.end?;
         let mut predecessors = self.topics.predecessors_of(&current).into_iter().rev();
-        let found = predecessors.find(|topic| self.is_in(topic, commit.partition, after_record));
+        let found = predecessors.find(|topic| self.is_in(topic, commit.partition, end));
         Some(found.unwrap_or(current))
     }
 

@@ -21,8 +21,8 @@ pub(crate) mod origin;
 pub(crate) mod profile;
 pub(crate) mod receipt;
 mod replication;
-pub(crate) mod survey;
 mod size;
+pub(crate) mod survey;
 
 use std::time::Duration;
 

@@ -96,9 +96,6 @@ async fn pages_report_what_an_unreachable_node_holds() {
         only_degraded: true,
     };
     assert_eq!(client.topic_page(&degraded).await.total, 0);
-    let mut lost = client.topics_detailed().await;
-    lost.retain(|topic| topic.partitions[0].leader == Some(DOWN));
-    assert!(lost.len() > 1);
 
     hub.cut(DOWN, true);
     let groups = client.group_page(&first(100)).await;
@@ -106,16 +103,19 @@ async fn pages_report_what_an_unreachable_node_holds() {
     assert_eq!(silent, [Some(DOWN)]);
     assert!((1..COUNT).contains(&groups.page.total));
     for report in &groups.page.entries {
-        let read = &report.group.commits[0].topic;
-        let is_lost = lost.iter().any(|topic| topic.name == *read);
+        let is_lost = report.group.lag().is_none();
         let reason = report.diagnosis.first().map(|it| it.reason);
-        assert_eq!(report.group.lag().is_none(), is_lost, "{report:?}");
         assert_eq!(reason == Some("partition_unavailable"), is_lost);
     }
+    let lags = Vec::from_iter(groups.page.entries.iter().map(|it| it.group.lag()));
+    assert!(lags.contains(&None) && lags.iter().any(Option::is_some));
 
     hub.fence(DOWN, true);
     let unavailable = || nodes[0].broker.monitor().status().partitions.unavailable;
-    eventually("the node is down", || unavailable() == lost.len()).await;
+    eventually("the node is down", || unavailable() > 1).await;
+    let mut lost = client.topics_detailed().await;
+    lost.retain(|topic| topic.partitions[0].held.is_none());
+    assert_eq!(lost.len(), unavailable());
     degraded.names.max = Some(1);
     let page = client.topic_page(&degraded).await;
     assert_eq!(page.total, lost.len());

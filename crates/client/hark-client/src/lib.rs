@@ -68,9 +68,10 @@ pub use consumer::{Consumer, ConsumerBuilder, GroupConsumer, Start};
 pub use envelope;
 pub use error::Error;
 pub use http_api::{
-    BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate, CreateTopicRequest as NewTopic,
-    GapAnswer as Gap, ModeName as Mode, PartitionAnswer as PartitionDescription, Receipt,
-    TopicAnswer as TopicDescription, TopicConfig, TopicSummary, ProgressAnswer as TopicProgress, StatsAnswer as ClusterStats,
+    BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate,
+    CreateTopicRequest as NewTopic, GapAnswer as Gap, ModeName as Mode,
+    PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress, Receipt,
+    StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};

@@ -1,6 +1,6 @@
 //! The age of a group's backlog, and the reasons why the group does not advance.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use broker::{GroupPoll, GroupReport, LoginOptions};
 use model::Mode;
@@ -50,7 +50,10 @@ async fn a_consumer_that_never_commits_is_named_until_it_does() {
 
 #[tokio::test]
 async fn the_oldest_message_may_be_in_a_predecessor() {
+    // A successor's offsets derive from the time, so the clock must be realistic.
+    const START: u64 = 1_800_000_000_000;
     let node = Node::new(Engine::Log).await;
+    node.clock.set(START);
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
     let polled = poll(&node, group_poll(&name, "one")).await;
@@ -58,15 +61,24 @@ async fn the_oldest_message_may_be_in_a_predecessor() {
     commit(&node, Some("one"), cursor).await.unwrap();
     assert_eq!(report(&node).await.oldest_unread(), None);
 
-    node.clock.set(2_000_000);
+    node.clock.set(START + 1000);
     node.send(&name, &["b"]).await;
     let switched = node.broker.switch_mode(&name, Mode::Gossip, None);
     switched.await.unwrap();
-    node.clock.set(2_001_000);
+    node.clock.set(START + 2000);
     node.send(&name, &["c"]).await;
-    let report = report(&node).await;
-    assert_eq!(report.group.lag(), Some(2));
-    assert_eq!(report.oldest_unread(), Some(time(2_000_000)));
+    let started = Instant::now();
+    let report = loop {
+        let report = report(&node).await;
+        if report.group.lag() == Some(2) {
+            break report;
+        }
+        assert!(started.elapsed() < Duration::from_secs(20), "{report:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    };
+    assert_eq!(report.oldest_unread(), Some(time(START + 1000)));
+    let in_successor = report.oldest_unread_at(&report.group.uncommitted[0]);
+    assert_eq!(in_successor, Some(time(START + 2000)));
     let found = reasons(&report);
     assert!(found.contains(&"waiting_for_predecessor"), "{report:?}");
 }

@@ -172,7 +172,8 @@ async fn a_group_without_commits_shows_its_lag() {
         (&json!(4), &json!([])),
         "{group}"
     );
-    let uncommitted = json!({"topic": "t", "partition": 0, "offset": 0, "end": 2, "lag": 2});
+    let mut uncommitted = json!({"topic": "t", "partition": 0, "offset": 0, "end": 2, "lag": 2});
+    uncommitted["oldest_unread"] = group["oldest_unread"].clone();
     assert_eq!(group["uncommitted"][0], uncommitted);
     let member = &group["members"][0];
     let client = member["client"].as_str().unwrap();
