@@ -31,7 +31,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Lists the files with this extension under `dir`, sorted. Skips `target` and hidden directories.
+/// Lists the files with this extension under `dir`, sorted. Skips `target`, `node_modules` and hidden directories.
 fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
@@ -43,7 +43,7 @@ fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
                 .and_then(|name| name.to_str())
                 .unwrap_or_default();
             if path.is_dir() {
-                if name != "target" && !name.starts_with('.') {
+                if !matches!(name, "target" | "node_modules") && !name.starts_with('.') {
                     open.push(path);
                 }
             } else if path.extension().is_some_and(|found| found == extension) {

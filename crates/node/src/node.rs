@@ -315,6 +315,7 @@ fn handler(
         on_broker_map: Some(BrokerMapListener::new(on_map)),
         hosts: plan.hosts.clone(),
         origins: plan.origins.clone(),
+        serves_console: plan.serves_console,
         cluster_dir: plan
             .cluster
             .directory

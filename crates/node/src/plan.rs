@@ -26,6 +26,7 @@ pub struct NodePlan {
     /// The host names that clients may use in requests.
     pub hosts: Vec<HostName>,
     pub origins: Vec<Origin>,
+    pub serves_console: bool,
     pub trusted_proxies: Vec<TrustedProxy>,
     pub access: AccessPlan,
     pub engine: Engine,
@@ -45,6 +46,7 @@ impl NodePlan {
             advertised_http: None,
             hosts: Vec::new(),
             origins: Vec::new(),
+            serves_console: true,
             trusted_proxies: Vec::new(),
             access: AccessPlan::default(),
             engine: Engine::Log,

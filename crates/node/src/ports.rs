@@ -75,7 +75,13 @@ impl HttpPort {
         let listeners = self.listen()?;
         let answer_on = |listener| {
             let (tls, origins) = (plan.access.tls.clone(), plan.origins.clone());
-            door_http::serve_waiting(listener, tls, origins, waits_for.clone())
+            door_http::serve_waiting(
+                listener,
+                tls,
+                origins,
+                plan.serves_console,
+                waits_for.clone(),
+            )
         };
         let done = tokio::select! {
             done = &mut ready => done,

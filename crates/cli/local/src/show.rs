@@ -222,7 +222,7 @@ pub fn try_out(cluster: &LocalCluster, took: Duration) -> String {
     let id = id.argument();
     let _ = write!(
         text,
-        "\nTry:\n  \
+        "\nOpen any of these addresses in a browser, or try:\n  \
          hark --server {first} topic create orders --partitions 12\n  \
          echo hello | hark --server {first} pub orders\n  \
          hark --server {last} sub orders --from earliest --count 1\n  \

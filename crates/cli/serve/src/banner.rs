@@ -25,6 +25,8 @@ pub(crate) struct Banner {
     address: SocketAddr,
     /// The URL for clients on this machine.
     http: String,
+    /// The URL of the web console, unless it is turned off.
+    console: Option<String>,
     /// `off`, `optional` or `required`.
     tls: String,
     /// `off`, `optional` or `required`.
@@ -51,16 +53,18 @@ impl Banner {
     /// Creates the banner. `entry`, `nodes` and `login` are placeholders until the node is registered.
     pub(crate) fn new(plan: &NodePlan, node: &Node) -> Self {
         let (own, member) = (&node.own, node.member);
+        // With TLS, use the host name that the certificate covers. Without TLS, use an IP address, because clients
+        // send credentials in clear only to a local address.
+        let http = match plan.access.tls {
+            Some(_) => plan.http.with_port(own.http.port()).local_url(true),
+            None => local_url(own.http, false),
+        };
         Self {
             node: plan.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             address: own.http,
-            // With TLS, use the host name that the certificate covers. Without TLS, use an IP address, because clients
-            // send credentials in clear only to a local address.
-            http: match plan.access.tls {
-                Some(_) => plan.http.with_port(own.http.port()).local_url(true),
-                None => local_url(own.http, false),
-            },
+            console: plan.serves_console.then(|| format!("{http}/ui/")),
+            http,
             tls: Tls::mode(plan.access.tls.as_ref()).to_owned(),
             login: String::new(),
             data: std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone()),
@@ -136,7 +140,7 @@ impl Banner {
         format!(
             "\
 Hark {version}{name}
-  listens on  {everywhere}{http}
+  listens on  {everywhere}{http}{console}
   clients     HTTP and gRPC, TLS {tls}, login {login}
   data in     {data} ({store}, {encrypted})
   node        {id} ({binary}) of cluster {cluster}, {entry}
@@ -146,6 +150,8 @@ Hark {version}{name}
   publish     {curl} {publish} -d '{{\"topic\":\"hello\",\"message\":\"world\"}}'
   follow      {curl} -N '{http}/topics/hello/stream?from=earliest'
   look        {curl} {status}",
+            console = (self.console.as_ref())
+                .map_or_else(String::new, |url| format!("\n  console     {url}")),
             tls = self.tls,
             login = self.login,
             advice = self.advice(),
@@ -232,6 +238,7 @@ mod tests {
             version: "1.2.3".to_owned(),
             address,
             http: local_url(address, false),
+            console: Some(format!("{}/ui/", local_url(address, false))),
             tls: "off".to_owned(),
             login: "off".to_owned(),
             data: "/data".into(),
@@ -252,6 +259,7 @@ mod tests {
         expect![[r#"
             Hark 1.2.3
               listens on  http://127.0.0.1:7070
+              console     http://127.0.0.1:7070/ui/
               clients     HTTP and gRPC, TLS off, login off
               data in     /data (log, not encrypted)
               node        3 (011) of cluster 01234567, founded now, alone

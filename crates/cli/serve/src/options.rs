@@ -48,6 +48,9 @@ pub struct ServeOptions {
         value_delimiter = ','
     )]
     pub allow_origin: Vec<Origin>,
+    /// Do not serve the web console at /ui/.
+    #[arg(long, env = "HARK_NO_UI", value_parser = BoolishValueParser::new())]
+    pub no_ui: bool,
     /// Address or range (10.0.0.0/24) of a reverse proxy whose X-Forwarded-For header names the
     /// client; can be repeated.
     #[arg(
@@ -206,6 +209,7 @@ impl ServeOptions {
             http: self.http.or(fallback.http),
             allow_host: list_or(self.allow_host, fallback.allow_host),
             allow_origin: list_or(self.allow_origin, fallback.allow_origin),
+            no_ui: self.no_ui || fallback.no_ui,
             trusted_proxy: list_or(self.trusted_proxy, fallback.trusted_proxy),
             store: self.store.or(fallback.store),
             node_name: self.node_name.or(fallback.node_name),

@@ -67,6 +67,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         http,
         advertised_http,
         origins: options.allow_origin,
+        serves_console: !options.no_ui,
         trusted_proxies: options.trusted_proxy,
         access,
         engine: options.store.map_or(Engine::Log, EngineArg::engine),

@@ -38,9 +38,7 @@ pub(crate) fn allow(response: &mut Response, request_headers: &HeaderMap, allowe
 
 pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpError> {
     let is_foreign = match headers.get(header::ORIGIN) {
-        Some(origin) => {
-            !is_allowed(origin, allowed) && !is_origin_of(origin, headers.get(header::HOST))
-        }
+        Some(origin) => !is_allowed(origin, allowed) && !is_own_origin(origin, headers),
         None => is_embedded_elsewhere(headers),
     };
     if is_foreign {
@@ -54,6 +52,13 @@ pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpE
 
 fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
     allowed.iter().any(|it| it.matches(origin))
+}
+
+/// Returns whether the page has the origin of the request's URL. A proxy may have replaced `Host`, so the browser's own
+/// statement counts too. Pages cannot set that header, and a rebound host name without TLS does not get it.
+fn is_own_origin(origin: &HeaderValue, headers: &HeaderMap) -> bool {
+    let site = headers.get("sec-fetch-site");
+    site.is_some_and(|it| it == "same-origin") || is_origin_of(origin, headers.get(header::HOST))
 }
 
 fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {

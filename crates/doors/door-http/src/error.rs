@@ -9,10 +9,8 @@ use door::{Details, Refusal};
 use http_api::{ErrorAnswer, ErrorBody};
 use model::ErrorCode;
 
-const CHALLENGES: [&str; 2] = [
-    r#"Basic realm="hark", charset="UTF-8""#,
-    r#"Bearer realm="hark""#,
-];
+const PASSWORD_CHALLENGE: &str = r#"Basic realm="hark", charset="UTF-8""#;
+pub(crate) const TOKEN_CHALLENGE: &str = r#"Bearer realm="hark""#;
 
 /// A refusal with its HTTP status and JSON body. Boxed, because the future of every waiting handler reserves its size.
 #[derive(Debug)]
@@ -107,7 +105,7 @@ impl IntoResponse for HttpError {
         }
         match status {
             StatusCode::UNAUTHORIZED => {
-                for challenge in CHALLENGES {
+                for challenge in [PASSWORD_CHALLENGE, TOKEN_CHALLENGE] {
                     headers.append(
                         header::WWW_AUTHENTICATE,
                         HeaderValue::from_static(challenge),

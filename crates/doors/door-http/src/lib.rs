@@ -10,6 +10,7 @@ mod admin;
 mod batches;
 mod brokers;
 mod browse;
+mod console;
 mod convert;
 mod cors;
 mod discovery;

@@ -1,12 +1,14 @@
 //! Extracts the credentials of an HTTP request.
 
 use axum::http::request::Parts;
-use axum::http::{Method, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use axum::response::Response;
 use door::{Door, Visitor};
 use listener_http::Connection;
 use listener_http::client_headers::{forwarded_for, proof, user_agent};
 use login::Proof;
 
+use crate::error::TOKEN_CHALLENGE;
 use crate::route::HEALTH_PATHS;
 
 /// Routes for which browsers cannot set headers. They accept a token in the query (RFC 6750, section 2.3).
@@ -51,6 +53,20 @@ pub(crate) fn take_token(uri: &mut Uri) -> Option<Proof> {
         .parse()
         .ok()?;
     Some(proof)
+}
+
+/// Returns whether the request comes from a page with its own login form, which says so with `X-Requested-With`.
+pub(crate) fn has_own_form(headers: &HeaderMap) -> bool {
+    headers.contains_key("x-requested-with")
+}
+
+/// Removes the `Basic` challenge from a 401. A browser would open its own dialog, and remember the password.
+pub(crate) fn withdraw_password_challenge(response: &mut Response) {
+    if response.status() == StatusCode::UNAUTHORIZED {
+        let challenge = HeaderValue::from_static(TOKEN_CHALLENGE);
+        let headers = response.headers_mut();
+        headers.insert(header::WWW_AUTHENTICATE, challenge);
+    }
 }
 
 #[cfg(test)]

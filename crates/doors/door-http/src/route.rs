@@ -11,7 +11,8 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    access, admin, batches, brokers, browse, cors, fetch, groups, metrics, nodes, poll, publish, status, stream, subscriptions, ws, lists,
+    access, admin, batches, brokers, browse, cors, fetch, groups, lists, metrics, nodes, poll,
+    publish, status, stream, subscriptions, ws,
 };
 
 pub(crate) struct Route {

@@ -24,7 +24,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::{accepts_only_events, as_retry_event};
 use crate::hosts::Hosts;
-use crate::{BrokerMapListener, HostName, Origin, log_in, route};
+use crate::{BrokerMapListener, HostName, Origin, console, log_in, route};
 
 /// The settings of the HTTP door. The defaults are those of a node.
 #[derive(Debug, Clone)]
@@ -35,6 +35,8 @@ pub struct ServerOptions {
     pub hosts: Vec<HostName>,
     /// The origins that may send cross-origin requests.
     pub origins: Vec<Origin>,
+    /// True to serve the web console under `/ui/`.
+    pub serves_console: bool,
     /// The directory with the node-to-node certificate, which `GET /status` reports.
     pub cluster_dir: Option<PathBuf>,
     /// Receives each broker map that a discovery service pushes.
@@ -47,6 +49,7 @@ impl Default for ServerOptions {
             heartbeat: Duration::from_secs(15),
             hosts: Vec::new(),
             origins: Vec::new(),
+            serves_console: true,
             cluster_dir: None,
             on_broker_map: None,
         }
@@ -77,6 +80,12 @@ impl Handler for Routes {
         let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
         if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {
             return Box::pin(ready(self.refused(label, refusal, &parts.headers)));
+        }
+        if self.door.options().serves_console
+            && let Some(response) = console::respond(&parts)
+        {
+            self.door.count_request(console::PATH, response.status());
+            return Box::pin(ready(response));
         }
         parts.extensions.insert(Arc::clone(from));
         let Some(visitor) = log_in::visitor(&self.door, &mut parts, label, from) else {
@@ -116,6 +125,7 @@ impl Routes {
         body: Body,
     ) -> BoxFuture<'static, Response> {
         let accepts_only_events = accepts_only_events(&parts.headers);
+        let has_login_form = log_in::has_own_form(&parts.headers);
         // A link or an image on any web page must not make this node subscribe to a gossip topic.
         let door = match is_by_link(&parts.method, &parts.headers) {
             true => door.with(door.passive()),
@@ -132,6 +142,9 @@ impl Routes {
             }
             if response.status() == StatusCode::UNAUTHORIZED {
                 door.count_missing_login();
+            }
+            if has_login_form {
+                log_in::withdraw_password_challenge(&mut response);
             }
             door.count_request(label, response.status());
             match accepts_only_events {
@@ -160,6 +173,9 @@ pub(crate) fn refused(
 ) -> Response {
     let mut response = refusal.into_response();
     cors::allow(&mut response, request_headers, origins);
+    if log_in::has_own_form(request_headers) {
+        log_in::withdraw_password_challenge(&mut response);
+    }
     match accepts_only_events(request_headers) {
         true => as_retry_event(response),
         false => response,

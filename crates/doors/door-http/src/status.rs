@@ -10,6 +10,7 @@ use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use model::{ErrorCode, NodeId};
 use serde::Deserialize;
 
+use crate::console;
 use crate::convert::cluster_answer;
 use crate::door::Door;
 use crate::error::HttpError;
@@ -128,9 +129,12 @@ pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) 
         "This is Hark. Try it:\n\n  \
          curl -d '{{\"topic\":\"hello\",\"message\":\"world\"}}' '{url}/publish'\n  \
          curl -N '{url}/topics/hello/stream?from=earliest'\n  \
-         curl '{url}/status'\n\n\
-         All routes, described in /openapi.json:\n\n",
+         curl '{url}/status'\n\n",
     );
+    if door.options().serves_console {
+        text.push_str(&format!("The web console is at {url}{}\n\n", console::PATH));
+    }
+    text.push_str("All routes, described in /openapi.json:\n\n");
     for route in ROUTES {
         text.push_str(&format!("  {:<7}{}\n", route.method, route.path));
     }

@@ -9,6 +9,7 @@
 
 mod cluster;
 mod connections;
+mod console;
 mod crash_recovery;
 mod deploy;
 mod examples;

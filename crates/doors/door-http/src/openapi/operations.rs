@@ -201,7 +201,8 @@ fn cluster() -> Vec<Operation> {
 fn node() -> Vec<Operation> {
     let text = |content_type| (content_type, reference::<String>());
     vec![
-        op("GET /", "index", "List all routes").response(200, "A plain-text page.", &[text("text/plain")]),
+        op("GET /", "index", "List all routes").response(200, "A plain-text page.", &[text("text/plain")])
+            .response(302, "A client that accepts `text/html` is sent to the web console at `ui/`.", &[]),
         op("POST /internal/brokers", "receiveBrokers", "Receive the broker map from a discovery service")
             .describe(&["The map only suggests addresses. Nodes at those addresses must still authenticate."])
             .body::<BrokerMap>().ok::<HealthAnswer>("The map was accepted."),

@@ -17,6 +17,7 @@ mod batches;
 mod browse;
 mod budget;
 mod bulk;
+mod console;
 mod cross_site;
 mod groups;
 mod half_closed;

@@ -203,7 +203,7 @@ async fn browsers_come_back_after_a_refused_stream() {
     let waits = waiting.local_addr().unwrap();
     tokio::spawn(async move {
         let origins = vec![PAGE.parse().unwrap()];
-        serve_waiting(&waiting, None, origins, || "its peers".to_owned()).await;
+        serve_waiting(&waiting, None, origins, true, || "its peers".to_owned()).await;
     });
     for (address, path, code) in [
         (full.address, "/topics/t/stream", "too_many_connections"),

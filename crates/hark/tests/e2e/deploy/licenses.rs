@@ -30,6 +30,9 @@ fn every_package_has_the_licences_of_all_libraries() {
         "Microsoft Corporation, Daan Leijen",
         "The author disclaims copyright to this source code",
         "third_party/fiat/LICENSE",
+        // The libraries of the console.
+        "\n--- preact\n",
+        "\n--- uplot\n",
     ] {
         assert!(text.contains(words), "{words}");
     }

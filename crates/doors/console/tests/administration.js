@@ -1,0 +1,179 @@
+// Topics and groups on a single node.
+
+import assert from "node:assert/strict";
+import { audit, column, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
+import { MARKUP, api, eventually, publishMany, shell } from "./support/nodes.js";
+import { startProxy } from "./support/proxy.js";
+
+const PROXY_URL = await startProxy("/a/b");
+
+/** Reads and commits `count` messages, and leaves the group. @param {string} group @param {string} topic @param {number} count */
+async function consume(group, topic, count) {
+	const member = { group, consumer: MARKUP };
+	const { cursor } = await api("POST /poll", { ...member, topic, from: "earliest", max: count });
+	await api("POST /commit", { ...member, cursor });
+	await api("POST /unsubscribe", member);
+}
+
+scenario("empty lists say what to do next", async (page) => {
+	for (const [path, text] of Object.entries({
+		topics: "No topics yet",
+		groups: "No groups yet",
+		"%zz": "Page not found",
+	})) {
+		await page.goto(`/ui/#/${path}`);
+		await sees(page, text);
+		await audit(page);
+	}
+});
+
+scenario(
+	"a topic is created, configured and deleted",
+	async (page) => {
+		await page.goto("/ui/#/topics");
+		await press(page, "New topic");
+		await fill(page, { Name: MARKUP, Partitions: "4", Retention: "7" });
+		await press(page, "Create topic");
+		await sees(page.getByRole("alert"), "Retention must be a number with a unit");
+		await fill(page, { Retention: "7d" });
+		await press(page, "Create topic");
+		await sees(page.getByRole("alert"), /topic name/i);
+		await audit(page);
+		await fill(page, { Name: "orders" });
+		await shell((await command(page, "hark")).replace("orders", "twin"));
+		await press(page, "Create topic");
+		await sees(page, "4 partitions");
+		assert.deepEqual((await api("GET /admin/topics/twin")).config, { retention_ms: 7 * 864e5 });
+
+		await follow(page, "Settings");
+		await fill(page, { "Retained size": "2GiB" });
+		await api("PATCH /admin/topics/orders", { retention_ms: 36e5 });
+		await eventually(async () => assert.equal(await field(page, "Retention").inputValue(), "1h"));
+		await audit(page);
+		await press(page, "Save");
+		await sees(page, "Saved the settings");
+		assert.deepEqual((await api("GET /admin/topics/orders")).config, { retention_ms: 36e5, retention_bytes: 2 ** 31 });
+
+		await press(page, "Delete topic");
+		const dialog = page.getByRole("dialog");
+		await press(dialog, "Delete topic");
+		await sees(dialog, "The name does not match");
+		await fill(dialog, { "Type the name to confirm": "orders" });
+		await press(dialog, "Delete topic");
+		await seesColumn(page, "Topics", "Name", ["twin"]);
+	},
+	{ provoked: /status of 400|404 .*topics\/orders$/ },
+);
+
+scenario("a filter on a later page starts again at the first", async (page) => {
+	const names = Array.from({ length: 60 }, (_, n) => `list.${n + 10}`);
+	await Promise.all(names.map((name) => api("POST /admin/topics", { name, partitions: 1 })));
+	await page.goto("/ui/#/topics?q=list");
+	await seesColumn(page, "Topics", "Name", names.slice(0, 50));
+	await press(page, "Next");
+	await seesColumn(page, "Topics", "Name", names.slice(50));
+	await audit(page);
+	await fill(page, { "Filter by name": "LIST.11" });
+	await seesColumn(page, "Topics", "Name", ["list.11"]);
+});
+
+scenario("the keyboard alone creates a topic, publishes, and opens the message", async (page) => {
+	/** @param {import("playwright-core").Locator} target */
+	async function tabTo(target) {
+		await target.waitFor();
+		for (let presses = 0; !(await target.evaluate((element) => element === document.activeElement)); presses++) {
+			assert(presses < 60, "the element cannot be reached");
+			await page.keyboard.press("Tab");
+		}
+	}
+	/** @param {"link" | "button"} role @param {string | RegExp} name */
+	const activate = (role, name) =>
+		tabTo(page.getByRole(role, { name, exact: true })).then(() => page.keyboard.press("Enter"));
+	await page.goto("/ui/");
+	await activate("link", "Topics");
+	await activate("button", "New topic");
+	await page.locator("dialog input:focus").waitFor();
+	await page.keyboard.type("typed\n");
+	await activate("link", "Publish");
+	await tabTo(field(page, "Message"));
+	await page.keyboard.type("by keyboard");
+	await activate("button", "Publish");
+	await sees(page, "On 1 disk.");
+	await activate("link", "Messages");
+	await activate("link", /\d\d:\d\d:\d\d/);
+	await sees(field(page, "Message body"), "by keyboard");
+	await page.keyboard.press("Escape");
+	await page.locator("table a:focus").waitFor();
+});
+
+scenario("a stuck group says why, and is reset to each kind of position", async (page) => {
+	await api("POST /admin/topics", { name: "jobs", partitions: 1 });
+	const start = Date.now() - 3.5 * 36e5;
+	await publishMany("jobs", 100, (n) => ({ message: `${n}`, timestamp: start + 1000 * n }));
+	await consume("workers", "jobs", 50);
+	await page.goto("/ui/");
+	await sees(page, "Group workers is 50 messages behind");
+	await follow(page, "Groups");
+	await seesColumn(page, "Groups", "Oldest unread", ["3 h"]);
+	await seesColumn(page, "Groups", "State", ["no members"]);
+	await audit(page);
+	await follow(page, "workers");
+	await follow(page, "50");
+	await eventually(async () => assert.equal((await column(page, "Messages", "Message"))[0], "50"));
+	const time = (await column(page, "Messages", "Time"))[20] ?? "";
+	await page.goBack();
+
+	for (const [target, position, offset] of [
+		["Start", "", "0"],
+		["Time or offset", "20", "20"],
+		["Time or offset", time, "70"],
+		["End", "", "100"],
+	]) {
+		await press(page, "Reset");
+		await page.getByRole("radio", { name: target }).check();
+		if (position) await fill(page, { Position: position });
+		if (position === time) await audit(page);
+		await press(page, "Reset group");
+		await seesColumn(page, "Partitions", "Next offset", [offset ?? ""]);
+	}
+	await api("POST /subscribe", { group: "workers", consumer: MARKUP, topic: "jobs" });
+	await seesColumn(page, "Partitions", "Consumer", [MARKUP]);
+	await audit(page);
+});
+
+scenario(
+	"groups with odd names open, reload and are deleted",
+	async (page) => {
+		for (const name of ["a/b", "a%2Fb", "a+b?c#d", "..", `o'brien & "co"`, MARKUP]) {
+			await consume(name, "jobs", 1);
+			await page.goto("/ui/#/topics/jobs/groups");
+			await follow(page, name);
+			await page.reload();
+			assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), name);
+			await press(page, "Reset");
+			await shell(await command(page, name.length % 2 ? "hark" : "curl"));
+			await press(page, "Close");
+			await seesColumn(page, "Partitions", "Next offset", ["0"]);
+			await press(page, "Delete");
+			await fill(page, { "Type the name to confirm": name });
+			await press(page, "Delete group");
+			await seesColumn(page, "Groups", "Name", ["workers"]);
+		}
+	},
+	{ provoked: /404 .*admin\/groups\// },
+);
+
+scenario(
+	"the console works behind a proxy with a path prefix",
+	async (page) => {
+		await page.goto(PROXY_URL);
+		await follow(page, "Topics");
+		await page.goto(`${PROXY_URL}ui#/topics/jobs/publish`);
+		await fill(page, { Message: "proxied" });
+		assert((await command(page, "curl")).includes(`${PROXY_URL}publish`));
+		await press(page, "Publish");
+		await follow(page, "Open the message");
+		await sees(field(page, "Message body"), "proxied");
+	},
+	{ baseURL: PROXY_URL },
+);

@@ -1,0 +1,130 @@
+// Three nodes: the hypercube, receipts, the mode switch, and nodes that die.
+
+import assert from "node:assert/strict";
+import { audit, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
+import { api, eventually, fault, publishMany, shell } from "./support/nodes.js";
+
+const OUTAGES = { provoked: /ERR_CONNECTION|ERR_EMPTY_RESPONSE|ERR_SOCKET|status of (401|50\d)/ };
+
+/** Waits until exactly these nodes have this note. @param {import("playwright-core").Page} page @param {string} note @param {string[]} names */
+const seesMarked = (page, note, names) =>
+	eventually(async () => {
+		const marked = field(page, "Hypercube").getByRole("link").filter({ hasText: note });
+		assert.deepEqual(await marked.locator(".name").allInnerTexts(), names);
+	});
+
+scenario("the hypercube shows names, voters, and where a topic lives", async (page) => {
+	await api("POST /admin/topics", { name: "single", partitions: 1, replication_factor: 1 });
+	const { partitions, node_names: names } = await api("GET /admin/topics/single");
+	await page.goto("/ui/#/cluster");
+	await sees(page, "3 nodes · 3 voters · majority reachable");
+	await seesColumn(page, "Links", "Link to", ["lisbon", "oslo"]);
+	await fill(page, { "Show where a topic lives": "single" });
+	await seesMarked(page, "leads 1 of 1", [names[partitions[0].leader]]);
+	await audit(page);
+
+	await page.goto("/ui/#/cluster?node=2");
+	await press(page, "Drain");
+	await shell(await command(page, "hark"));
+	await press(page, "Close");
+	await seesMarked(page, "draining", ["oslo"]);
+	await press(page, "Activate");
+	await press(page, "Activate node");
+	await seesMarked(page, "draining", []);
+	await api("DELETE /admin/topics/single");
+});
+
+scenario("a receipt lights up the disks that hold the message", async (page) => {
+	await api("POST /admin/topics", { name: "orders", partitions: 1 });
+	await page.goto("/ui/#/topics/orders/publish");
+	await fill(page, { Message: "first" });
+	await press(page, "Publish");
+	await sees(page, "On 3 disks.");
+	await seesMarked(page, "on disk", ["berlin", "lisbon", "oslo"]);
+	await audit(page);
+});
+
+scenario("a mode switch waits for a group, and following continues across it", async (page) => {
+	const member = { group: "billing", consumer: "one" };
+	const { cursor } = await api("POST /poll", { ...member, topic: "orders", from: "earliest" });
+	await api("POST /commit", { ...member, cursor });
+	await publishMany("orders", 2, (n) => ({ message: `unread ${n}` }));
+	const follower = await page.context().newPage();
+	await follower.goto("/ui/#/topics/orders");
+	await sees(follower, "unread 1");
+
+	await page.goto("/ui/#/topics/orders/mode");
+	await press(page, "Switch to gossip");
+	await press(page, "Switch now");
+	await sees(page, "3 of 3 nodes switched");
+	await sees(page, "billing (2 to go)");
+	await audit(page);
+	await api("POST /commit", {
+		...member,
+		cursor: (await api("POST /poll", { ...member, topic: "orders", cursor })).cursor,
+	});
+	await api("POST /unsubscribe", member);
+	await sees(page.getByRole("status"), /^complete$/);
+
+	await follow(page, "Publish");
+	await fill(page, { Message: "gossiped" });
+	await press(page, "Publish");
+	await seesMarked(page, "on disk", ["berlin"]);
+	await seesColumn(follower, "Messages", "Message", ["gossiped", "unread 1", "unread 0", "first"]);
+	await api("DELETE /admin/groups/billing");
+});
+
+scenario("a node asks before it copies a gossip topic", async (page) => {
+	// Each topic lives on one node, and some live elsewhere.
+	let topic = "";
+	for (let n = 0; !topic; n++) {
+		await api("POST /admin/topics", { name: `edge.${n}`, mode: "gossip", replication_factor: 1 });
+		const { nodes } = /** @type {Api.Progress} */ (await api(`GET /admin/topics/edge.${n}/progress`));
+		if (!nodes.some(({ node, role }) => node === 0 && role === "assigned")) topic = `edge.${n}`;
+	}
+	await eventually(() => api("POST /publish?acks=all", { topic, message: "far away" }, 1));
+	await page.goto(`/ui/#/topics/${topic}`);
+	await press(page, "Copy the messages here");
+	await seesColumn(page, "Messages", "Message", ["far away"]);
+});
+
+scenario(
+	"a killed node is reported, and the page recovers when its own node returns",
+	async (page) => {
+		await api("POST /admin/topics", { name: "payments", partitions: 3 });
+		await page.goto("/ui/");
+		await fault("kill 2");
+		await sees(page, "Node oslo is unreachable.");
+		await sees(page, /partitions are under-replicated/);
+		await seesMarked(page, "unreachable", ["oslo"]);
+		await audit(page);
+		await fault("start 2");
+		await seesMarked(page, "unreachable", []);
+
+		await page.goto("/ui/#/topics/payments");
+		await sees(page, "No messages yet");
+		await fault("kill 0");
+		await sees(page.getByRole("alert"), "The node does not respond.");
+		await audit(page);
+		await eventually(() => api("POST /publish", { topic: "payments", message: "meanwhile", partition: 0 }, 1));
+		await fault("start 0");
+		await sees(page, /^meanwhile$/);
+		await page.getByRole("alert").waitFor({ state: "detached" });
+	},
+	OUTAGES,
+);
+
+scenario(
+	"a password works without a majority, and is not stored",
+	async (page) => {
+		await eventually(() => api("POST /admin/users", { name: "root", password: "a long password", admin: true }));
+		await fault("kill 1");
+		await fault("kill 2");
+		await page.goto("/ui/");
+		await fill(page, { User: "root", Password: "a long password" });
+		await press(page, "Log in");
+		await sees(page, "This node reaches no majority of the voters.");
+		assert.equal(await page.evaluate(() => sessionStorage.length + localStorage.length), 0);
+	},
+	OUTAGES,
+);

@@ -1,0 +1,198 @@
+// Publishing, browsing and following messages on a single node.
+
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { audit, column, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
+import { MARKUP, api, eventually, publishMany, shell, stored } from "./support/nodes.js";
+
+/** @param {number} from @param {number} to */
+const range = (from, to) => Array.from({ length: Math.abs(to - from) + 1 }, (_, n) => `${from + (to < from ? -n : n)}`);
+/** @param {string} name */
+const createTopic = (name, partitions = 1) => api("POST /admin/topics", { name, partitions });
+/** @param {Api.Message | undefined} record */
+const content = (record) => ({ ...record, offset: 0, timestamp: 0 });
+
+scenario("a browser at / publishes a first message and sees messages arrive", async (page) => {
+	await page.goto("/");
+	assert.equal(new URL(page.url()).pathname, "/ui/");
+	await sees(page, "Nothing has arrived yet");
+	await audit(page);
+	await press(page, "Publish");
+	await sees(page, "On 1 disk.");
+	await seesColumn(page, "Messages", "Message", ["Hello, Hark!"]);
+
+	await fill(page, { Message: "from a terminal" });
+	await shell(await command(page, "curl"));
+	await seesColumn(page, "Messages", "Message", ["from a terminal", "Hello, Hark!"]);
+	await audit(page);
+});
+
+scenario("paging shows every message once while more arrive", async (page) => {
+	await createTopic("paged", 3);
+	await publishMany("paged", 101, (n) => ({ message: `${n}`, partition: n % 3, timestamp: 1e12 + n }));
+	await page.goto("/ui/#/topics/paged");
+	await seesColumn(page, "Messages", "Message", range(100, 51));
+	await audit(page);
+	await press(page, "Older");
+	await api("POST /publish", { topic: "paged", message: "new" });
+	await seesColumn(page, "Messages", "Message", range(50, 1));
+	await press(page, "Older");
+	await page.reload();
+	await seesColumn(page, "Messages", "Message", ["0"]);
+	await follow(page, "Back to live");
+	await seesColumn(page, "Messages", "Message", ["new", ...range(100, 52)]);
+});
+
+scenario("following shows whole bursts, pauses, and keeps few rows of a flood", async (page) => {
+	await createTopic("live");
+	await page.goto("/ui/#/topics/live");
+	await sees(page, "No messages yet");
+	await publishMany("live", 4, (n) => ({ message: `${n}` }));
+	await seesColumn(page, "Messages", "Message", range(3, 0));
+
+	await press(page, "Pause");
+	const polled = page.waitForResponse(
+		async (it) => it.url().endsWith("/browse") && (await it.json()).records.length > 0,
+	);
+	await publishMany("live", 3, (n) => ({ message: `${n + 4}` }));
+	await polled;
+	assert.deepEqual(await column(page, "Messages", "Message"), range(3, 0));
+	await press(page, "Resume");
+	await seesColumn(page, "Messages", "Message", range(6, 0));
+
+	await publishMany("live", 20_000, (n) => ({ message: `${n + 7}` }));
+	await sees(page, /^20006$/);
+	await sees(page, "arrived too fast to show");
+	const shown = await column(page, "Messages", "Message");
+	assert(shown.length <= 200);
+	assert.deepEqual(shown, range(20_006, 20_007 - shown.length));
+});
+
+scenario("search finds keys, headers and bodies, and has an address", async (page) => {
+	await createTopic("found");
+	await api("POST /publish", { topic: "found", message: "a", key: "Needle (1)" });
+	await api("POST /publish", { topic: "found", message: "b", headers: { trace: "needle (1)" } });
+	await api("POST /publish", { topic: "found", message: "c NEEDLE (1) 東京" });
+	await publishMany("found", 500, () => ({ message: "hay" }));
+	await page.goto("/ui/#/topics/found");
+	const entries = await page.evaluate(() => history.length);
+	await field(page, "Search messages").pressSequentially("needle (1)");
+	await seesColumn(page, "Messages", "Message", ["c NEEDLE (1) 東京", "b", "a"]);
+	assert.equal(await page.evaluate(() => history.length), entries);
+	await fill(page, { "Search in": "In headers" });
+	await page.reload();
+	await seesColumn(page, "Messages", "Message", ["b"]);
+	await fill(page, { "Search messages": "東京" });
+	await sees(page, "No message matches");
+	await fill(page, { "Search in": "Everywhere" });
+	await seesColumn(page, "Messages", "Offset", ["2"]);
+	await press(page, "Commands");
+	assert.match(await shell(await page.getByRole("group", { name: "hark command" }).first().innerText()), /c NEEDLE/);
+});
+
+scenario("a jump lands on the displayed time, or on an offset", async (page) => {
+	await createTopic("timed");
+	await publishMany("timed", 10, (n) => ({ message: `${n}`, timestamp: Date.UTC(2026, 0, 31, 9, n) }));
+	await page.goto("/ui/#/topics/timed");
+	await sees(page, "2026-01-31 14:37:00.000");
+	await press(page, "Jump to…");
+	await fill(page, { Position: "soon" });
+	await press(page, "Jump");
+	await sees(page.getByRole("alert"), "Enter an offset");
+	await audit(page);
+	await fill(page, { Position: "2026-01-31 14:37:00.000" });
+	await press(page, "Jump");
+	await seesColumn(page, "Messages", "Message", range(7, 9));
+	await press(page, "Jump to…");
+	await fill(page, { Position: "4" });
+	await press(page, "Jump");
+	await seesColumn(page, "Messages", "Message", range(4, 9));
+});
+
+scenario("JSON is indented but not altered, and binary data shows as hex", async (page) => {
+	await createTopic("formats");
+	const large = Buffer.alloc(900_000, "\xff\x00z", "latin1");
+	for (const record of [
+		{ message: '{"id":9007199254740993,"price":2.0,"id":"\\u6771","tags":[]}' },
+		{ message: "Yf/+Yg==", message_encoding: "base64" },
+		{ message: "" },
+		{ message: null, key: "k" },
+		{ message: large.toString("base64"), message_encoding: "base64" },
+	]) {
+		await api("POST /publish", { topic: "formats", ...record });
+	}
+	await page.goto("/ui/#/topics/formats?record=0:0");
+	const body = field(page, "Message body");
+	assert.equal(
+		await body.innerText(),
+		'{\n  "id": 9007199254740993,\n  "price": 2.0,\n  "id": "\\u6771",\n  "tags": []\n}',
+	);
+	await audit(page);
+	await page.keyboard.press("Escape");
+	await eventually(async () =>
+		assert.deepEqual((await column(page, "Messages", "Message")).slice(1, 4), ["null", "empty", "hex 61 ff fe 62"]),
+	);
+	await page.getByRole("row", { name: "61 ff fe 62" }).click();
+	assert.match(await body.innerText(), /^000000 {2}61 ff fe 62 +a\.\.b$/);
+
+	await page.goto("/ui/#/topics/formats?record=0:4");
+	await sees(page, "This shows the first 64.0 KiB");
+	const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
+	assert(large.equals(await readFile(await download.path())));
+	await page.goto("/ui/#/topics/formats?record=0:99");
+	await sees(page, "The message is not here");
+});
+
+scenario("republishing keeps every byte that was not edited", async (page) => {
+	await createTopic("copies");
+	const originals = [
+		{
+			message: "a\r\nb\r\n",
+			key: "",
+			headers: { a: ["1", "3"], b: { base64: "/w==" }, c: null, ["__proto__"]: "x\ny" },
+		},
+		{ message: "a\r\nb\nc\r", key: "/wA=", key_encoding: "base64" },
+		{ message: '\ufeff{ "n": 2.0 }', key: "line\nbreak" },
+		{ message: null, key: "gone" },
+		{ message: "x".repeat(300_000) },
+	];
+	for (const record of originals) await api("POST /publish", { topic: "copies", ...record });
+	for (const offset of originals.keys()) {
+		await page.goto(`/ui/#/topics/copies?record=0:${offset}`);
+		await press(page, "Edit and republish");
+		await press(page, "Publish");
+		await sees(page, `Partition 0, offset ${originals.length + offset}.`);
+	}
+	const records = (await stored("copies")).map(content);
+	assert.deepEqual(records.slice(originals.length), records.slice(0, originals.length));
+
+	await page.goto("/ui/#/topics/copies/publish?copy=0:0");
+	await sees(page, "Copy of partition 0, offset 0");
+	await fill(page, { Message: "a\nB\n" });
+	await press(page, "Publish");
+	await sees(page, "offset 10.");
+	assert.deepEqual(content((await stored("copies")).at(-1)), { ...records[0], message: "a\r\nB\r\n" });
+	await audit(page);
+});
+
+scenario("markup stays text in the page and in both commands", async (page) => {
+	await createTopic("markup");
+	const message = `${MARKUP} $(exit 1) \`x\` \\ Привет 🎉\n\u202eend`;
+	await page.goto("/ui/#/topics/markup/publish");
+	await press(page, "Add header");
+	await fill(page, { Message: message, Key: `-${MARKUP}`, "Header 1": "<i>'", "Value 1": MARKUP });
+	await press(page, "Publish");
+	await sees(page, "On 1 disk.");
+	await shell(await command(page, "curl"));
+	await shell(await command(page, "hark"));
+	const records = await stored("markup");
+	assert.deepEqual(
+		records.map((it) => [it.message, it.key, it.headers]),
+		Array(3).fill([message, `-${MARKUP}`, { "<i>'": MARKUP }]),
+	);
+
+	await page.goto(`/ui/#/topics/markup?record=0:0&search=${encodeURIComponent(MARKUP)}`);
+	assert.equal(await field(page, "Message body").innerText(), message.replace("\u202e", "\\u202e"));
+	await seesColumn(page, "Messages", "Key", Array(3).fill(`-${MARKUP}`));
+	assert.equal(await page.locator("main :is(img, b, i)").count(), 0);
+});

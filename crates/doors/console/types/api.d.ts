@@ -1,0 +1,45 @@
+// Short names for the types of the HTTP API. `npm run types` generates openapi.d.ts from the node's OpenAPI file, so a
+// changed field fails the type check.
+
+type Paths = import("./openapi.js").paths;
+type Schemas = import("./openapi.js").components["schemas"];
+type Json<Operation> = Operation extends { responses: { 200: { content: { "application/json": infer T } } } }
+	? T
+	: never;
+type Get<Path extends keyof Paths> = Json<Paths[Path]["get"]>;
+type QueryOf<Path extends keyof Paths> = Paths[Path]["get"] extends { parameters: { query?: infer Q } } ? Q : never;
+
+declare namespace Api {
+	type Whoami = Schemas["Whoami"];
+	type Status = Schemas["StatusAnswer"];
+	type Node = Schemas["Node"];
+	type Stats = Get<"/admin/stats">;
+
+	type TopicFilter = QueryOf<"/admin/topics">;
+	type Topics = Schemas["TopicsAnswer"];
+	type TopicNames = Schemas["TopicNamesAnswer"];
+	type TopicSummary = Schemas["TopicSummary"];
+	type Topic = Schemas["TopicAnswer"];
+	type Mode = Topic["mode"];
+	type NewTopic = Schemas["CreateTopicRequest"];
+	type Settings = Schemas["ConfigRequest"];
+	type Partition = Schemas["Partition"];
+	type Progress = Get<"/admin/topics/{topic}/progress">;
+
+	type Browse = QueryOf<"/topics/{topic}/browse">;
+	type Page = Get<"/topics/{topic}/browse">;
+	type Message = Page["records"][number];
+	type Headers = Schemas["Headers"];
+	type Publish = Schemas["PublishRequest"];
+	type Receipt = Schemas["Receipt"];
+
+	type GroupFilter = QueryOf<"/admin/groups">;
+	type Groups = Schemas["GroupsAnswer"];
+	type Group = Schemas["Group"];
+
+	type Users = Schemas["UsersAnswer"];
+	type User = Schemas["User"];
+	type Token = Schemas["Token"];
+	type Rules = Schemas["AclsAnswer"];
+	type Rule = Schemas["Acl"];
+}

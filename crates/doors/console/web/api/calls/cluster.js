@@ -1,0 +1,24 @@
+// The calls for the cluster and its nodes.
+
+/** @returns {Call<Api.Status>} */
+export const getStatus = () => ({ method: "GET", path: "status", hark: { name: "status" } });
+
+/** @returns {Call<Api.Stats>} */
+export const getStats = () => ({ method: "GET", path: "admin/stats", hark: { name: "status" } });
+
+/** @returns {Call} */
+export const listNodes = () => ({ method: "GET", path: "admin/nodes", hark: { name: "node list" } });
+
+/** Writes an id for the command line, which would read 100 as binary. @param {number} id */
+export const nodeArgument = (id) => (id < 10 ? String(id) : `0b${id.toString(2)}`);
+
+/**
+ * @param {number} id @param {"drain" | "activate" | "replace" | "remove"} verb @param {boolean} losePartitions
+ * @returns {Call}
+ */
+export const changeNode = (id, verb, losePartitions) => ({
+	method: verb === "remove" ? "DELETE" : "POST",
+	path: verb === "remove" ? `admin/nodes/${id}` : `admin/nodes/${id}/${verb}`,
+	query: { lose_partitions: losePartitions || undefined },
+	hark: { name: `node ${verb}`, args: [nodeArgument(id)], options: { "lose-partitions": losePartitions } },
+});

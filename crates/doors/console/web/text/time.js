@@ -1,0 +1,35 @@
+// Shows times in the browser's time zone, and reads them in the same zone.
+
+import { DURATIONS, InputError, parseScaled } from "./units.js";
+
+export const TIME_ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** Formats as 2026-01-31 12:00:00.000. A publisher may set a timestamp that is no date. @param {number} ms */
+export function localTime(ms) {
+	const shifted = new Date(ms - new Date(ms).getTimezoneOffset() * 6e4);
+	return shifted.getUTCFullYear() <= 9999 ? shifted.toISOString().slice(0, -1).replace("T", " ") : `@${ms}`;
+}
+
+/** Formats as 12:00:00. @param {number} ms */
+export const clockTime = (ms) => localTime(ms).slice(11, 19);
+
+/**
+ * Turns a typed offset, age or time into a `from` position that means the same tomorrow and in every time zone.
+ * @param {string} typed @param {number} now
+ */
+export function parsePosition(typed, now) {
+	const text = typed.trim();
+	if (/^(@?\d+|earliest|latest)$/i.test(text)) return text.toLowerCase();
+	const error = "Enter an offset, an age such as 15m, or a time such as 2026-01-31 14:30.";
+	const [, date, time = "00:00"] = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d\S*))?$/i.exec(text) ?? [];
+	const moment = new Date(date ? `${date}T${time.toUpperCase()}` : now - parseScaled(text, DURATIONS, error));
+	// Date would turn 31 February into a day in March.
+	if (!(moment.getTime() >= 0) || (date && !new Date(date).toISOString().startsWith(date))) throw new InputError(error);
+	return moment.toISOString();
+}
+
+/** Reverses `parsePosition` for a form. @param {string} position */
+export function positionText(position) {
+	const ms = /^@\d+$/.test(position) ? Number(position.slice(1)) : /Z$/.test(position) ? Date.parse(position) : NaN;
+	return Number.isNaN(ms) ? position : localTime(ms).replace(/\.000$/, "");
+}

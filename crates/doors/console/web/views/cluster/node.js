@@ -1,0 +1,111 @@
+// One node: its facts, its links, and what an operator can do with it.
+
+import { changeNode } from "../../api/calls/cluster.js";
+import { denial, useShared } from "../../app/context.js";
+import { hrefOn } from "../../app/router.js";
+import { labelOf, nameOf, roundTrip, stateOf, useLabels } from "../../cube/nodes.js";
+import { count, duration } from "../../text/units.js";
+import { Button } from "../../ui/button.js";
+import { openDialog } from "../../ui/dialog.js";
+import { age, badge, box, card, definitions, link, plain } from "../../ui/elements.js";
+import { Checkbox } from "../../ui/fields.js";
+import { form } from "../../ui/form.js";
+import { table } from "../../ui/table.js";
+import { useState } from "../../vendor/hooks.js";
+import { h } from "../../vendor/preact.js";
+
+const ACTIONS = {
+	drain: {
+		label: "Drain",
+		text: "The node's replicas move to other nodes, and it gets no new ones. Clients can keep using it.",
+	},
+	activate: { label: "Activate", text: "The node can hold replicas again." },
+	replace: {
+		label: "Replace",
+		text: "This declares the node's data directory lost. Then start the node with its id and an empty directory, and it copies its data from the others.",
+	},
+	remove: {
+		label: "Remove",
+		text: "The node leaves the cluster for good, and its id is never used again. Drain it first.",
+	},
+};
+
+/** @param {Api.Node} node */
+export const roleOf = ({ controller, role }) => (controller ? "controller" : role === "none" ? "member" : role);
+
+/** @param {{node: Api.Node}} props */
+export function NodeCard({ node }) {
+	const { identity, stats } = useShared();
+	const label = useLabels();
+	const figures = stats?.nodes.find(({ id }) => id === node.id);
+	/** @type {(keyof ACTIONS)[]} */
+	const verbs = [
+		node.state === "draining" ? "activate" : "drain",
+		...(node.liveness === "down" ? /** @type {const} */ (["replace"]) : []),
+		"remove",
+	];
+	const buttons = verbs.map((verb) => {
+		const onClick = () => openDialog([`${ACTIONS[verb].label} node `, plain(nameOf(node))], h(Change, { node, verb }));
+		return h(Button, { key: verb, denied: denial(identity, "alter", "the cluster"), onClick }, ACTIONS[verb].label);
+	});
+	return card(
+		{ title: plain(labelOf(node)), aside: badge(...stateOf(node)) },
+		box(
+			"stack",
+			definitions("facts", [
+				["Id", [node.id, ", corner ", h("code", null, node.corner)]],
+				["Role", roleOf(node)],
+				["Console", link(hrefOn(node.http), plain(node.http))],
+				["Peer address", plain(node.peer)],
+				node.rack !== undefined && ["Rack", plain(node.rack)],
+				["Release", plain(node.version ?? "–")],
+				figures && ["Running for", duration(figures.uptime_ms)],
+				figures && ["Connections", count(figures.connections)],
+				node.liveness === "down" && ["Down for", age(node.since)],
+			]),
+			table({
+				label: "Links",
+				rows: figures?.links ?? [],
+				pageRows: 8,
+				keyOf: (it) => it.node,
+				columns: [
+					["Link to", (it) => plain(label(it.node)), "wide"],
+					[
+						"Round trip",
+						(it) =>
+							it.liveness === "down"
+								? badge("bad", "cut")
+								: it.relayed
+									? badge("warn", "relayed")
+									: roundTrip(it.round_trip_us),
+						"number",
+					],
+				],
+			}),
+			box("buttons", buttons),
+		),
+	);
+}
+
+/** @param {{node: Api.Node, verb: keyof ACTIONS}} props */
+function Change({ node, verb }) {
+	const [acceptsLoss, setAcceptsLoss] = useState(false);
+	const { label, text } = ACTIONS[verb];
+	const isDangerous = verb === "replace" || verb === "remove";
+	return form(
+		{
+			verb: `${label} node`,
+			call: () => changeNode(node.id, verb, acceptsLoss),
+			done: "The cluster has accepted the change",
+			isDangerous,
+			typedName: isDangerous ? nameOf(node) : undefined,
+		},
+		h("p", null, text),
+		isDangerous &&
+			h(Checkbox, {
+				label: "Accept the loss of messages that only this node has",
+				value: acceptsLoss,
+				onValue: setAcceptsLoss,
+			}),
+	);
+}

@@ -1,0 +1,122 @@
+// The page of a group: why it is stuck, its lag, its members and its commits.
+
+import { getGroup } from "../../api/calls/groups.js";
+import { useQuery } from "../../api/query.js";
+import { now } from "../../api/session.js";
+import { REFRESH_MS } from "../../app/context.js";
+import { href } from "../../app/router.js";
+import { count, rounded } from "../../text/units.js";
+import { Chart, useSamples } from "../../ui/chart.js";
+import { age, badge, box, card, definitions, empty, link, muted, notice, plain, sentence } from "../../ui/elements.js";
+import { Page, loaded } from "../../ui/page.js";
+import { table } from "../../ui/table.js";
+import { useMemo } from "../../vendor/hooks.js";
+import { Fragment, h } from "../../vendor/preact.js";
+import { groupActions } from "./actions.js";
+import { stateBadge } from "./list.js";
+
+/** @param {{name: string}} props */
+export function GroupPage({ name }) {
+	const query = useQuery(getGroup(name), REFRESH_MS);
+	const group = query.data;
+	const samples = useSamples(useMemo(() => group && { time: now(), lag: group.lag }, [group]));
+	const series = [{ label: "Uncommitted messages", values: samples.map((sample) => sample.lag) }];
+	const chart = h(Chart, { times: samples.map((sample) => sample.time), series, format: rounded });
+	return h(
+		Page,
+		{
+			title: name,
+			parent: "Groups",
+			badges: group && stateBadge(group),
+			calls: [getGroup(name)],
+			actions: group && groupActions(group),
+		},
+		query.error?.code === "unknown_group"
+			? box(
+					"card",
+					empty(
+						"people",
+						"No such group",
+						"A group exists once a consumer has joined it.",
+						link(href(["groups"]), "All groups"),
+					),
+				)
+			: loaded(query, (data) => details(data, chart)),
+	);
+}
+
+/** @param {Api.Group} group @param {Child} chart */
+const details = (group, chart) =>
+	h(
+		Fragment,
+		null,
+		group.diagnosis &&
+			box(
+				"stack tight",
+				group.diagnosis.map((it) => notice("warn", sentence(it.message), sentence(it.advice))),
+			),
+		definitions("figures", [
+			["Lag", group.lag === null ? "unknown" : count(group.lag)],
+			["Oldest unread", age(group.oldest_unread)],
+			["Members", count(group.members.length)],
+			["Last commit", age(group.last_commit, " ago")],
+		]),
+		box("columns", card({ title: "Lag" }, chart), card({ title: "Members" }, members(group))),
+		card({ title: "Partitions" }, commits(group)),
+	);
+
+/** @param {Api.Group["members"][number]} member */
+const nameOf = (member) => member.consumer ?? member.member_id;
+
+/** @param {Api.Group} group */
+const members = (group) =>
+	table({
+		label: "Members",
+		rows: group.members,
+		pageRows: 10,
+		empty: empty("people", "No members", "The group keeps its position until a consumer joins."),
+		keyOf: (it) => it.member_id,
+		columns: [
+			["Consumer", (it) => [plain(nameOf(it)), " ", it.is_shared && badge("warn", "name used twice")], "prose"],
+			["Address", (it) => plain(it.client ?? "–"), "minor"],
+			["Partitions", (it) => count(Object.values(it.assignment).flat().length), "number"],
+			["Last seen", (it) => age(it.last_heard, " ago"), "number"],
+		],
+	});
+
+/** @param {Api.Group} group */
+function commits(group) {
+	const owners = new Map(
+		group.members.flatMap((member) =>
+			Object.entries(member.assignment).flatMap(([topic, ids]) => ids.map((id) => [`${topic} ${id}`, nameOf(member)])),
+		),
+	);
+	const uncommitted = new Set(group.uncommitted);
+	/** @param {Api.Group["commits"][number]} commit */
+	const keyOf = ({ topic, partition }) => `${topic} ${partition}`;
+	/** @param {Api.Group["commits"][number]} commit */
+	const unread = ({ topic, partition, offset }) =>
+		href(["topics", topic], { partition, from: offset, order: "oldest" });
+	return table({
+		label: "Partitions",
+		rows: [...group.commits, ...uncommitted].sort(
+			(a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition,
+		),
+		empty: muted("The group has not read anything yet."),
+		keyOf,
+		columns: [
+			["Topic", (it) => link(href(["topics", it.topic]), plain(it.topic)), "wide"],
+			["Partition", (it) => it.partition, "number"],
+			["Consumer", (it) => plain(owners.get(keyOf(it)) ?? "–"), "key minor"],
+			["Next offset", (it) => [uncommitted.has(it) && muted("no commit, "), it.offset], "number minor"],
+			["End", (it) => it.end ?? "–", "number minor"],
+			[
+				"Lag",
+				(it) =>
+					it.lag === null ? h("span", { title: it.reason }, "unknown") : it.lag ? link(unread(it), count(it.lag)) : 0,
+				"number",
+			],
+			["Oldest unread", (it) => age(it.oldest_unread), "number minor"],
+		],
+	});
+}

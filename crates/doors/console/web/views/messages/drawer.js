@@ -1,0 +1,90 @@
+// One message in full.
+
+import { getMessage } from "../../api/calls/messages.js";
+import { send } from "../../api/http.js";
+import { useQuery } from "../../api/query.js";
+import { denial } from "../../app/context.js";
+import { href, navigate, replaceQuery } from "../../app/router.js";
+import { bytesOf } from "../../text/bytes.js";
+import { TIME_ZONE, localTime } from "../../text/time.js";
+import { size } from "../../text/units.js";
+import { Button } from "../../ui/button.js";
+import { Commands } from "../../ui/commands.js";
+import { Dialog } from "../../ui/dialog.js";
+import { box, definitions, empty, muted, notice, plain } from "../../ui/elements.js";
+import { useSubmit } from "../../ui/form.js";
+import { loaded } from "../../ui/page.js";
+import { h } from "../../vendor/preact.js";
+import { Body } from "./body.js";
+import { headerPairs } from "./draft.js";
+import { positionOf, preview } from "./table.js";
+
+const SHOWN_BYTES_MAX = 2 ** 20;
+const DOWNLOAD_TIMEOUT_MS = 600_000;
+
+/** @param {Api.Page} page @param {string} position */
+export const recordAt = (page, position) => page.records.find((record) => positionOf(record) === position);
+
+export const missingMessage = () =>
+	empty(
+		"search",
+		"The message is not here",
+		"It was deleted or compacted, or this node cannot read its partition now.",
+	);
+
+/** @param {{topic: Api.Topic, position: string}} props */
+export function MessageDrawer({ topic, position }) {
+	const query = useQuery(getMessage(topic.name, position, SHOWN_BYTES_MAX));
+	return h(
+		Dialog,
+		{ title: "Message", isDrawer: true, onClose: () => replaceQuery({ record: null }) },
+		loaded(query, (page) => {
+			const record = recordAt(page, position);
+			return record ? h(Details, { topic, record }) : missingMessage();
+		}),
+	);
+}
+
+/** @param {{topic: Api.Topic, record: Api.Message}} props */
+function Details({ topic, record }) {
+	const position = positionOf(record);
+	const download = useSubmit(async () => {
+		const page = await send(getMessage(topic.name, position), { timeoutMs: DOWNLOAD_TIMEOUT_MS });
+		const { message, message_encoding: encoding } = recordAt(page, position) ?? record;
+		save(bytesOf(message ?? "", encoding), `${topic.name}-${record.partition}-${record.offset}.bin`);
+	});
+	const edit = () => navigate(href(["topics", topic.name, "publish"], { copy: position }));
+	const headers = headerPairs(record.headers);
+	return box(
+		"stack",
+		definitions("facts", [
+			["Time", [localTime(record.timestamp), " ", muted(TIME_ZONE)]],
+			["Position", `partition ${record.partition}, offset ${record.offset}`],
+			["Size", size(record.size)],
+			["Key", record.key === null ? muted("none") : h("code", null, preview(record.key, record.key_encoding))],
+		]),
+		headers.length > 0 && [
+			h("h3", null, "Headers"),
+			definitions(
+				"facts mono",
+				headers.map(({ name, data, encoding }) => [plain(name), preview(data, encoding)]),
+			),
+		],
+		record.truncated && notice("info", `This shows the first ${size(SHOWN_BYTES_MAX)}.`, "The download has all of it."),
+		h(Body, { record }),
+		download.failure,
+		box(
+			"buttons",
+			h(Button, { symbol: "edit", denied: denial(topic, "write", "this topic"), onClick: edit }, "Edit and republish"),
+			h(Button, { symbol: "download", isBusy: download.isBusy, onClick: download.onSubmit }, "Download"),
+		),
+		h(Commands, { call: getMessage(topic.name, position) }),
+	);
+}
+
+/** @param {Uint8Array<ArrayBuffer>} bytes @param {string} name */
+function save(bytes, name) {
+	const address = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }));
+	Object.assign(document.createElement("a"), { href: address, download: name }).click();
+	setTimeout(() => URL.revokeObjectURL(address), 60_000);
+}

@@ -1,0 +1,27 @@
+// Asks for the position from which to show messages.
+
+import { now } from "../../api/session.js";
+import { hrefWith, navigate, route } from "../../app/router.js";
+import { TIME_ZONE, parsePosition, positionText } from "../../text/time.js";
+import { Button } from "../../ui/button.js";
+import { box } from "../../ui/elements.js";
+import { Input } from "../../ui/fields.js";
+import { useSubmit } from "../../ui/form.js";
+import { useState } from "../../vendor/hooks.js";
+import { h } from "../../vendor/preact.js";
+
+export const POSITION_HINT = `An offset, an age such as 15m, or a time in ${TIME_ZONE} such as 2026-01-31 14:30.`;
+
+export function Jump() {
+	const [value, onValue] = useState(positionText(route.value.query.from ?? ""));
+	const { onSubmit, failure } = useSubmit(async () =>
+		navigate(hrefWith({ from: parsePosition(value, now()), order: "oldest", cursor: null })),
+	);
+	return h(
+		"form",
+		{ class: "stack", onSubmit },
+		h(Input, { label: "Position", hint: POSITION_HINT, value, onValue }),
+		failure,
+		box("buttons", h(Button, { kind: "primary", isSubmit: true }, "Jump")),
+	);
+}

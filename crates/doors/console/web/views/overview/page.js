@@ -1,0 +1,111 @@
+// The overview: problems, rates and disks.
+
+import { getStats, getStatus } from "../../api/calls/cluster.js";
+import { listGroups } from "../../api/calls/groups.js";
+import { suggestTopics } from "../../api/calls/topics.js";
+import { useQuery } from "../../api/query.js";
+import { REFRESH_MS, denial, useShared } from "../../app/context.js";
+import { href } from "../../app/router.js";
+import { Cube } from "../../cube/cube.js";
+import { labelOf } from "../../cube/nodes.js";
+import { count, counted, rounded, size } from "../../text/units.js";
+import { Chart } from "../../ui/chart.js";
+import { box, card, definitions, link, muted, notice, sentence } from "../../ui/elements.js";
+import { Loading, Page } from "../../ui/page.js";
+import { useRef } from "../../vendor/hooks.js";
+import { Fragment, h } from "../../vendor/preact.js";
+import { groupTable } from "../groups/list.js";
+import { FirstMessage } from "./first-message.js";
+import { problemsOf } from "./problems.js";
+
+const DISKS_MAX = 4;
+
+export function OverviewPage() {
+	const shared = useShared();
+	const { identity, status } = shared;
+	const isRestricted = Boolean(denial(identity, "describe", "the cluster"));
+	const laggards = listGroups({ sort: "lag", max: 5 });
+	const groups = useQuery(laggards, 2 * REFRESH_MS).data?.groups ?? [];
+	// The first message creates a topic, and must not make its own form disappear.
+	const wasEmpty = useRef(false);
+	wasEmpty.current ||= status?.topics === 0 && identity.can_create_topics === true;
+
+	const problems = problemsOf(shared, groups).map(({ tone, text, advice, link: target }) =>
+		notice(tone, sentence(text), advice && sentence(advice), " ", target && link(...target)),
+	);
+	return h(
+		Page,
+		{ title: "Overview", calls: isRestricted ? [laggards] : [getStatus(), getStats(), laggards] },
+		h(
+			"section",
+			{ class: "stack tight", "aria-label": "Problems" },
+			problems.length ? problems : status && allClear(status),
+		),
+		wasEmpty.current && h(FirstMessage, null),
+		isRestricted ? h(OwnTopics, null) : status ? traffic(status, shared) : h(Loading, null),
+		groups.length > 0 &&
+			card(
+				{ title: "Groups with the largest lag", aside: link(href(["groups"], { sort: "lag" }), "All groups") },
+				groupTable(groups),
+			),
+	);
+}
+
+/** @param {Api.Status} status */
+const allClear = ({ nodes }) =>
+	notice(
+		"good",
+		"No problems found.",
+		nodes.length === 1 ? "The node is up." : `All ${nodes.length} nodes are up, and no partition is under-replicated.`,
+	);
+
+/** @param {Api.Status} status @param {import("../../app/context.js").Shared} shared */
+function traffic(status, { stats, samples }) {
+	const times = samples.map((sample) => sample.time);
+	/** @param {string} label @param {import("../../app/context.js").Counter} counter */
+	const rate = (label, counter) => ({ label, values: samples.map(({ rates }) => rates[counter] ?? null) });
+	const messages = [rate("Published", "records_published"), rate("Delivered", "records_delivered")];
+	const bytes = [rate("Published", "bytes_published"), rate("Delivered", "bytes_delivered")];
+	/** @param {Api.Node} node */
+	const fill = (node) => Math.round(samples.at(-1)?.disks.get(node.id) ?? 0);
+	const fullest = status.nodes.toSorted((a, b) => fill(b) - fill(a)).slice(0, DISKS_MAX);
+	const disks = fullest.map((node) => ({
+		label: labelOf(node),
+		values: samples.map((it) => it.disks.get(node.id) ?? null),
+	}));
+	const up = status.nodes.filter((node) => node.liveness !== "down").length;
+	const freeBytes = status.nodes.flatMap((node) => node.disk?.free_bytes ?? []);
+	return h(
+		Fragment,
+		null,
+		definitions("figures", [
+			["Nodes up", link(href(["cluster"]), `${up} of ${status.nodes.length}`)],
+			["Topics", link(href(["topics"]), count(status.topics))],
+			["Partitions", count(status.partitions)],
+			["Connections", count(stats?.nodes.reduce((sum, node) => sum + (node.connections ?? 0), 0))],
+		]),
+		box(
+			"columns",
+			card({ title: "Messages per second" }, h(Chart, { times, series: messages, format: rounded })),
+			card({ title: "Bytes per second" }, h(Chart, { times, series: bytes, format: size, top: 1024, isBinary: true })),
+			card({ title: "Cluster", aside: link(href(["cluster"]), "Details") }, h(Cube, { isDetailed: false })),
+			card(
+				{
+					title: status.nodes.length > DISKS_MAX ? "Fullest disks" : "Disk usage",
+					aside: freeBytes.length > 0 && muted(`at least ${size(Math.min(...freeBytes))} free`),
+				},
+				h(Chart, { times, series: disks, format: (percent) => `${rounded(percent)}%`, top: 100 }),
+			),
+		),
+	);
+}
+
+function OwnTopics() {
+	const total = useQuery(suggestTopics("")).data?.total;
+	return notice(
+		"info",
+		"You may not see the state of the cluster.",
+		'That needs the right "describe" on the cluster. ',
+		total !== undefined && link(href(["topics"]), `You have access to ${counted(total, "topic")}.`),
+	);
+}

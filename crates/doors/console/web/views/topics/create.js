@@ -1,0 +1,65 @@
+// The form for a new topic.
+
+import { createTopic } from "../../api/calls/topics.js";
+import { href, navigate } from "../../app/router.js";
+import { parseCount, parseDuration } from "../../text/units.js";
+import { box, muted } from "../../ui/elements.js";
+import { Input, Segments, Select, useFields } from "../../ui/fields.js";
+import { form, required } from "../../ui/form.js";
+import { h } from "../../vendor/preact.js";
+import { MODES } from "./mode.js";
+import { CLEANUPS } from "./settings.js";
+
+export function CreateTopic() {
+	const [values, bind] = useFields({
+		name: "",
+		mode: "leader",
+		partitions: "",
+		replicas: "",
+		retention: "",
+		cleanup: "delete",
+		integrity: "link",
+	});
+	const mode = values.mode === "gossip" ? "gossip" : "leader";
+	function call() {
+		/** @type {Api.NewTopic["config"]} */
+		const config = {
+			retention_ms: parseDuration(values.retention, "Retention"),
+			cleanup: values.cleanup === "compact" ? "compact" : undefined,
+			integrity: mode === "gossip" && values.integrity === "signed" ? "signed" : undefined,
+		};
+		return createTopic({
+			name: required(values.name, "a name"),
+			mode,
+			partitions: mode === "leader" ? parseCount(values.partitions, "Partitions") : undefined,
+			replication_factor: parseCount(values.replicas, "Replicas"),
+			config: Object.values(config).some((value) => value !== undefined) ? config : undefined,
+		});
+	}
+	const name = values.name.trim();
+	return form(
+		{ verb: "Create topic", call, done: `Created ${name}`, onDone: () => navigate(href(["topics", name])) },
+		h(Input, { label: "Name", hint: "Letters, digits, dots, underscores and hyphens.", ...bind("name") }),
+		box(
+			"stack tight",
+			h(Segments, { label: "Mode", options: { leader: "Leader", gossip: "Gossip" }, ...bind("mode") }),
+			muted(MODES[mode].summary, " You can switch later."),
+		),
+		box(
+			"row",
+			mode === "leader"
+				? h(Input, { label: "Partitions", placeholder: "default", ...bind("partitions") })
+				: h(Select, {
+						label: "Integrity",
+						options: { link: "Trust all nodes", signed: "Sign messages" },
+						...bind("integrity"),
+					}),
+			h(Input, { label: "Replicas", placeholder: "up to 3", ...bind("replicas") }),
+		),
+		box(
+			"row",
+			h(Input, { label: "Retention", placeholder: "default", hint: "Such as 12h or 7d.", ...bind("retention") }),
+			h(Select, { label: "Cleanup", options: CLEANUPS, ...bind("cleanup") }),
+		),
+	);
+}

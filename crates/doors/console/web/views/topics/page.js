@@ -1,0 +1,77 @@
+// The page of a topic, with its tabs.
+
+import { listGroups } from "../../api/calls/groups.js";
+import { browse, stream } from "../../api/calls/messages.js";
+import { getProgress, getTopic } from "../../api/calls/topics.js";
+import { useQuery } from "../../api/query.js";
+import { useStore } from "../../api/store.js";
+import { REFRESH_MS } from "../../app/context.js";
+import { href, route } from "../../app/router.js";
+import { counted, size } from "../../text/units.js";
+import { box, empty, link, modeBadge } from "../../ui/elements.js";
+import { NotFound, Page, loaded, tabs } from "../../ui/page.js";
+import { PAGE_ROWS } from "../../ui/table.js";
+import { h } from "../../vendor/preact.js";
+import { GroupList } from "../groups/list.js";
+import { MessageBrowser, currentFilter } from "../messages/browser.js";
+import { Publisher } from "../messages/publish.js";
+import { healthBadge } from "./list.js";
+import { ModeSwitch } from "./mode.js";
+import { Replicas } from "./replicas.js";
+import { Settings } from "./settings.js";
+
+/** @type {Map<string, {label: string, view: (props: {topic: Api.Topic}) => Child, calls: (name: string) => Call[]}>} */
+const TABS = new Map([
+	[
+		"messages",
+		{
+			label: "Messages",
+			view: MessageBrowser,
+			calls: (name) => [browse(name, { ...currentFilter(), max: PAGE_ROWS }), stream(name, currentFilter().partition)],
+		},
+	],
+	["publish", { label: "Publish", view: Publisher, calls: (name) => [getTopic(name)] }],
+	["replicas", { label: "Replicas", view: Replicas, calls: (name) => [getProgress(name), getTopic(name)] }],
+	["groups", { label: "Groups", view: GroupList, calls: (topic) => [listGroups({ topic })] }],
+	["mode", { label: "Mode", view: ModeSwitch, calls: (name) => [getProgress(name)] }],
+	["settings", { label: "Settings", view: Settings, calls: (name) => [getTopic(name)] }],
+]);
+const LABELS = Object.fromEntries(Array.from(TABS, ([tab, { label }]) => [tab, label]));
+
+/** @param {{name: string, tab?: string}} props */
+export function TopicPage({ name, tab = "messages" }) {
+	useStore(route);
+	const query = useQuery(getTopic(name), REFRESH_MS);
+	const current = TABS.get(tab);
+	if (!current) return h(NotFound, null);
+	if (query.error?.code === "unknown_topic") {
+		const text = "It was deleted, or has not been created yet. It appears here as soon as it exists.";
+		return h(
+			Page,
+			{ title: name, parent: "Topics" },
+			box("card", empty("layers", "No such topic", text, link(href(["topics"]), "All topics"))),
+		);
+	}
+	const topic = query.data;
+	return h(
+		Page,
+		{
+			title: name,
+			parent: "Topics",
+			badges: topic && [modeBadge(topic.mode), healthBadge(topic.health)],
+			summary: topic ? summaryOf(topic) : "\u00a0",
+			calls: current.calls(name),
+		},
+		tabs(["topics", name], LABELS, tab),
+		loaded(query, (data) => h(current.view, { topic: data })),
+	);
+}
+
+/** @param {Api.Topic} topic */
+const summaryOf = ({ mode, records = 0, bytes, partitions, replication_factor: replicas }) =>
+	[
+		counted(records, "message"),
+		size(bytes),
+		counted(partitions.length, mode === "leader" ? "partition" : "origin log"),
+		counted(replicas, "replica"),
+	].join(" · ");

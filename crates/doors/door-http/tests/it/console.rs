@@ -1,0 +1,113 @@
+//! The files of the console, and the parts of the API that exist for browsers.
+
+use door_http::ServerOptions;
+
+use crate::node::{Node, node, node_with};
+
+const BROWSER: &str = "accept: text/html,application/xhtml+xml,*/*;q=0.8\r\n";
+
+/// Sends `request`, such as `GET /`, with these header lines.
+async fn send(node: &Node, request: &str, headers: &str) -> String {
+    let head =
+        format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n");
+    node.raw(head.as_bytes()).await
+}
+
+async fn check(node: &Node, rows: &[(&str, &str, u16, &str)]) {
+    for (request, headers, status, text) in rows {
+        let response = send(node, request, headers).await;
+        let has_status = response.starts_with(&format!("HTTP/1.1 {status} "));
+        assert!(
+            has_status && response.contains(text),
+            "{request} {headers}: {response}"
+        );
+    }
+}
+
+async fn add_user(node: &Node) {
+    let user = serde_json::json!({"name": "root", "password": "secret", "admin": true});
+    assert_eq!(node.post("/admin/users", user).await.0, 201);
+}
+
+#[tokio::test]
+async fn browsers_get_the_console_and_programs_get_text() {
+    let java = "accept: text/html, image/gif, */*; q=0.2\r\nuser-agent: Java/17.0.2\r\n";
+    let rows = [
+        ("GET /", BROWSER, 302, "location: ui/\r\n"),
+        ("GET /?utm=1", BROWSER, 302, "location: ui/\r\n"),
+        ("GET /", "accept: */*\r\n", 200, "This is Hark"),
+        ("GET /", "", 200, "http://localhost/ui/"),
+        ("GET /", java, 200, "This is Hark"),
+        ("GET /ui", "", 302, "location: ui/\r\n"),
+        ("GET /ui/", "", 200, "<title>Hark</title>"),
+        ("GET /ui/", "", 200, "policy: default-src 'none';"),
+        ("GET /ui/main.js", "", 200, "content-type: text/javascript"),
+        ("HEAD /ui/main.js", "", 200, "nosniff"),
+        ("GET /ui/missing.js", "", 404, "not_found"),
+        ("GET /ui/../Cargo.toml", "", 400, "invalid_path"),
+        ("POST /ui/", "", 405, "allow: GET,HEAD"),
+    ];
+    check(&node().await, &rows).await;
+}
+
+#[tokio::test]
+async fn an_unchanged_file_is_not_sent_again() {
+    let node = node().await;
+    let response = send(&node, "GET /ui/main.js", "").await;
+    assert!(response.contains("cache-control: no-cache"), "{response}");
+    let etag = response.lines().find_map(|it| it.strip_prefix("etag: "));
+    let current = format!("if-none-match: \"old\", W/{}\r\n", etag.unwrap());
+    let rows = [
+        ("GET /ui/main.js", current.as_str(), 304, "etag"),
+        (
+            "GET /ui/main.js",
+            "if-none-match: \"old\"\r\n",
+            200,
+            "import",
+        ),
+    ];
+    check(&node, &rows).await;
+}
+
+#[tokio::test]
+async fn the_console_can_be_turned_off() {
+    let options = ServerOptions {
+        serves_console: false,
+        ..ServerOptions::default()
+    };
+    let node = node_with(options).await;
+    check(&node, &[("GET /ui/", BROWSER, 404, "not_found")]).await;
+    let index = send(&node, "GET /", BROWSER).await;
+    assert!(index.contains("This is Hark") && !index.contains("/ui/"));
+}
+
+#[tokio::test]
+async fn the_files_need_no_login_and_scripts_get_no_password_dialog() {
+    let node = node().await;
+    add_user(&node).await;
+    let wrong = "authorization: Basic cm9vdDp4\r\n";
+    let rows = [
+        ("GET /", BROWSER, 302, "location: ui/"),
+        ("GET /ui/", "", 200, "<title>"),
+        ("GET /whoami", "", 401, "www-authenticate: Basic"),
+        ("GET /whoami", wrong, 401, "www-authenticate: Basic"),
+    ];
+    check(&node, &rows).await;
+    for login in ["", wrong] {
+        let headers = format!("{login}x-requested-with: fetch\r\n");
+        let response = send(&node, "GET /whoami", &headers).await;
+        assert!(response.contains("www-authenticate: Bearer"), "{response}");
+        assert!(!response.contains("authenticate: Basic"), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn the_console_works_behind_a_proxy_that_rewrites_the_host() {
+    let from = |site| format!("origin: https://hark.example\r\nsec-fetch-site: {site}\r\n");
+    let (own, sibling) = (from("same-origin"), from("same-site"));
+    let rows = [
+        ("GET /whoami", own.as_str(), 200, "servers"),
+        ("GET /whoami", sibling.as_str(), 403, "cross_origin"),
+    ];
+    check(&node().await, &rows).await;
+}

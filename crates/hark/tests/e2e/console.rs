@@ -1,0 +1,143 @@
+//! The web console, in Chromium. Each test starts nodes and runs one file of `crates/doors/console/tests`, which asks
+//! for faults on its standard output.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, bail, ensure};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+
+use crate::fixtures::{Cluster, Net, command};
+
+const CONSOLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../doors/console");
+/// Set in the process that [`isolate`] starts.
+const ISOLATED: &str = "HARK_TEST_ISOLATED";
+const NAMES: [&str; 3] = ["berlin", "lisbon", "oslo"];
+
+#[tokio::test]
+async fn messages() -> Result<()> {
+    run("messages", 1).await
+}
+
+#[tokio::test]
+async fn administration() -> Result<()> {
+    run("administration", 1).await
+}
+
+#[tokio::test]
+async fn access() -> Result<()> {
+    run("access", 1).await
+}
+
+#[tokio::test]
+async fn cluster() -> Result<()> {
+    run("cluster", 3).await
+}
+
+#[tokio::test]
+async fn partition() -> Result<()> {
+    run("partition", 3).await
+}
+
+async fn run(test: &str, nodes: u8) -> Result<()> {
+    let has_tools = succeeds("node --version && chromium --version");
+    if !has_tools || !Path::new(CONSOLE).join("node_modules").exists() {
+        test_support::skip("Node.js, Chromium, and `npm ci` in crates/doors/console");
+        return Ok(());
+    }
+    let is_isolated = std::env::var_os(ISOLATED).is_some();
+    if !is_isolated && succeeds("unshare --net ip link set lo up") {
+        return isolate(test);
+    }
+    let net = match test {
+        "partition" if is_isolated => Some(Net::new(nodes)?),
+        "partition" => {
+            test_support::skip("permission to create network namespaces");
+            return Ok(());
+        }
+        _ => None,
+    };
+    let mut cluster = Cluster::new(nodes.into())?;
+    // Nodes that do not listen on loopback need certificates.
+    let secrets = cluster.path("secrets");
+    if net.is_some() {
+        let mut init = command();
+        init.args(["init", "--nodes", &nodes.to_string(), "--dir"]);
+        ensure!(init.arg(&secrets).output()?.status.success(), "hark init");
+    }
+    for ((n, node), name) in (0..).zip(&mut cluster.nodes).zip(NAMES) {
+        node.options(["--node-name", name, "--rebalance-delay", "0s"]);
+        if let Some(net) = &net {
+            net.attach(n, node);
+            let own = secrets.join(format!("node-{n}"));
+            node.options(["--cluster-dir", &own.display().to_string()]);
+        }
+    }
+    cluster.introduce();
+    cluster.up().await?;
+    drive(test, &mut cluster, net.as_ref()).await
+}
+
+fn succeeds(script: &str) -> bool {
+    let output = Command::new("sh").args(["-c", script]).output();
+    output.is_ok_and(|output| output.status.success())
+}
+
+/// Runs the test again in a network namespace of its own. Chromium aborts all its requests whenever a network interface
+/// appears or disappears, which other tests cause.
+fn isolate(test: &str) -> Result<()> {
+    let output = Command::new("unshare")
+        .args([
+            "--net",
+            "sh",
+            "-c",
+            r#"ip link set lo up && exec "$@""#,
+            "sh",
+        ])
+        .arg(std::env::current_exe()?)
+        .args(["--exact", &format!("console::{test}"), "--nocapture"])
+        .env(ISOLATED, "1")
+        .output()?;
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    eprintln!("{printed}");
+    ensure!(printed.contains("test result: ok. 1 passed"), "it failed");
+    Ok(())
+}
+
+async fn drive(test: &str, cluster: &mut Cluster, net: Option<&Net>) -> Result<()> {
+    let mut script = tokio::process::Command::new("node")
+        .args(["--test-reporter=spec", &format!("tests/{test}.js")])
+        .current_dir(CONSOLE)
+        .env("TEST_NODES", cluster.urls().join(","))
+        .env("TEST_PROGRAM", env!("CARGO_BIN_EXE_hark"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let mut replies = script.stdin.take().context("no input")?;
+    let mut lines = BufReader::new(script.stdout.take().context("no output")?).lines();
+    while let Some(line) = lines.next_line().await? {
+        eprintln!("{line}");
+        if let Some(request) = line.strip_prefix("fault: ") {
+            apply(request, cluster, net).await?;
+            replies.write_all(b"done\n").await?;
+        }
+    }
+    ensure!(script.wait().await?.success(), "tests/{test}.js failed");
+    Ok(())
+}
+
+async fn apply(request: &str, cluster: &mut Cluster, net: Option<&Net>) -> Result<()> {
+    match (request.split(' ').collect::<Vec<_>>().as_slice(), net) {
+        (["kill", id], _) => cluster.node(id.parse()?).kill(),
+        (["start", id], _) => cluster.node(id.parse()?).start()?,
+        ([verb @ ("cut" | "heal"), a, b], Some(net)) => {
+            let change = if *verb == "cut" { Net::cut } else { Net::heal };
+            change(net, a.parse()?, b.parse()?)?;
+            change(net, b.parse()?, a.parse()?)?;
+        }
+        _ => bail!("unknown fault: {request}"),
+    }
+    Ok(())
+}
