@@ -37,7 +37,9 @@ impl HealthCheck<'_> {
         let health = ids.filter_map(|id| self.catalog.topic_by_id(id)).map(|it| {
             if self.unavailable_in(it) > 0 {
                 TopicHealth::Unavailable
-            } else if self.under_replicated_in(it) > 0 {
+            } else if self.under_replicated_in(it) > 0
+                || it.id == topic && self.lacks_a_replica(topic)
+            {
                 TopicHealth::UnderReplicated
             } else {
                 TopicHealth::Ok
@@ -53,6 +55,18 @@ impl HealthCheck<'_> {
     pub(super) fn under_replicated_partitions(&self) -> usize {
         let topics = self.user_topics();
         topics.map(|it| self.under_replicated_in(it)).sum()
+    }
+
+    /// Returns true if this is a gossip topic with an assigned replica that is down.
+    fn lacks_a_replica(&self, id: TopicId) -> bool {
+        if self.up.len() == self.nodes {
+            return false;
+        }
+        let topic = self.topics.by_id(id).filter(|it| it.as_gossip().is_some());
+        let mut assigned = topic
+            .iter()
+            .flat_map(|it| self.topics.assigned_replicas(it));
+        assigned.any(|node| !self.up.contains(&node))
     }
 
     fn user_topics(&self) -> impl Iterator<Item = &Arc<catalog::Topic>> {

@@ -2,6 +2,7 @@
 
 use model::{Mode, TopicName};
 
+use super::search::fold;
 use super::{GroupReport, SilentCoordinator};
 
 /// The part of a list to return, selected by name.
@@ -52,7 +53,7 @@ pub struct GroupPage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicHealth {
     Ok,
-    /// A partition has fewer in-sync replicas than its replication factor.
+    /// A partition has fewer in-sync replicas than its replication factor, or a gossip topic's assigned replica is down.
     UnderReplicated,
     /// A partition has no live leader.
     Unavailable,
@@ -99,8 +100,6 @@ impl<T> ListPage<T> {
 
 /// Returns a test for whether a name contains `text`, ignoring case.
 pub(crate) fn name_matcher(text: Option<&str>) -> impl Fn(&str) -> bool + use<> {
-    // `str::to_lowercase` depends on the position in a word, so it could map the text and the name differently.
-    let fold = |text: &str| String::from_iter(text.chars().flat_map(char::to_lowercase));
     let text = text.map(fold);
     move |name| text.as_ref().is_none_or(|text| fold(name).contains(text))
 }

@@ -32,12 +32,8 @@ impl SearchFields {
 
 impl Search {
     pub fn new(text: &str, fields: SearchFields) -> Self {
-        let mut folded = String::new();
-        push_folded(&mut folded, text);
-        Self {
-            text: folded,
-            fields,
-        }
+        let text = fold(text);
+        Self { text, fields }
     }
 
     pub(crate) fn matches(&self, record: &Record) -> bool {
@@ -67,7 +63,7 @@ impl Search {
             // Keep the end of the previous chunk, because a match may begin there.
             let passed = folded.len().saturating_sub(self.text.len());
             folded.drain(..folded.floor_char_boundary(passed));
-            push_folded(folded, chunk);
+            folded.push_str(&fold(chunk));
             if folded.contains(&self.text) {
                 return true;
             }
@@ -77,14 +73,14 @@ impl Search {
     }
 }
 
-fn push_folded(folded: &mut String, text: &str) {
+/// Maps texts that differ only in case to the same text.
+pub(super) fn fold(text: &str) -> String {
     if text.is_ascii() {
-        folded.push_str(&text.to_ascii_lowercase());
-    } else {
-        // Upper case first, so that letters with two lower-case forms, such as σ and ς, become equal.
-        let upper = text.chars().flat_map(char::to_uppercase);
-        folded.extend(upper.flat_map(char::to_lowercase));
+        return text.to_ascii_lowercase();
     }
+    // Upper case first, so that letters with two lower-case forms, such as σ and ς, become equal.
+    let upper = text.chars().flat_map(char::to_uppercase);
+    upper.flat_map(char::to_lowercase).collect()
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ impl Groups {
         if node == self.node.id() {
             return Ok(self.serve_survey(request).await);
         }
+        self.remote.check_monitoring(node)?;
         let (revision, request) = (self.node.catalog().revision(), RequestKind::Survey(request));
         let timeout = SURVEY_TIMEOUT.min(self.remote.request_timeout(node));
         match self
@@ -148,7 +149,10 @@ impl Groups {
     }
 }
 
-/// Returns true if the node responded but refused the query, as an earlier release does.
+/// Returns true if the node runs an earlier release. One that was rolled back refuses queries until it registers again.
 pub(super) const fn is_unsupported(error: &RpcError) -> bool {
-    matches!(error, RpcError::Unavailable(Outage::Rejected(..)))
+    matches!(
+        error,
+        RpcError::Unavailable(Outage::UnknownVersion { .. } | Outage::Rejected(..))
+    )
 }

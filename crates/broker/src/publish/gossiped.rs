@@ -76,7 +76,7 @@ impl PublishService {
     }
 
     /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns their
-    /// nodes, or none if the records are not in this node's origin log.
+    /// nodes, or none if the publish did not go to this node's origin log.
     pub(super) async fn until_spread(
         &self,
         checked: &CheckedPublish<'_>,

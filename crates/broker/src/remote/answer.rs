@@ -48,7 +48,7 @@ impl ReservedResponse {
         if size <= PEER_ANSWER_BYTES_FREE
             || matches!(
                 response,
-                Response::AppendOutcome(_) | Response::Published { .. }
+                Response::AppendOutcome(_) | Response::Published { .. } | Response::Receipts(_)
             )
         {
             return bytes;

@@ -52,20 +52,25 @@ impl Remote {
         }
     }
 
-    /// Sends a request, unless the node's release would reject it and log a warning each time.
+    /// Fails if a node runs a release without reports and surveys, which would log a warning for each request.
+    pub(crate) fn check_monitoring(&self, node: NodeId) -> Result<(), RpcError> {
+        let version = VERSION_OF_MONITORING;
+        if self.cluster.is_down(node) || self.has_announced(node, version) {
+            return Ok(());
+        }
+        Err(RpcError::Unavailable(Outage::UnknownVersion {
+            node,
+            version,
+        }))
+    }
+
     async fn request_report(
         &self,
         node: NodeId,
         request: RequestKind,
         limit: Duration,
     ) -> Result<Response, RpcError> {
-        let version = VERSION_OF_MONITORING;
-        if !self.cluster.is_down(node) && !self.has_announced(node, version) {
-            return Err(RpcError::Unavailable(Outage::UnknownVersion {
-                node,
-                version,
-            }));
-        }
+        self.check_monitoring(node)?;
         // The call's own timeout starts again when it is rerouted.
         let response = timeout(limit, self.request(node, 0, request, limit)).await;
         response.unwrap_or_else(|_| {

@@ -86,7 +86,7 @@ impl<'a> Evidence<'a> {
         Some(Finding {
             reason: "partition_unavailable",
             message: format!("The group cannot read {place}{more}: {why}."),
-            advice: "Start or reconnect the node that leads the partition.".to_owned(),
+            advice: "Start or reconnect the nodes with the partition's replicas.".to_owned(),
         })
     }
 

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use model::limits::POLL_RECORDS_MAX;
 use model::{Delivered, Header, Offset, PartitionIndex, Timestamp, TopicId};
 use tokio::time::Instant;
 use wire::cursor::BrowseKind;
@@ -74,7 +75,7 @@ impl ReadService {
         }
     }
 
-    /// Reads from the start of `offsets` until their end or the byte limit. Always passes at least one offset.
+    /// Reads from the start of `offsets` until their end or a limit. Always passes at least one offset.
     async fn read_prefix(
         &self,
         request: &Browse,
@@ -84,7 +85,7 @@ impl ReadService {
     ) -> Result<Window, FetchError> {
         let (mut next, end) = (offsets.start, offsets.end);
         let (mut entries, mut bytes) = (Vec::new(), 0);
-        while next < end && bytes < WINDOW_BYTES_MAX {
+        while next < end && bytes < WINDOW_BYTES_MAX && entries.len() < POLL_RECORDS_MAX {
             let mut polled = self.read_once(topic, index, next..end).await?;
             let reached = polled.cursor.position(index).filter(|at| *at > next);
             next = reached.ok_or(FetchError::LeaderUnavailable(Outage::LeaderTimeout))?;
