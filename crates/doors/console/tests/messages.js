@@ -136,7 +136,7 @@ scenario("JSON is indented but not altered, and binary data shows as hex", async
 	assert.match(await body.innerText(), /^000000 {2}61 ff fe 62 +a\.\.b$/);
 
 	await page.goto("/ui/#/topics/formats?record=0:4");
-	await sees(page, "This shows the first 64.0 KiB");
+	await sees(page, "This shows the first 64 KiB");
 	const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
 	assert(large.equals(await readFile(await download.path())));
 	await page.goto("/ui/#/topics/formats?record=0:99");

@@ -19,6 +19,7 @@ scenario("a gossip topic falls behind in a partition, and converges afterwards",
 		await seesColumn(page, "Progress", "oslo", [`${behind} behind`]);
 	}
 	await seesColumn(page, "Progress", "lisbon", ["complete"]);
+	await sees(page, "under-replicated");
 	await audit(page);
 
 	await fault("heal 0 2");

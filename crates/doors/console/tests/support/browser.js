@@ -61,7 +61,7 @@ export const field = (scope, label) => scope.getByLabel(label, { exact: true });
 /** Fills text fields and chooses options, by label. @param {Page | Locator} scope @param {Record<string, string>} values */
 export async function fill(scope, values) {
 	for (const [label, value] of Object.entries(values)) {
-		const control = field(scope, label).and(scope.locator("input, textarea, select"));
+		const control = field(scope, label).and(scope.locator(".field > *"));
 		if (await control.evaluate((element) => element.tagName === "SELECT")) await control.selectOption({ label: value });
 		else await control.fill(value);
 	}

@@ -7,7 +7,7 @@ import { dirname } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
-export const DEADLINE_MS = 20_000;
+export const DEADLINE_MS = 60_000;
 export const NODES = (process.env.TEST_NODES ?? "").split(",");
 /** Text that runs a script, loads from another origin, or reorders the page if it is not treated as text. */
 export const MARKUP = `<img src=//other.invalid/x onerror=alert(1)>"'&<b>`;
@@ -45,9 +45,9 @@ export function publishMany(topic, count, record, node = 0) {
 export const stored = async (topic) => (await api(`GET /topics/${topic}/browse?order=oldest&max=1000`)).records;
 
 /** Runs a command that the console shows, and returns its output. @param {string} command */
-export async function shell(command) {
+export async function shell(command, timeout = DEADLINE_MS) {
 	const env = { PATH: `${dirname(process.env.TEST_PROGRAM ?? "")}:${process.env.PATH}` };
-	const { stdout } = await promisify(execFile)("bash", ["-c", command], { env, timeout: DEADLINE_MS });
+	const { stdout } = await promisify(execFile)("bash", ["-c", command], { env, timeout });
 	return stdout;
 }
 

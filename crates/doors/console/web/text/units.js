@@ -46,7 +46,7 @@ export function size(bytes) {
 	if (bytes == null) return "–";
 	const [name, scale] = BINARY.find((unit) => bytes >= unit[1]) ?? ["B", 1];
 	const value = bytes / scale;
-	return `${value.toFixed(value < 100 && scale > 1 ? 1 : 0)} ${name}`;
+	return `${Number(value.toFixed(value < 100 && scale > 1 ? 1 : 0))} ${name}`;
 }
 
 /** Rounds down to the largest unit. @param {number} ms */

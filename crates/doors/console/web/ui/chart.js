@@ -76,7 +76,7 @@ export function Chart(props) {
  * @param {Props} props @param {HTMLElement} element @param {(index?: number | null) => void} onPoint
  * @returns {import("uplot").Options}
  */
-function optionsOf({ series, format, top = 4, isBinary }, element, onPoint) {
+function optionsOf({ series, format, top = 10, isBinary }, element, onPoint) {
 	const style = getComputedStyle(element);
 	/** @param {number} at */
 	const colour = (at) => getComputedStyle(element.parentElement?.querySelector(`.series-${at}`) ?? element).color;
@@ -110,6 +110,7 @@ function optionsOf({ series, format, top = 4, isBinary }, element, onPoint) {
 			{
 				...axis,
 				size: isBinary ? 68 : 48,
+				space: 40,
 				incrs,
 				grid: { stroke: () => style.outlineColor, width: 1 },
 				values: (_, ticks) => ticks.map(format),

@@ -7,7 +7,7 @@ import { Fragment, h } from "../vendor/preact.js";
 import { Button } from "./button.js";
 import { Commands } from "./commands.js";
 import { openDialog } from "./dialog.js";
-import { box, empty, link, notice, plain, sentence } from "./elements.js";
+import { box, empty, link, notice, plain, sentence, span } from "./elements.js";
 
 /**
  * @typedef {object} Props
@@ -42,7 +42,11 @@ export function Page({ title, parent, badges, summary, actions, calls, children 
 				h("h1", null, plain(title)),
 				badges,
 			),
-			box("buttons", calls && h(Button, { symbol: "terminal", onClick: showCommands }, "Commands"), actions),
+			box(
+				"buttons",
+				calls && h(Button, { symbol: "terminal", label: "Commands", onClick: showCommands }, span("minor", "Commands")),
+				actions,
+			),
 			summary && h("p", { class: "muted" }, summary),
 		),
 		children,

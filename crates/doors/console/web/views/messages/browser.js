@@ -100,8 +100,8 @@ function warnings({ unavailable = [], gaps = [] }) {
 		unavailable.length > 0 &&
 			notice(
 				"warn",
-				`${counted(unavailable.length, "partition")} cannot be read now.`,
-				`Their messages are missing here: ${listed(unavailable.map((it) => String(it.partition)))}.`,
+				`Partition${unavailable.length > 1 ? "s" : ""} ${listed(unavailable.map((it) => String(it.partition)))} cannot be read now.`,
+				"Some messages are missing from this list.",
 			),
 		gaps.length > 0 && notice("info", "Some messages no longer exist:", `offsets ${listed(missing)}.`),
 	];

@@ -31,6 +31,7 @@ export const isNewest = ({ order, from, cursor }) => order !== "oldest" && !from
 /** @param {string} topic @param {Api.Browse} filter @param {boolean} isPaused @param {string} [epoch] Reloads when it changes. */
 export function useFeed(topic, filter, isPaused, epoch) {
 	const [shown, show] = useState(LOADING);
+	const [reloads, setReloads] = useState(0);
 	const paused = useRef(isPaused);
 	paused.current = isPaused;
 	useTask(
@@ -62,11 +63,14 @@ export function useFeed(topic, filter, isPaused, epoch) {
 				const page = await read({ since: feed.head, max: ROWS_MAX / 2, timeout_ms: POLL_MS });
 				if (!page) return;
 				while (paused.current) await pause(GAP_MS, signal);
+				// A partition that is back has older messages too.
+				if ((page.unavailable?.length ?? 0) < (feed.unavailable?.length ?? 0)) return setReloads(reloads + 1);
 				update(prepended(feed, page, Boolean(filter.search)));
-				await pause(GAP_MS, signal);
+				// Nobody can read rows that are all replaced four times a second.
+				await pause(page.skipped && !filter.search ? POLL_MS : GAP_MS, signal);
 			}
 		},
-		[topic, JSON.stringify(filter), epoch],
+		[topic, JSON.stringify(filter), epoch, reloads],
 	);
 	return shown;
 }

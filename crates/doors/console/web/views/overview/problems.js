@@ -3,7 +3,7 @@
 import { percentUsed } from "../../app/context.js";
 import { href } from "../../app/router.js";
 import { nameOf } from "../../cube/nodes.js";
-import { count, counted, duration, listed, rounded, size } from "../../text/units.js";
+import { count, counted, duration, listed, size } from "../../text/units.js";
 
 const DISK_PERCENT_MAX = 90;
 const GROUPS_MAX = 3;
@@ -24,11 +24,11 @@ export function problemsOf({ status, stats, samples }, groups) {
 		...(status ? [...ofQuorum(status), ...ofNodes(status, stats), ...ofStorage(status), ...ofPartitions(status)] : []),
 		failures > 0 && {
 			tone: "warn",
-			text: `Publishes are being rejected, about ${rounded(Math.max(1, 60 * failures))} a minute`,
+			text: `Publishes are being rejected, about ${count(Math.max(1, 60 * failures))} a minute`,
 			advice: "Each publisher receives an error with the reason",
 		},
 		...groups.flatMap(ofGroup).slice(0, GROUPS_MAX),
-		...(status?.warnings ?? []).map((text) => /** @type {Problem} */ ({ tone: "warn", text })),
+		...(status?.warnings ?? []).map(ofWarning),
 	];
 	const order = ["bad", "warn", "info"];
 	return all.filter((it) => it !== false).sort((a, b) => order.indexOf(a.tone) - order.indexOf(b.tone));
@@ -146,6 +146,12 @@ function ofPartitions({ partitions, partitions_unavailable: unavailable = 0, par
 			link,
 		},
 	];
+}
+
+/** The first clause of a node's warning serves as its title. @param {string} warning @returns {Problem} */
+function ofWarning(warning) {
+	const [, text = warning, advice] = /^(.*?)[:.;] (.*)$/s.exec(warning) ?? [];
+	return { tone: "warn", text, advice };
 }
 
 /** @param {Api.Group} group @returns {Problem[]} */

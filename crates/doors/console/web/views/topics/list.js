@@ -94,7 +94,7 @@ function topicTable(rows, none) {
 			["Health", (it) => healthBadge(it.health)],
 			["Partitions", (it) => (it.mode === "leader" ? count(it.partitions) : "per node"), "number minor"],
 			["Replicas", (it) => it.replication_factor, "number minor"],
-			["Messages", (it) => atLeast(it) + count(it.records), "number"],
+			["Messages", (it) => atLeast(it) + count(it.records), "number minor"],
 			["Size", (it) => atLeast(it) + size(it.bytes), "number minor"],
 		],
 	});
