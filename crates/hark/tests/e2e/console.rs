@@ -120,7 +120,7 @@ async fn drive(test: &str, cluster: &mut Cluster, net: Option<&Net>) -> Result<(
     while let Some(line) = lines.next_line().await? {
         eprintln!("{line}");
         if let Some(request) = line.strip_prefix("fault: ") {
-            apply(request, cluster, net).await?;
+            apply(request, cluster, net)?;
             replies.write_all(b"done\n").await?;
         }
     }
@@ -128,7 +128,7 @@ async fn drive(test: &str, cluster: &mut Cluster, net: Option<&Net>) -> Result<(
     Ok(())
 }
 
-async fn apply(request: &str, cluster: &mut Cluster, net: Option<&Net>) -> Result<()> {
+fn apply(request: &str, cluster: &mut Cluster, net: Option<&Net>) -> Result<()> {
     match (request.split(' ').collect::<Vec<_>>().as_slice(), net) {
         (["kill", id], _) => cluster.node(id.parse()?).kill(),
         (["start", id], _) => cluster.node(id.parse()?).start()?,
