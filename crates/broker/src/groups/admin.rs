@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::groups::{Answer, GroupName, MemberDescription, Request, StateName};
-use model::{Mode, Offset, PartitionId, TopicName};
+use model::{Mode, Offset, PartitionId, PartitionIndex, TopicName};
 
 use super::Groups;
 use super::coordinator::Coordinator;
@@ -13,6 +13,7 @@ use super::initial_offsets::with_empty_logs;
 use super::member::{name, new_name};
 use crate::api::{GroupCommit, GroupDescription, GroupMember, ReadMode, Start};
 use crate::error::GroupError;
+use crate::topic::Topic;
 
 impl Coordinator {
     pub(super) fn names(&self) -> Vec<GroupName> {
@@ -160,7 +161,10 @@ impl Groups {
                 start_in_next = &Start::Earliest;
             }
             let partitions: Vec<_> = topic.indexes().collect();
-            let found = self.read.all_positions(topic, &partitions, start).await?;
+            let mut found = self.read.all_positions(topic, &partitions, start).await?;
+            for (index, at) in found.iter_mut().filter(|(_, at)| *at == Offset::ZERO) {
+                *at = first_used_offset(topic, *index);
+            }
             positions.extend(with_empty_logs(topic, &partitions, found));
         }
         self.set_positions(coordinator, &group, positions).await?;
@@ -189,6 +193,14 @@ impl Groups {
             is_shared: false,
         }
     }
+}
+
+/// Skips the unused offsets at the start of an origin log. Descriptions hide a commit of 0 there, and so its lag.
+fn first_used_offset(topic: &Topic, index: PartitionIndex) -> Offset {
+    let holes = topic.led(index).map(|log| log.origin.skipped.ranges());
+    let mut holes = holes.into_iter().flatten();
+    let first = holes.find(|(from, _)| *from == Offset::ZERO);
+    first.map_or(Offset::ZERO, |(_, to)| to)
 }
 
 /// Estimates the encoded size of a description.
