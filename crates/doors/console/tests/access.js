@@ -149,3 +149,16 @@ scenario(
 	},
 	REFUSED,
 );
+
+scenario(
+	"an anonymous visitor is offered a login for what needs one",
+	async (page) => {
+		await api("POST /admin/acls", { principal: "anonymous", operation: "read", resource: "topic", name: "public.*" });
+		await page.goto("/ui/#/topics/secret");
+		await sees(page, "Anonymous visitors may not see this.");
+		await press(page.getByRole("main"), "Log in");
+		await logIn(page, "root");
+		await seesColumn(page, "Messages", "Message", ["in secret"]);
+	},
+	REFUSED,
+);

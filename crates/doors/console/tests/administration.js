@@ -141,6 +141,19 @@ scenario("a stuck group says why, and is reset to each kind of position", async 
 	await audit(page);
 });
 
+scenario("a group that is reset to the start of a gossip topic shows its lag", async (page) => {
+	await api("POST /admin/topics", { name: "chat", mode: "gossip" });
+	await publishMany("chat", 20, (n) => ({ message: `${n}` }));
+	await consume("chatters", "chat", 3);
+	await page.goto("/ui/#/groups/chatters");
+	await seesColumn(page, "Partitions", "Lag", ["17"]);
+	await press(page, "Reset");
+	await press(page, "Reset group");
+	await seesColumn(page, "Partitions", "Lag", ["20"]);
+	const { records } = await api("POST /poll", { group: "chatters", consumer: "one", topic: "chat" });
+	assert.equal(records.length, 20);
+});
+
 scenario(
 	"groups with odd names open, reload and are deleted",
 	async (page) => {

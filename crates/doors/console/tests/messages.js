@@ -60,12 +60,19 @@ scenario("following shows whole bursts, pauses, and keeps few rows of a flood", 
 	await press(page, "Resume");
 	await seesColumn(page, "Messages", "Message", range(6, 0));
 
-	await publishMany("live", 20_000, (n) => ({ message: `${n + 7}` }));
+	const refreshed = page.waitForResponse((it) => it.url().endsWith("/browse") && !it.request().postDataJSON().since);
+	await publishMany("live", 20_000, (n) => ({ message: `${n + 7}`, timestamp: 2e12 }));
 	await sees(page, /^20006$/);
 	await sees(page, "arrived too fast to show");
-	const shown = await column(page, "Messages", "Message");
-	assert(shown.length <= 200);
-	assert.deepEqual(shown, range(20_006, 20_007 - shown.length));
+	await (await refreshed).finished();
+	await eventually(async () => {
+		const shown = await column(page, "Messages", "Message");
+		assert(shown.length <= 200);
+		assert.deepEqual(shown, range(20_006, 20_007 - shown.length));
+	});
+	const oldest = Number((await column(page, "Messages", "Message")).at(-1));
+	await press(page, "Older");
+	await seesColumn(page, "Messages", "Message", range(oldest - 1, oldest - 50));
 });
 
 scenario("search finds keys, headers and bodies, and has an address", async (page) => {
@@ -136,7 +143,7 @@ scenario("JSON is indented but not altered, and binary data shows as hex", async
 	assert.match(await body.innerText(), /^000000 {2}61 ff fe 62 +a\.\.b$/);
 
 	await page.goto("/ui/#/topics/formats?record=0:4");
-	await sees(page, "This shows the first 64 KiB");
+	await sees(page, "The message continues.");
 	const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
 	assert(large.equals(await readFile(await download.path())));
 	await page.goto("/ui/#/topics/formats?record=0:99");
@@ -153,7 +160,7 @@ scenario("republishing keeps every byte that was not edited", async (page) => {
 		},
 		{ message: "a\r\nb\nc\r", key: "/wA=", key_encoding: "base64" },
 		{ message: '\ufeff{ "n": 2.0 }', key: "line\nbreak" },
-		{ message: null, key: "gone" },
+		{ message: null, key: "gone", headers: { "": "" } },
 		{ message: "x".repeat(300_000) },
 	];
 	for (const record of originals) await api("POST /publish", { topic: "copies", ...record });

@@ -1,12 +1,13 @@
 // The functions that need no browser and no node. `npm test` runs this file.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { test } from "node:test";
+import { publish } from "../web/api/calls/messages.js";
 import { layOut } from "../web/cube/layout.js";
 import { bytesOf, parseHex, toBase64, toHex } from "../web/text/bytes.js";
 import { indentJson } from "../web/text/json.js";
-import { quote } from "../web/text/shell.js";
+import { curlLine, quote } from "../web/text/shell.js";
 import { parsePosition } from "../web/text/time.js";
 import { DURATIONS, InputError, SIZES, exact, parseDuration, parseSize } from "../web/text/units.js";
 import { draftOf, requestOf } from "../web/views/messages/draft.js";
@@ -43,6 +44,17 @@ test("a shell reads a quoted word back unchanged", () => {
 	const words = Array.from({ length: CASES }, text);
 	const printed = execFileSync("bash", ["-c", `printf '%s\\0' ${words.map(quote).join(" ")}`]);
 	assert.deepEqual(printed.toString().split("\0").slice(0, -1), words);
+});
+
+test("curl receives a message that is too long for an argument, and nothing for a missing file", () => {
+	/** @param {Call} call */
+	const sent = (call) =>
+		spawnSync("bash", {
+			input: `curl() { echo sent; cat; }; ${curlLine(call, { url: "http://localhost/" })}`,
+		}).stdout.toString();
+	const body = { topic: "t", message: "é'".repeat(100_000) };
+	assert.equal(sent(publish(body)), `sent\n${JSON.stringify(body)}`);
+	assert.equal(sent(publish(body, undefined, "missing.bin")), "");
 });
 
 test("a message passes through the publish form unchanged", () => {

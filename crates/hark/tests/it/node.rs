@@ -21,7 +21,7 @@ fn the_banner_says_where_it_is_and_what_to_type() {
         .stdout(std::process::Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
-    let banner: Vec<String> = lines.by_ref().take(11).map(Result::unwrap).collect();
+    let banner: Vec<String> = lines.by_ref().take(12).map(Result::unwrap).collect();
     child.kill().unwrap();
     child.wait().unwrap();
     let text = banner.join("\n");
@@ -31,7 +31,8 @@ fn the_banner_says_where_it_is_and_what_to_type() {
         .unwrap();
     assert!(text.contains("not encrypted"), "{text}");
     assert!(text.contains(data.path().to_str().unwrap()), "{text}");
-    for line in [format!("curl {url}/publish"), format!("curl {url}/status")] {
+    let commands = [format!("curl {url}/publish"), format!("curl {url}/status")];
+    for line in commands.into_iter().chain([format!("{url}/ui/")]) {
         assert!(text.contains(&line), "{text}");
     }
 }

@@ -16,7 +16,7 @@ import { Store } from "./store.js";
  */
 
 const STORAGE_KEY = `hark-token ${NODE_URL}`;
-const TOKEN_PREFIX = "console-";
+export const TOKEN_PREFIX = "console-";
 const TOKEN_LIFETIME_MS = 8 * 3600_000;
 const HEARTBEAT_MS = 3000;
 const TRADE_RETRY_MS = 10_000;
@@ -36,6 +36,8 @@ export const basic = (user, password) => `Basic ${toBase64(utf8(`${user}:${passw
 
 /** Returns true if the user logged in with a token, and not with a password. */
 export const enteredToken = () => Boolean(authorization.value?.startsWith("Bearer") && !ownToken);
+
+export const askForLogin = () => session.set({ ...session.value, form: "optional" });
 
 export function startSession() {
 	const stored = JSON.parse(storage()?.getItem(STORAGE_KEY) ?? "null");

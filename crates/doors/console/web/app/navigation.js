@@ -1,6 +1,6 @@
 // The sidebar: sections, the node in use, the user and the theme.
 
-import { logOut, session } from "../api/session.js";
+import { askForLogin, logOut } from "../api/session.js";
 import { useStore } from "../api/store.js";
 import { box, icon, plain, span } from "../ui/elements.js";
 import { Segments } from "../ui/fields.js";
@@ -50,7 +50,7 @@ function Account({ identity }) {
 		return h("a", { class: "open-warning", href: href(["access"]) }, icon("unlocked"), "Open to everyone");
 	}
 	const isLoggedIn = identity.user !== null || identity.admin;
-	const onClick = isLoggedIn ? logOut : () => session.set({ ...session.value, form: "optional" });
+	const onClick = isLoggedIn ? logOut : askForLogin;
 	return h(
 		"p",
 		{ class: "user" },

@@ -5,6 +5,8 @@ import { INVISIBLE } from "./escapes.js";
 
 /** @typedef {{url: string, user?: string, hasToken?: boolean}} Target `url` is the node's address, ending with a slash. */
 
+/** Systems limit the length of a program's argument, so longer texts are piped in from the shell. */
+export const ARGUMENT_LENGTH_MAX = 20_000;
 const DEFAULT_SERVER = /^http:\/\/(localhost|127\.0\.0\.1):7070\/$/;
 
 /** Quotes one argument. Invisible characters need the form $'…' of bash, zsh and POSIX.1-2024. @param {string} word */
@@ -37,10 +39,13 @@ export function curlLine(call, target) {
 		const body = JSON.stringify(call.body, (key, value) =>
 			key === "password" && call.path.startsWith("admin/users") && value ? "PASSWORD" : value,
 		);
+		if (body.length > ARGUMENT_LENGTH_MAX)
+			return ["printf %s", quote(body), "|", ...words, "--data-binary @-"].join(" ");
 		return [...words, "-d", quote(body)].join(" ");
 	}
 	const start = `${JSON.stringify({ ...call.body, message: undefined, message_encoding: "base64" }).slice(0, -1)},"message":"`;
-	const body = `{ printf %s ${quote(start)}; base64 <${quote(call.file)} | tr -d '\\n'; printf '"}'; }`;
+	// Without the check, a missing file would publish an empty message.
+	const body = `ls ${quote(`./${call.file}`)} >/dev/null && { printf %s ${quote(start)}; base64 <${quote(call.file)} | tr -d '\\n'; printf '"}'; }`;
 	return [body, "|", ...words, "--data-binary", "@-"].join(" ");
 }
 

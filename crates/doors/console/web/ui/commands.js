@@ -7,6 +7,8 @@ import { h } from "../vendor/preact.js";
 import { CopyButton } from "./button.js";
 import { box, muted } from "./elements.js";
 
+const SHOWN_LENGTH_MAX = 4000;
+
 /** @param {{call: Call, needsPassword?: boolean}} props */
 export function Commands({ call, needsPassword }) {
 	const user = session.value.identity?.user ?? undefined;
@@ -22,6 +24,10 @@ export function Commands({ call, needsPassword }) {
 const line = (program, text) =>
 	box(
 		"command",
-		h("pre", { tabIndex: 0, role: "group", "aria-label": `${program} command` }, text),
+		h("pre", { tabIndex: 0, role: "group", "aria-label": `${program} command` }, shortened(text)),
 		h(CopyButton, { text, what: `${program} command` }),
 	);
+
+/** @param {string} text */
+const shortened = (text) =>
+	text.length > SHOWN_LENGTH_MAX ? [text.slice(0, SHOWN_LENGTH_MAX), muted(" … Copy has the rest.")] : text;

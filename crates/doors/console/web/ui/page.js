@@ -1,5 +1,7 @@
 // The heading and tabs of a view, and what it shows while it has no data.
 
+import { authorization } from "../api/http.js";
+import { askForLogin } from "../api/session.js";
 import { href } from "../app/router.js";
 import { visible } from "../text/escapes.js";
 import { useEffect } from "../vendor/hooks.js";
@@ -70,10 +72,14 @@ export const NotFound = ({ title = "Page not found", text = "The console has no 
 	h(Page, { title }, box("card", empty("search", "Nothing to show", text, link(href([]), "Go to the overview"))));
 
 /**
- * Shows the data of a query, or why there is none. The frame reports lost connections and logins.
+ * Shows the data of a query, or why there is none. The frame reports lost connections and expired logins.
  * @template T @param {{data?: T, error?: import("../api/http.js").ApiError}} query @param {(data: T) => Child} show
  */
 export function loaded({ data, error }, show) {
-	const failure = error && error.status !== 0 && error.status !== 401 && notice("bad", sentence(error.message));
+	const logIn = h("button", { class: "link", onClick: askForLogin }, "Log in");
+	const failure =
+		error?.status === 401
+			? !authorization.value && notice("warn", "Anonymous visitors may not see this.", logIn)
+			: error && error.status !== 0 && notice("bad", sentence(error.message));
 	return h(Fragment, null, failure, data ? show(data) : !failure && h(Loading, null));
 }

@@ -11,7 +11,9 @@ export const listGroups = (filter) => ({
 	method: "GET",
 	path: "admin/groups",
 	query: filter,
-	hark: { name: "group list", options: { contains: filter.contains, topic: filter.topic } },
+	hark: filter.sort
+		? "hark group list does not sort by lag."
+		: { name: "group list", options: { contains: filter.contains, topic: filter.topic } },
 });
 
 /** @param {string} group @returns {Call<Api.Group>} */

@@ -1,10 +1,7 @@
 // The calls that read and publish messages.
 
 import { toBase64, utf8 } from "../../text/bytes.js";
-import { quote } from "../../text/shell.js";
-
-/** Longer messages would exceed the limit of some systems on one argument. */
-const ARGUMENT_LENGTH_MAX = 20_000;
+import { ARGUMENT_LENGTH_MAX, quote } from "../../text/shell.js";
 
 /** Uses POST, because a cursor may be too long for a URL. @param {string} topic @param {Api.Browse} body @returns {Call<Api.Page>} */
 export function browse(topic, body) {
@@ -14,7 +11,9 @@ export function browse(topic, body) {
 		method: "POST",
 		path: `topics/${encodeURIComponent(topic)}/browse`,
 		body,
-		hark: { name: "browse", args: [topic], options },
+		hark: body.cursor
+			? "hark browse takes no cursor. Give it a larger --count."
+			: { name: "browse", args: [topic], options },
 	};
 }
 
@@ -32,12 +31,15 @@ export const stream = (topic, partition) => ({
 	hark: { name: "sub", args: [topic], options: { partition } },
 });
 
-/** @param {Api.Publish} body @param {string} [acks] @param {string} [fileName] @returns {Call<Api.Receipt>} */
-export function publish(body, acks, fileName) {
-	const isLong = typeof body.message === "string" && body.message.length > ARGUMENT_LENGTH_MAX;
-	const file = fileName ?? (isLong ? "message.bin" : undefined);
-	return { method: "POST", path: "publish", query: { acks }, body, file, hark: publishCommand(body, acks, file) };
-}
+/** @param {Api.Publish} body @param {string} [acks] @param {string} [file] @returns {Call<Api.Receipt>} */
+export const publish = (body, acks, file) => ({
+	method: "POST",
+	path: "publish",
+	query: { acks },
+	body,
+	file,
+	hark: publishCommand(body, acks, file),
+});
 
 /** @param {Api.Publish} body @param {string} [acks] @param {string} [file] @returns {Command | string} */
 function publishCommand({ topic, message, key, partition, headers = {}, ...encodings }, acks, file) {
@@ -52,7 +54,8 @@ function publishCommand({ topic, message, key, partition, headers = {}, ...encod
 	const options = { key, header: pairs.map(({ name, value }) => `${name}=${value}`), partition, acks };
 	const isBase64 = encodings.message_encoding === "base64";
 	if (file) return { name: "pub", args: [topic], options: { ...options, file } };
-	if (!isBase64 && isText(message)) return { name: "pub", args: [topic, message], options };
+	if (!isBase64 && isText(message) && message.length <= ARGUMENT_LENGTH_MAX)
+		return { name: "pub", args: [topic, message], options };
 	const input = `echo ${quote(isBase64 ? message : toBase64(utf8(message)))} | base64 -d`;
 	return { name: "pub", args: [topic], options: { ...options, file: "-" }, input };
 }

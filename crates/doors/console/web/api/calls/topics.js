@@ -11,7 +11,10 @@ export const listTopics = (filter) => ({
 	method: "GET",
 	path: "admin/topics",
 	query: filter,
-	hark: { name: "topic list", options: { contains: filter.contains } },
+	hark:
+		filter.mode || filter.degraded
+			? "hark topic list does not filter by mode or health."
+			: { name: "topic list", options: { contains: filter.contains } },
 });
 
 /** @param {string} contains @returns {Call<Api.TopicNames>} */

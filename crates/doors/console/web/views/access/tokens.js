@@ -1,7 +1,7 @@
 // The table of tokens, and the forms that create and revoke them.
 
 import { addToken, revokeToken } from "../../api/calls/access.js";
-import { now } from "../../api/session.js";
+import { TOKEN_PREFIX, now } from "../../api/session.js";
 import { localTime } from "../../text/time.js";
 import { duration, parseDuration } from "../../text/units.js";
 import { Button, CopyButton } from "../../ui/button.js";
@@ -22,6 +22,9 @@ export function tokenTable(users, { identity, denied, matches }) {
 		const content = form(
 			{ verb: "Revoke token", call: () => revokeToken(user, name), done: `Revoked ${name}`, isDangerous: true },
 			h("p", null, "Clients that use this token are refused from now on."),
+			user === identity.user &&
+				name.startsWith(TOKEN_PREFIX) &&
+				notice("warn", "This ends one of your console sessions.", "It may be this one."),
 		);
 		const onClick = () => openDialog(["Revoke ", plain(name)], content);
 		return h(

@@ -34,8 +34,8 @@ export function userTable(users, { identity, denied, matches }) {
 		return box(
 			"buttons end",
 			button("Set password", "Set the password of ", isOwn ? undefined : denied, h(ChangePassword, { name, isOwn })),
-			button(role, `${role} `, denied, roleChange(name, !admin)),
-			button("Delete", "Delete ", denied, deletion(name, users.length === 1)),
+			button(role, `${role} `, denied, roleChange(name, !admin, isOwn)),
+			button("Delete", "Delete ", denied, deletion(name, users.length === 1, isOwn)),
 		);
 	}
 	return table({
@@ -114,8 +114,10 @@ function ChangePassword({ name, isOwn }) {
 	return form({ verb: "Set password", call, done: "Changed the password", needsPassword: isOwn }, fields);
 }
 
-/** @param {string} name @param {boolean} admin */
-const roleChange = (name, admin) =>
+const ownAccount = () => notice("warn", "This is your own account.", "You may not be able to undo this.");
+
+/** @param {string} name @param {boolean} admin @param {boolean} isOwn */
+const roleChange = (name, admin, isOwn) =>
 	form(
 		{
 			verb: admin ? "Promote user" : "Demote user",
@@ -129,10 +131,11 @@ const roleChange = (name, admin) =>
 				? "An administrator may do everything, whatever the rules say."
 				: "The user keeps only the rights that rules give.",
 		),
+		isOwn && ownAccount(),
 	);
 
-/** @param {string} name @param {boolean} isLast */
-const deletion = (name, isLast) =>
+/** @param {string} name @param {boolean} isLast @param {boolean} isOwn */
+const deletion = (name, isLast, isOwn) =>
 	form(
 		{
 			verb: "Delete user",
@@ -142,6 +145,7 @@ const deletion = (name, isLast) =>
 			typedName: name,
 		},
 		h("p", null, "This also deletes the user's tokens and rules."),
+		isOwn && ownAccount(),
 		isLast &&
 			notice("warn", "This is the last user.", "Without users, everyone who can reach the cluster may do everything."),
 	);

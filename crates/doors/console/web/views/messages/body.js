@@ -3,15 +3,16 @@
 import { bytesOf, hexDump, toHex } from "../../text/bytes.js";
 import { visibleLines } from "../../text/escapes.js";
 import { indentJson } from "../../text/json.js";
-import { size } from "../../text/units.js";
-import { CopyButton } from "../../ui/button.js";
+import { Button, CopyButton } from "../../ui/button.js";
 import { box, muted, notice, span } from "../../ui/elements.js";
 import { Segments } from "../../ui/fields.js";
 import { useMemo, useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { isSealed } from "./table.js";
 
-const HEX_BYTES_MAX = 64 * 1024;
+/** A browser takes seconds to lay out a megabyte of short lines, so a long body appears in parts. */
+const PART_CHARACTERS = 80_000;
+const HEX_CHARACTERS_PER_BYTE = 5;
 /** Each coloured token is an element. */
 const COLOURED_TOKENS_MAX = 10_000;
 
@@ -22,12 +23,17 @@ export function Body({ record: { message, message_encoding: encoding } }) {
 	const tokens = useMemo(() => text && indentJson(text), [text]);
 	const options = { ...(tokens && { json: "JSON" }), ...(text && { text: "Text" }), hex: "Hex" };
 	const [view, setView] = useState(Object.keys(options)[0] ?? "hex");
-	const content = useMemo(() => {
-		if (view === "hex") return hexDump(bytes.subarray(0, HEX_BYTES_MAX));
-		if (view === "text" || !tokens) return visibleLines(text ?? "");
-		if (tokens.length > COLOURED_TOKENS_MAX) return visibleLines(tokens.map((token) => token.text).join(""));
-		return tokens.map((token) => span(`json-${token.kind}`, visibleLines(token.text)));
-	}, [view, message]);
+	const [parts, setParts] = useState(1);
+	const [content, isCut] = useMemo(() => {
+		const length = parts * PART_CHARACTERS;
+		const hexBytes = length / HEX_CHARACTERS_PER_BYTE;
+		if (view === "hex") return [hexDump(bytes.subarray(0, hexBytes)), bytes.length > hexBytes];
+		const whole = (view === "json" && tokens ? tokens.map((token) => token.text).join("") : text) ?? "";
+		if (view === "text" || !tokens || tokens.length > COLOURED_TOKENS_MAX || whole.length > length) {
+			return [visibleLines(whole.slice(0, length)), whole.length > length];
+		}
+		return [tokens.map((token) => span(`json-${token.kind}`, visibleLines(token.text))), false];
+	}, [view, message, parts]);
 	const copied = useMemo(() => text ?? toHex(bytes), [message]);
 
 	if (message === null) return notice("info", "The message is null.", "In a compacted topic, this deletes the key.");
@@ -41,6 +47,7 @@ export function Body({ record: { message, message_encoding: encoding } }) {
 			h(CopyButton, { text: copied, what: "message" }),
 		),
 		h("pre", { class: `body ${view}`, tabIndex: 0, role: "group", "aria-label": "Message body" }, content),
-		view === "hex" && bytes.length > HEX_BYTES_MAX && muted(`This shows the first ${size(HEX_BYTES_MAX)}.`),
+		isCut &&
+			box("buttons", muted("The message continues."), h(Button, { onClick: () => setParts(2 * parts) }, "Show more")),
 	);
 }

@@ -1,5 +1,6 @@
 // The messages of a topic: live, by page, from a position, or as the results of a search.
 
+import { session } from "../../api/session.js";
 import { useStore } from "../../api/store.js";
 import { denial } from "../../app/context.js";
 import { href, hrefWith, replaceQuery, route } from "../../app/router.js";
@@ -46,9 +47,11 @@ function Messages({ topic }) {
 			: feed.records.length > 0
 				? messageTable(feed.records, { hrefOf: (record) => hrefWith({ record }), search: filter.search ?? undefined })
 				: nothing(topic, filter, feed);
+	const { outage } = useStore(session);
+	const state = isPaused ? "Paused" : outage || feed.error || feed.stored === false ? "Waiting" : "Live";
 	const follow = isNewest(filter)
 		? [
-				span(isPaused ? "live paused" : "live", isPaused ? "Paused" : "Live"),
+				span(state === "Live" ? "live" : "live paused", state),
 				h(
 					Button,
 					{ symbol: isPaused ? "play" : "pause", onClick: () => setPaused(!isPaused) },

@@ -13,7 +13,7 @@ const EDITABLE_BYTES_MAX = 256 * 1024;
  * @property {boolean} [isCrlf] Text fields turn every line end into LF.
  * @property {{name: string, size: number, base64: string}} [file]
  */
-/** @typedef {{name: string, value: Value}} Header */
+/** @typedef {{name: string, value: Value, isAdded?: boolean}} Header An added row is ignored while it is empty. */
 /** @typedef {{key: Value, message: Value, headers: Header[]}} Draft */
 
 /** @type {Draft} */
@@ -29,12 +29,15 @@ export const headerPairs = (headers) =>
 			),
 	);
 
+/** The name of a download, which the commands for a large copy read. @param {Api.Message} record */
+export const fileNameOf = ({ partition, offset }) => `message-${partition}-${offset}.bin`;
+
 /** @param {Api.Message} record @returns {Draft} */
 export const draftOf = (record) => ({
 	key: valueOf(record.key, record.key_encoding, false),
 	message:
 		record.size > EDITABLE_BYTES_MAX
-			? fileValue("message.bin", bytesOf(record.message ?? "", record.message_encoding))
+			? fileValue(fileNameOf(record), bytesOf(record.message ?? "", record.message_encoding))
 			: valueOf(record.message, record.message_encoding, true),
 	headers: headerPairs(record.headers).map(({ name, data, encoding }) => ({
 		name,
@@ -84,7 +87,7 @@ export function requestOf(topic, draft, partition) {
 	const [message, message_encoding] = encode(draft.message, "The message");
 	/** @type {Map<string, unknown[]>} */
 	const byName = new Map();
-	for (const { name, value } of draft.headers.filter((it) => it.name || it.value.text)) {
+	for (const { name, value } of draft.headers.filter((it) => !it.isAdded || it.name || it.value.text)) {
 		const [data, encoding] = encode(value, "A header value");
 		byName.set(name, [...(byName.get(name) ?? []), encoding ? { base64: data } : data]);
 	}

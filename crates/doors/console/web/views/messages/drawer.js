@@ -16,7 +16,7 @@ import { useSubmit } from "../../ui/form.js";
 import { loaded } from "../../ui/page.js";
 import { h } from "../../vendor/preact.js";
 import { Body } from "./body.js";
-import { headerPairs } from "./draft.js";
+import { fileNameOf, headerPairs } from "./draft.js";
 import { positionOf, preview } from "./table.js";
 
 const SHOWN_BYTES_MAX = 2 ** 20;
@@ -51,7 +51,7 @@ function Details({ topic, record }) {
 	const download = useSubmit(async () => {
 		const page = await send(getMessage(topic.name, position), { timeoutMs: DOWNLOAD_TIMEOUT_MS });
 		const { message, message_encoding: encoding } = recordAt(page, position) ?? record;
-		save(bytesOf(message ?? "", encoding), `${topic.name}-${record.partition}-${record.offset}.bin`);
+		save(bytesOf(message ?? "", encoding), fileNameOf(record));
 	});
 	const edit = () => navigate(href(["topics", topic.name, "publish"], { copy: position }));
 	const headers = headerPairs(record.headers);

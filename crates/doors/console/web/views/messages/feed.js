@@ -31,7 +31,6 @@ export const isNewest = ({ order, from, cursor }) => order !== "oldest" && !from
 /** @param {string} topic @param {Api.Browse} filter @param {boolean} isPaused @param {string} [epoch] Reloads when it changes. */
 export function useFeed(topic, filter, isPaused, epoch) {
 	const [shown, show] = useState(LOADING);
-	const [reloads, setReloads] = useState(0);
 	const paused = useRef(isPaused);
 	paused.current = isPaused;
 	useTask(
@@ -59,18 +58,25 @@ export function useFeed(topic, filter, isPaused, epoch) {
 				if (!page) return;
 				update(extended(feed, page, round < SEARCH_ROUNDS_MAX));
 			}
-			while (isNewest(filter) && feed.stored !== false) {
-				const page = await read({ since: feed.head, max: ROWS_MAX / 2, timeout_ms: POLL_MS });
+			for (let isStale = false; isNewest(filter) && feed.stored !== false;) {
+				const rows = Math.max(PAGE_ROWS, feed.records.length);
+				/** @type {Api.Page | null} */
+				const page = await read(isStale ? { max: rows } : { since: feed.head, max: ROWS_MAX / 2, timeout_ms: POLL_MS });
 				if (!page) return;
 				while (paused.current) await pause(GAP_MS, signal);
-				// A partition that is back has older messages too.
-				if ((page.unavailable?.length ?? 0) < (feed.unavailable?.length ?? 0)) return setReloads(reloads + 1);
-				update(prepended(feed, page, Boolean(filter.search)));
+				const isBack = (page.unavailable?.length ?? 0) < (feed.unavailable?.length ?? 0);
+				update(
+					isStale
+						? { ...extended(LOADING, page, false), skipped: feed.skipped }
+						: prepended(feed, page, Boolean(filter.search)),
+				);
+				// A partition that is back has older messages too, and trimmed rows need a new `next` once the topic is quiet.
+				isStale = isBack || Boolean(feed.isTrimmed && !filter.search && page.scanned === 0);
 				// Nobody can read rows that are all replaced four times a second.
 				await pause(page.skipped && !filter.search ? POLL_MS : GAP_MS, signal);
 			}
 		},
-		[topic, JSON.stringify(filter), epoch, reloads],
+		[topic, JSON.stringify(filter), epoch],
 	);
 	return shown;
 }

@@ -6,7 +6,7 @@ import { useStore } from "../../api/store.js";
 import { denial } from "../../app/context.js";
 import { route } from "../../app/router.js";
 import { Button } from "../../ui/button.js";
-import { box, card } from "../../ui/elements.js";
+import { box, card, muted } from "../../ui/elements.js";
 import { Input, Select, useFields } from "../../ui/fields.js";
 import { form } from "../../ui/form.js";
 import { loaded } from "../../ui/page.js";
@@ -17,6 +17,7 @@ import { missingMessage, recordAt } from "./drawer.js";
 import { Receipt } from "./receipt.js";
 import { ValueInput } from "./value-input.js";
 
+const EDITABLE_HEADERS_MAX = 32;
 const ACKS = {
 	leader: { "": "All in-sync replicas", 1: "Only the leader" },
 	gossip: {
@@ -58,7 +59,7 @@ function Editor({ topic, original }) {
 			(acks in ACKS[topic.mode] && acks) || undefined,
 			fileName,
 		);
-	const addHeader = () => change({ headers: [...headers, { name: "", value: BLANK.message }] });
+	const addHeader = () => change({ headers: [...headers, { name: "", value: BLANK.message, isAdded: true }] });
 	return box(
 		"columns top",
 		card(
@@ -80,7 +81,10 @@ function Editor({ topic, original }) {
 					onValue: (value) => change({ key: value }),
 				}),
 				headerRows(headers, (changed) => change({ headers: changed })),
-				box("buttons", h(Button, { symbol: "plus", onClick: addHeader }, "Add header")),
+				headers.length > EDITABLE_HEADERS_MAX &&
+					muted(`The other ${headers.length - EDITABLE_HEADERS_MAX} stay as they are.`),
+				headers.length < EDITABLE_HEADERS_MAX &&
+					box("buttons", h(Button, { symbol: "plus", onClick: addHeader }, "Add header")),
 				box(
 					"row",
 					h(Select, { label: "Wait for the disks of", options: ACKS[topic.mode], ...bind("acks") }),
@@ -94,25 +98,27 @@ function Editor({ topic, original }) {
 
 /** @param {import("./draft.js").Header[]} headers @param {(headers: import("./draft.js").Header[]) => void} onChange */
 const headerRows = (headers, onChange) =>
-	headers.map((header, at) =>
-		box(
-			"header-row",
-			h(Input, {
-				label: `Header ${at + 1}`,
-				value: header.name,
-				onValue: (name) => onChange(headers.with(at, { ...header, name })),
-			}),
-			h(ValueInput, {
-				label: `Value ${at + 1}`,
-				nullLabel: "Null",
-				value: header.value,
-				onValue: (value) => onChange(headers.with(at, { ...header, value })),
-			}),
-			h(Button, {
-				kind: "quiet",
-				symbol: "close",
-				label: `Remove header ${at + 1}`,
-				onClick: () => onChange(headers.toSpliced(at, 1)),
-			}),
-		),
-	);
+	headers
+		.slice(0, EDITABLE_HEADERS_MAX)
+		.map((header, at) =>
+			box(
+				"header-row",
+				h(Input, {
+					label: `Header ${at + 1}`,
+					value: header.name,
+					onValue: (name) => onChange(headers.with(at, { ...header, name })),
+				}),
+				h(ValueInput, {
+					label: `Value ${at + 1}`,
+					nullLabel: "Null",
+					value: header.value,
+					onValue: (value) => onChange(headers.with(at, { ...header, value })),
+				}),
+				h(Button, {
+					kind: "quiet",
+					symbol: "close",
+					label: `Remove header ${at + 1}`,
+					onClick: () => onChange(headers.toSpliced(at, 1)),
+				}),
+			),
+		);

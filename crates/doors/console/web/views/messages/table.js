@@ -10,7 +10,6 @@ import { h } from "../../vendor/preact.js";
 import { ROWS_MAX } from "./feed.js";
 
 const SEALED_MAGIC = "89 48 53 01";
-const PREVIEW_HEX_BYTES = 48;
 
 /** Identifies a message in an address. @param {{partition: number, offset: number}} record */
 export const positionOf = ({ partition, offset }) => `${partition}:${offset}`;
@@ -44,9 +43,7 @@ export function preview(data, encoding, search) {
 	if (!data) return badge("plain", data === null ? "null" : "empty");
 	if (encoding !== "base64") return h("bdi", null, highlighted(data, search));
 	const bytes = bytesOf(data, encoding);
-	return isSealed(bytes)
-		? badge("plain", "sealed")
-		: [badge("plain", "hex"), " ", toHex(bytes.subarray(0, PREVIEW_HEX_BYTES))];
+	return isSealed(bytes) ? badge("plain", "sealed") : [badge("plain", "hex"), " ", toHex(bytes)];
 }
 
 /** @param {string} text @param {string} [search] */

@@ -68,9 +68,10 @@ export function TopicPage({ name, tab = "messages" }) {
 }
 
 /** @param {Api.Topic} topic */
-const summaryOf = ({ mode, records = 0, bytes, partitions, replication_factor: replicas }) =>
+const summaryOf = ({ mode, effective, records = 0, bytes, partitions, replication_factor: replicas }) =>
 	[
-		counted(records, "message"),
+		// The count includes what compaction has removed.
+		(effective.cleanup === "compact" ? "Compacted from " : "") + counted(records, "message"),
 		size(bytes),
 		counted(partitions.length, mode === "leader" ? "partition" : "origin log"),
 		counted(replicas, "replica"),
