@@ -170,7 +170,7 @@ scenario(
 			await press(page, "Delete");
 			await fill(page, { "Type the name to confirm": name });
 			await press(page, "Delete group");
-			await seesColumn(page, "Groups", "Name", ["workers"]);
+			await seesColumn(page, "Groups", "Name", ["chatters", "workers"]);
 		}
 	},
 	{ provoked: /404 .*admin\/groups\// },

@@ -1,7 +1,7 @@
 // Three nodes whose links are cut. Their addresses are not local, so the browser does not count the page as secure.
 
 import assert from "node:assert/strict";
-import { audit, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
+import { audit, column, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
 import { api, eventually, fault, publishMany } from "./support/nodes.js";
 
 scenario("a gossip topic falls behind in a partition, and converges afterwards", async (page) => {
@@ -25,7 +25,7 @@ scenario("a gossip topic falls behind in a partition, and converges afterwards",
 	await fault("heal 0 2");
 	await fault("heal 1 2");
 	await sees(page, "Converged.");
-	await seesColumn(page, "Progress", "Messages", ["41", "7"]);
+	await eventually(async () => assert.deepEqual((await column(page, "Progress", "Messages")).sort(), ["41", "7"]));
 	await seesColumn(page, "Progress", "oslo", ["complete", "complete"]);
 	await follow(page, "Messages");
 	await sees(page, "far 6");

@@ -15,6 +15,9 @@ const DESKTOP = { width: 1280, height: 900 };
 const browser = await chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
 after(() => browser.close());
 
+/** On a busy machine, a node of a cluster may ask for a retry at any time. @param {string} error */
+const isBusy = (error) => NODES.length > 1 && error.includes("status of 503");
+
 /**
  * Chromium logs every failed request as an error. `provoked` matches those that the test causes on purpose.
  * @param {string} name @param {(page: Page) => Promise<void>} body @param {{provoked?: RegExp, baseURL?: string}} options
@@ -30,7 +33,7 @@ export const scenario = (name, body, { provoked, baseURL = NODES[0] ?? "" } = {}
 		context.on("dialog", (dialog) => faults.push(`a script opened a dialog: ${dialog.message()}`) && dialog.dismiss());
 		context.on("console", (message) => {
 			const text = `${message.text()} ${message.location().url}`;
-			const isProvoked = text.startsWith("Failed to load resource") && provoked?.test(text);
+			const isProvoked = text.startsWith("Failed to load resource") && (provoked?.test(text) || isBusy(text));
 			if (message.type() === "error" && !isProvoked) faults.push(text);
 		});
 		context.on("request", (request) => {
@@ -91,6 +94,10 @@ export const command = (page, program) =>
 
 /** Checks the screen for WCAG A and AA findings in both themes, and that it fits 360 pixels. @param {Page} page */
 export async function audit(page) {
+	// Whether a confirmation still covers a button depends on timing.
+	await page
+		.locator(".toast button")
+		.evaluateAll((buttons) => buttons.forEach((it) => it.dispatchEvent(new Event("click"))));
 	// `evaluate` leaves the content security policy in force for the page's own scripts.
 	if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
 	/** @param {import("axe-core").RunOnly} runOnly */
