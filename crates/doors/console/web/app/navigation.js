@@ -2,6 +2,7 @@
 
 import { askForLogin, logOut } from "../api/session.js";
 import { useStore } from "../api/store.js";
+import { nameOf } from "../cube/nodes.js";
 import { box, icon, plain, span } from "../ui/elements.js";
 import { Segments } from "../ui/fields.js";
 import { h } from "../vendor/preact.js";
@@ -32,7 +33,14 @@ export function Navigation() {
 		h("nav", { "aria-label": "Sections" }, links),
 		box(
 			"account",
-			status && h("p", { class: "muted" }, "Node ", plain(status.node), ` · ${status.version}`),
+			status &&
+				h(
+					"p",
+					{ class: "muted" },
+					"Node ",
+					plain(nameOf(status.nodes.find(({ id }) => id === status.id) ?? status)),
+					` · ${status.version}`,
+				),
 			h(Account, { identity }),
 			h(Segments, {
 				label: "Theme",

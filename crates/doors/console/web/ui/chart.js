@@ -87,7 +87,7 @@ function optionsOf({ series, format, top = 10, isBinary }, element, onPoint) {
 		height: element.clientHeight,
 		ms: 1,
 		legend: { show: false },
-		padding: [8, 8, 0, 0],
+		padding: [8, 26, 0, 0],
 		cursor: { y: false, drag: { x: false }, points: { show: false } },
 		hooks: { setCursor: [(plot) => onPoint(plot.cursor.idx)] },
 		scales: {
@@ -110,7 +110,7 @@ function optionsOf({ series, format, top = 10, isBinary }, element, onPoint) {
 			{
 				...axis,
 				size: isBinary ? 68 : 48,
-				space: 40,
+				space: 30,
 				incrs,
 				grid: { stroke: () => style.outlineColor, width: 1 },
 				values: (_, ticks) => ticks.map(format),
