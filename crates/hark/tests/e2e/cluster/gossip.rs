@@ -34,11 +34,11 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
         &["topic", "create", TOPIC, "--mode", "gossip"],
     );
 
-    let is_over = Arc::new(AtomicBool::new(false));
+    let publishing = Arc::new(Publishing::default());
     let members: Vec<Arc<Node>> = cluster.nodes.drain(..).map(Arc::new).collect();
     let publishers = members.iter().enumerate().map(|(id, member)| {
-        let (member, is_over) = (Arc::clone(member), Arc::clone(&is_over));
-        tokio::spawn(async move { publish(id, &member, &is_over).await })
+        let (member, publishing) = (Arc::clone(member), Arc::clone(&publishing));
+        tokio::spawn(async move { publish(id, &member, &publishing).await })
     });
     let publishers: Vec<_> = publishers.collect();
     let counted = Arc::new(tokio::sync::OnceCell::new());
@@ -55,14 +55,13 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
     let of_group: Vec<_> = of_group.collect();
 
     sleep(Duration::from_secs(2)).await;
-    cut_for_a_while(&net, &group).await;
+    cut_for_a_while(&net, &publishing, &group).await;
     let healed = Instant::now();
     sleep(Duration::from_secs(2)).await;
-    is_over.store(true, Ordering::SeqCst);
+    publishing.is_over.store(true, Ordering::SeqCst);
     let mut expected = Messages::new();
     for (id, publisher) in publishers.into_iter().enumerate() {
         let count = publisher.await.unwrap();
-        assert!(count > 100, "node {id} took only {count} messages");
         expected.insert(id, (0..count).collect());
     }
     let all = expected.values().map(Vec::len).sum::<usize>();
@@ -87,12 +86,26 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
     );
 }
 
-/// Partitions the network, checks that the group makes progress on both sides, and heals it.
-async fn cut_for_a_while(net: &Net, group: &Group) {
+/// Partitions the network, checks that every publisher and both sides of the group make progress, and heals it.
+async fn cut_for_a_while(net: &Net, publishing: &Publishing, group: &Group) {
     each_cut(|from, to| net.cut(from, to).unwrap());
     sleep(CUT / 2).await;
     let before = group.read_by.each_ref().map(|it| it.load(Ordering::SeqCst));
+    let accepted = || {
+        publishing
+            .accepted
+            .each_ref()
+            .map(|it| it.load(Ordering::SeqCst))
+    };
+    let earlier = accepted();
     sleep(CUT / 2).await;
+    crate::until("every node accepts messages", DEADLINE, async || {
+        accepted()
+            .iter()
+            .zip(earlier)
+            .all(|(now, then)| *now >= then + 20)
+    })
+    .await;
     let after = group.read_by.each_ref().map(|it| it.load(Ordering::SeqCst));
     for is_minor in [true, false] {
         let half = (0..NODES).filter(|id| MINORITY.contains(id) == is_minor);
@@ -104,6 +117,12 @@ async fn cut_for_a_while(net: &Net, group: &Group) {
         );
     }
     each_cut(|from, to| net.heal(from, to).unwrap());
+}
+
+#[derive(Default)]
+struct Publishing {
+    is_over: AtomicBool,
+    accepted: [AtomicUsize; NODES as usize],
 }
 
 #[derive(Default)]
@@ -138,12 +157,13 @@ async fn read_in_group(id: usize, member: &Node, group: &Group) {
 
 /// Publishes until `is_over` is set, and returns the message count. Every publish must succeed, even during the
 /// partition.
-async fn publish(id: usize, member: &Node, is_over: &AtomicBool) -> u64 {
+async fn publish(id: usize, member: &Node, publishing: &Publishing) -> u64 {
     let mut count = 0;
-    while !is_over.load(Ordering::SeqCst) {
+    while !publishing.is_over.load(Ordering::SeqCst) {
         let message = json!({ "topic": TOPIC, "message": format!("{id} {count}") });
         member.post("/publish", Some(message)).await.unwrap();
         count += 1;
+        publishing.accepted[id].fetch_add(1, Ordering::SeqCst);
         sleep(PAUSE).await;
     }
     count
