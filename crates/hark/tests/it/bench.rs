@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -170,7 +171,7 @@ fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
             let mut command = hark(&["bench"]);
             command.args(args).arg("--dir").arg(directory.path());
             let bench = Process(command.stderr(Stdio::null()).spawn().unwrap());
-            until("it measures", || {
+            test_support::eventually("it measures", Duration::from_secs(60), || {
                 holds(directory.path(), file) && processes_with(directory.path()) == processes
             });
             signal(&bench.0, name);

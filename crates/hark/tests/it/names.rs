@@ -110,7 +110,9 @@ fn names_are_listed_and_accepted() {
                 .contains("node 2 (C) is down")
         },
     );
-    assert!(row(&a.ok(&["topic", "list"]), "chat").ends_with(&["C".into()]));
+    eventually("its replicas are behind", TIMEOUT, || {
+        row(&a.ok(&["topic", "list"]), "chat").ends_with(&["C".into()])
+    });
     assert_eq!(row(&a.ok(&["node", "list"]), "2")[1], "C");
     assert_eq!(a.ok(&["subscribers"]), "chat: [C]\nnews: [B]\n");
 }
