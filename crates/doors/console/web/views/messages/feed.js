@@ -72,7 +72,7 @@ export function useFeed(topic, filter, isPaused, epoch) {
 				);
 				// A partition that is back has older messages too, and trimmed rows need a new `next` once the topic is quiet.
 				isStale = isBack || Boolean(feed.isTrimmed && !filter.search && page.scanned === 0);
-				// Nobody can read rows that are all replaced four times a second.
+				// Throttle the updates while each poll replaces all rows.
 				await pause(page.skipped && !filter.search ? POLL_MS : GAP_MS, signal);
 			}
 		},

@@ -78,7 +78,7 @@ export function Settings({ topic }) {
 	);
 }
 
-/** Sends only the edited settings, so that it undoes nobody else's change. @param {{topic: Api.Topic}} props */
+/** Sends only the edited settings, to avoid overwriting concurrent changes. @param {{topic: Api.Topic}} props */
 function SettingsForm({ topic }) {
 	const [edits, setEdits] = useState(/** @type {Record<string, string | undefined>} */ ({}));
 	const layout = { replication_factor: topic.replication_factor, partitions: topic.partitions.length };
