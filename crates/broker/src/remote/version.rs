@@ -29,6 +29,8 @@ pub(crate) const VERSION_OF_GUARDS: u8 = 11;
 /// Adds the nodes of receipts, the statistics of a node and the progress of a topic. The cluster version is never
 /// raised for them: a caller checks each node that it calls.
 pub(super) const VERSION_OF_MONITORING: u8 = 12;
+/// Adds the Kafka door. The cluster version is raised only for its stored formats.
+pub(crate) const VERSION_OF_KAFKA: u8 = 13;
 
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;
 
@@ -97,7 +99,7 @@ impl Remote {
     }
 
     /// Returns true if a node announced `version` when it last registered. Makes no call.
-    pub(super) fn has_announced(&self, node: NodeId, version: u8) -> bool {
+    pub(crate) fn has_announced(&self, node: NodeId, version: u8) -> bool {
         let catalog = self.cluster.catalog();
         catalog
             .node(node)
