@@ -1,6 +1,7 @@
 //! Applies commands to the catalog.
 
 mod access;
+mod configuration;
 mod loss;
 mod nodes;
 mod register;
@@ -134,6 +135,11 @@ impl Catalog {
             Command::PutAcl(entry) => self.put_acl(entry),
             Command::DeleteAcl(entry) => self.delete_acl(entry),
             Command::Guarded(guarded) => self.apply_guarded(guarded),
+            Command::DefineTopic(definition) => self.define_topic(definition),
+            Command::UpdateTopic(update) => self.update_topic(update),
+            Command::AddPartitions { id, first, places } => {
+                self.add_partitions(*id, *first, places)
+            }
         }
     }
 

@@ -20,6 +20,7 @@
 //! - 04: as 03, then the superseded topics: list of (topic id, succession), by id.
 //! - 05: as 04, then the ids of compacted topics, ascending.
 //! - 06: as 05, then the ids of signed topics, and a list of (slot, 32-byte key), both ascending.
+//! - 07: as 06, then a list of (topic id, properties) and a list of (topic id, initial partition count), both by id.
 
 mod snapshot;
 mod tables;
@@ -37,6 +38,7 @@ const FORMAT_MIN_ISR: u8 = 3;
 const FORMAT_SUCCESSIONS: u8 = 4;
 const FORMAT_COMPACTION: u8 = 5;
 const FORMAT_SIGNING: u8 = 6;
+const FORMAT_PROPERTIES: u8 = 7;
 
 #[derive(Debug)]
 pub(crate) struct Compact;
@@ -82,7 +84,7 @@ impl Catalog {
 
     /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let later = FORMAT_REPLICATION..=FORMAT_SIGNING;
+        let later = FORMAT_REPLICATION..=FORMAT_PROPERTIES;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };

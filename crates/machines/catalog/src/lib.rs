@@ -17,6 +17,7 @@ mod command;
 mod guard;
 mod load;
 mod node;
+mod properties;
 mod provisional;
 mod reads;
 mod recovery;
@@ -32,15 +33,17 @@ use alloc::sync::Arc;
 
 use load::Loads;
 use model::{ClusterId, NodeId, Slot, TopicId};
+use properties::PropertyTable;
 use touched::RecentChanges;
 
 pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, User};
 pub use admit::Claim;
 pub use codec::{decode_result, encode_result};
-pub use command::{Command, Outcome, PartitionChange, Registration};
+pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
 pub use guard::{Basis, Guarded};
 pub use load::Load;
 pub use node::{Addresses, Node, NodeState, RaftId};
+pub use properties::Properties;
 pub use provisional::ProvisionalTopic;
 pub use refusal::{Limit, Refusal};
 pub use succession::Succession;
@@ -86,6 +89,9 @@ pub struct Catalog {
     signed: Set<TopicId>,
     /// The nodes' public keys, by slot. Old keys are kept, because batches signed with them may still exist.
     keys: Arc<BTreeSet<(Slot, PublicKey)>>,
+    properties: PropertyTable,
+    /// The partition count at creation, for topics that have gained partitions in place.
+    initial_partitions: Map<TopicId, u32>,
     touched: RecentChanges,
 }
 

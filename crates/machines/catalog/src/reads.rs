@@ -95,14 +95,19 @@ impl Catalog {
     }
 
     /// Returns the protocol version that the cluster has enabled, starting at 0. Version 1 adds replication, 2 changes
-    /// of the replication factor, 3 gossip topics, 4 mode switches, 5 compaction, 6 signed batches, and 7 changes of
-    /// the partition count.
+    /// of the replication factor, 3 gossip topics, 4 mode switches, 5 compaction, 6 signed batches, 7 changes of the
+    /// partition count, and 13 topic properties and added partitions.
     pub const fn version(&self) -> u8 {
         self.version
     }
 
     pub fn replication_of(&self, topic: TopicId) -> ReplicationSettings {
         self.copies.get(&topic).copied().unwrap_or_default()
+    }
+
+    /// Returns the partition count that a topic was created with, if it has gained partitions in place since.
+    pub fn initial_partitions(&self, topic: TopicId) -> Option<u32> {
+        self.initial_partitions.get(&topic).copied()
     }
 
     pub fn is_compacted(&self, topic: TopicId) -> bool {

@@ -65,6 +65,8 @@ impl Catalog {
         if self.is_signed(id) {
             after.signed.insert_mut(next.id);
         }
+        let properties = after.properties.take(id);
+        after.properties.put(next.id, properties);
         *self = after;
         Ok(made)
     }

@@ -5,6 +5,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use model::limits::{
     PARTITIONS_PER_CLUSTER_MAX, PARTITIONS_PER_NODE_MAX, PARTITIONS_PER_TOPIC_MAX, REPLICAS_MAX,
@@ -53,10 +54,20 @@ impl Catalog {
         partitions: u32,
         copies: u16,
     ) -> Result<Vec<Vec<NodeId>>, Refusal> {
-        if partitions > PARTITIONS_PER_TOPIC_MAX {
-            return Err(Refusal::Partitions(partitions));
+        self.preview_range(topic, 0..partitions, copies)
+    }
+
+    /// Returns the replica set that each of these new partitions would get now, preferred leader first.
+    pub fn preview_range(
+        &self,
+        topic: TopicId,
+        partitions: Range<u32>,
+        copies: u16,
+    ) -> Result<Vec<Vec<NodeId>>, Refusal> {
+        if partitions.end > PARTITIONS_PER_TOPIC_MAX {
+            return Err(Refusal::Partitions(partitions.end));
         }
-        let indices = (0..partitions).map(PartitionIndex);
+        let indices = partitions.map(PartitionIndex);
         let all: Vec<_> = indices.map(|index| PartitionId { topic, index }).collect();
         self.places(&all, copies, None)
     }
@@ -140,6 +151,8 @@ impl Catalog {
         self.topics.remove_mut(topic.name.as_str());
         self.topics_by_id.remove_mut(&id);
         self.copies.remove_mut(&id);
+        self.properties.take(id);
+        self.initial_partitions.remove_mut(&id);
         if let Some(after) = self.succession(id).cloned() {
             self.successions.remove_mut(&id);
             self.preceded.remove_mut(&after.next);
@@ -157,12 +170,7 @@ impl Catalog {
         if self.is_compacted(id) == is_on {
             return Ok(Outcome::Topic(topic));
         }
-        if is_on && self.is_signed(id) {
-            return Err(Refusal::Invalid(
-                "a signed topic cannot be compacted: a compacted batch has no signature"
-                    .to_string(),
-            ));
-        }
+        self.check_compaction(id, is_on)?;
         for id in self.before(id).into_iter().chain([id]) {
             set_membership(&mut self.compacted, id, is_on);
         }
@@ -184,8 +192,13 @@ impl Catalog {
         if settings == topic.settings {
             return Ok(Outcome::Topic(topic));
         }
+        Ok(self.put_settings(&topic, settings))
+    }
+
+    /// Stores the settings of a topic and its predecessors, in a new revision.
+    pub(super) fn put_settings(&mut self, topic: &Topic, settings: TopicSettings) -> Outcome {
         let changed = self.changed();
-        for predecessor in self.before(id) {
+        for predecessor in self.before(topic.id) {
             if let Some(predecessor) = self.topic_by_id(predecessor).cloned() {
                 let settings = settings.clone();
                 let predecessor = Topic::clone(&predecessor);
@@ -199,9 +212,9 @@ impl Catalog {
         let topic = Topic {
             settings,
             changed,
-            ..Topic::clone(&topic)
+            ..topic.clone()
         };
-        Ok(Outcome::Topic(self.put_topic(topic)))
+        Outcome::Topic(self.put_topic(topic))
     }
 
     pub(super) fn configure_replication(
@@ -216,11 +229,7 @@ impl Catalog {
         if settings == before {
             return Ok(Outcome::Topic(topic));
         }
-        if settings == ReplicationSettings::default() {
-            self.copies.remove_mut(&id);
-        } else {
-            self.copies.insert_mut(id, settings);
-        }
+        self.put_replication(id, settings);
         let topic = Topic {
             changed: self.changed(),
             ..Topic::clone(&topic)
@@ -328,6 +337,10 @@ impl Catalog {
                 "this cluster has made {ever} topics in its life, and can remember at most {TOPICS_EVER_MAX} topics; make new ones in another cluster"
             ))));
         }
+        self.check_partition_room(partitions)
+    }
+
+    pub(super) fn check_partition_room(&self, partitions: u32) -> Result<(), Refusal> {
         let present = self.partition_count();
         let after = present.saturating_add(usize::try_from(partitions).unwrap_or(usize::MAX));
         if after > PARTITIONS_PER_CLUSTER_MAX {
@@ -386,7 +399,7 @@ fn existing_topic(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, R
 }
 
 /// Returns the state of a new partition. It is empty, so all replicas are in sync.
-fn initial_state(replicas: Vec<NodeId>) -> PartitionState {
+pub(super) fn initial_state(replicas: Vec<NodeId>) -> PartitionState {
     PartitionState {
         isr: replicas.clone(),
         leader: replicas.first().copied(),

@@ -1,6 +1,7 @@
 //! Encodes catalog snapshots, and validates them when decoding.
 
 use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::{IntoIter, Vec};
 
@@ -9,13 +10,15 @@ use model::limits::REPLICAS_MAX;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
-    Compact, FORMAT_COMPACTION, FORMAT_MIN_ISR, FORMAT_REPLICATION, FORMAT_SIGNING,
-    FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
+    Compact, FORMAT_COMPACTION, FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_REPLICATION,
+    FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
 use crate::load::Loads;
+use crate::properties::PropertyTable;
 use crate::touched::RecentChanges;
 use crate::{
-    Catalog, Map, Node, PartitionState, ReplicationSettings, Set, Succession, Topic, User,
+    Catalog, Map, Node, PartitionState, Properties, ReplicationSettings, Set, Succession, Topic,
+    User,
 };
 
 impl Coded<Compact> for Catalog {
@@ -67,6 +70,8 @@ impl Coded<Compact> for Catalog {
             compacted: Set::default(),
             signed: Set::default(),
             keys: Arc::default(),
+            properties: PropertyTable::default(),
+            initial_partitions: Map::default(),
             touched: RecentChanges::after(revision),
         };
         from.check(catalog.is_valid(), "catalog")?;
@@ -74,11 +79,27 @@ impl Coded<Compact> for Catalog {
     }
 }
 
+/// Encoded as a list of (name, value), by name.
+impl Coded<Compact> for Properties {
+    fn write(&self, to: &mut Writer) {
+        self.len().write(to);
+        for (name, value) in self {
+            to.put(name).put(value);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(read_map::<String, String>(from)?.collect())
+    }
+}
+
 impl Catalog {
     /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
     /// possible.
     pub(super) fn format(&self) -> u8 {
-        if !self.signed.is_empty() || !self.keys.is_empty() {
+        if !self.properties.by_topic.is_empty() || !self.initial_partitions.is_empty() {
+            FORMAT_PROPERTIES
+        } else if !self.signed.is_empty() || !self.keys.is_empty() {
             FORMAT_SIGNING
         } else if !self.compacted.is_empty() {
             FORMAT_COMPACTION
@@ -106,11 +127,7 @@ impl Catalog {
             }
         }
         if format >= FORMAT_SUCCESSIONS {
-            self.successions.size().write(to);
-            for (topic, after) in &self.successions {
-                topic.write(to);
-                after.write(to);
-            }
+            write_by_topic(&self.successions, to);
         }
         if format >= FORMAT_COMPACTION {
             to.list(self.compacted.iter());
@@ -118,6 +135,10 @@ impl Catalog {
         if format >= FORMAT_SIGNING {
             to.list(self.signed.iter());
             to.list(self.keys.iter());
+        }
+        if format >= FORMAT_PROPERTIES {
+            write_by_topic(&self.properties.by_topic, to);
+            write_by_topic(&self.initial_partitions, to);
         }
     }
 
@@ -149,6 +170,10 @@ impl Catalog {
             self.signed = read_set(from)?.collect();
             self.keys = Arc::new(read_set(from)?.collect());
         }
+        if format >= FORMAT_PROPERTIES {
+            self.read_properties(from)?;
+            self.read_initial_partitions(from)?;
+        }
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
             self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()
         };
@@ -165,6 +190,28 @@ impl Catalog {
             && self.signed.iter().all(|id| !self.deleted.contains(id))
             && self.keys.iter().all(|(slot, _)| slot.0 < self.next_slot);
         from.check(is_valid, "catalog")
+    }
+
+    fn read_properties(&mut self, from: &mut Reader<'_>) -> Result<(), DecodeError> {
+        for (id, properties) in read_map::<TopicId, Properties>(from)? {
+            let is_valid = self.topics_by_id.contains_key(&id)
+                && self.succession(id).is_none()
+                && !properties.is_empty()
+                && self.properties.check(id, &properties).is_ok();
+            from.check(is_valid, "properties")?;
+            self.properties.put(id, properties);
+        }
+        Ok(())
+    }
+
+    fn read_initial_partitions(&mut self, from: &mut Reader<'_>) -> Result<(), DecodeError> {
+        for (id, count) in read_map::<TopicId, u32>(from)? {
+            let has_grown = |topic: &Arc<Topic>| topic.partitions.len() > count as usize;
+            let is_valid = self.topic_by_id(id).is_some_and(has_grown);
+            from.check(is_valid, "initial partition count")?;
+            self.initial_partitions.insert_mut(id, count);
+        }
+        Ok(())
     }
 
     /// Returns true if a superseded topic and its successor both exist, and the end offsets are sorted by partition.
@@ -215,6 +262,13 @@ fn ascending<T: Coded<Compact>, K: Ord>(
     let items: Vec<T> = from.get()?;
     from.check(items.is_sorted_by(|a, b| key(a) < key(b)), "order")?;
     Ok(items.into_iter())
+}
+
+fn write_by_topic<V: Coded<Compact>>(map: &Map<TopicId, V>, to: &mut Writer) {
+    map.size().write(to);
+    for (topic, value) in map {
+        to.put(topic).put(value);
+    }
 }
 
 fn read_map<K: Coded<Compact> + Ord, V: Coded<Compact>>(

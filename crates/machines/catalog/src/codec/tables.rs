@@ -12,7 +12,8 @@ use super::{Compact, Reader, Writer};
 use crate::{
     AclEntry, Addresses, Basis, Command, Effect, Guarded, Limit, Node, NodeState, Operation,
     Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration, ReplicationChanges,
-    ReplicationSettings, Resource, Succession, Topic, TopicChanges, TopicSettings, User,
+    ReplicationSettings, Resource, Succession, Topic, TopicChanges, TopicDefinition, TopicSettings,
+    TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -45,7 +46,12 @@ coded! { Compact:
         26 => RemoveUser { name, may_be_last },
         27 => Guarded(guarded),
         28 => DiscardTopic { id },
+        29 => DefineTopic(definition),
+        30 => UpdateTopic(update),
+        31 => AddPartitions { id, first, places },
     }
+    struct TopicDefinition { id, name, places, mode, created, settings, replication, is_compacted, properties }
+    struct TopicUpdate { id, settings, replication, is_compacted, properties }
     enum Basis { 0 => Open, 1 => Anonymous, 2 => Account(user), 3 => AccountAndRules(user) }
     struct Succession { next, since, partitions, ends }
     struct PartitionChange { partition, expected_epoch, replicas, isr, leader }

@@ -6,6 +6,7 @@ mod access;
 mod admission;
 mod clusters;
 mod codec;
+mod configuration;
 mod guard;
 mod identity;
 mod loss;

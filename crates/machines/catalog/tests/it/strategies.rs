@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use catalog::{
     AclEntry, Addresses, Command, Effect, NodeState, Operation, PartitionChange, Registration,
-    ReplicationChanges, Resource, TopicChanges, TopicSettings, User,
+    ReplicationChanges, ReplicationSettings, Resource, TopicChanges, TopicDefinition,
+    TopicSettings, TopicUpdate, User,
 };
 use model::{
     BootId, ClusterId, Incarnation, LeaderEpoch, Mode, NodeId, Offset, PartitionId, PartitionIndex,
     Site, StorageId, Timestamp, TopicId,
 };
-use proptest::collection::vec;
+use proptest::collection::{btree_map, vec};
 use proptest::option::{of, weighted};
 use proptest::prelude::*;
 
@@ -20,6 +21,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         8 => create(),
         4 => of_nodes(),
         4 => of_topics(),
+        3 => of_configuration(),
         1 => any::<u32>().prop_map(|count| Command::TakeProducerIds { count }),
         2 => of_access(),
         1 => any::<[u8; 16]>().prop_map(|id| Command::Found { cluster: ClusterId::from_bytes(id) }),
@@ -217,6 +219,60 @@ fn of_topics() -> impl Strategy<Value = Command> {
                 isr,
             }
         ),
+    ]
+}
+
+fn of_configuration() -> impl Strategy<Value = Command> {
+    let places = || vec(vec(node(), 1..3), 0..3);
+    let factor = || weighted(0.3, 0..4u16);
+    let properties = btree_map("[ab]{0,2}", "[0-9]?", 0..3);
+    let definition = (
+        topic(),
+        places(),
+        time(),
+        factor(),
+        factor(),
+        any::<bool>(),
+        properties,
+    );
+    let edits = vec(("[ab]{0,2}", of("[0-9]?")), 0..3);
+    let update = (topic(), changes(), of(factor()), of(any::<bool>()), edits);
+    prop_oneof![
+        definition.prop_map(
+            |(id, places, created, copies, in_sync_min, is_compacted, properties)| {
+                Command::DefineTopic(Box::new(TopicDefinition {
+                    name: format!("defined-{}", id.as_bytes()[0]).parse().unwrap(),
+                    id,
+                    places,
+                    mode: Mode::Leader,
+                    created,
+                    settings: TopicSettings::default(),
+                    replication: ReplicationSettings {
+                        copies,
+                        in_sync_min,
+                    },
+                    is_compacted,
+                    properties,
+                }))
+            }
+        ),
+        update.prop_map(|(id, settings, in_sync_min, is_compacted, properties)| {
+            Command::UpdateTopic(Box::new(TopicUpdate {
+                id,
+                settings,
+                replication: ReplicationChanges {
+                    copies: None,
+                    in_sync_min,
+                },
+                is_compacted,
+                properties,
+            }))
+        }),
+        (topic(), 0..5u32, places()).prop_map(|(id, first, places)| Command::AddPartitions {
+            id,
+            first,
+            places
+        }),
     ]
 }
 

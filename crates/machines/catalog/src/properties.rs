@@ -1,0 +1,89 @@
+//! Topic properties: further settings, which the catalog stores as text and does not interpret.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+
+use model::TopicId;
+
+use crate::{Catalog, Limit, Map, Refusal};
+
+/// The maximum size of one topic's property names and values.
+const TOPIC_BYTES_MAX: usize = 2 << 10;
+/// The maximum size of all properties, which keeps a snapshot below its own limit.
+const CLUSTER_BYTES_MAX: usize = 16 << 20;
+
+/// A topic's properties, by name.
+pub type Properties = BTreeMap<String, String>;
+
+/// The properties of all topics that have any. A superseded topic passes its properties to its successor.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct PropertyTable {
+    pub(crate) by_topic: Map<TopicId, Arc<Properties>>,
+    /// The total size, derived from `by_topic`.
+    bytes: usize,
+}
+
+impl PropertyTable {
+    /// Checks that the properties of `topic` can be replaced by these.
+    pub(crate) fn check(&self, topic: TopicId, properties: &Properties) -> Result<(), Refusal> {
+        let bytes = size(properties);
+        if bytes > TOPIC_BYTES_MAX {
+            return Err(Refusal::Invalid(format!(
+                "the further settings of a topic have at most {TOPIC_BYTES_MAX} bytes"
+            )));
+        }
+        let is_printable = |text: &str| !text.chars().any(char::is_control);
+        let mut all = properties.iter();
+        if !all.all(|(name, value)| !name.is_empty() && is_printable(name) && is_printable(value)) {
+            let message = "a setting needs a name, and must not hold control characters";
+            return Err(Refusal::Invalid(message.into()));
+        }
+        let replaced = self.by_topic.get(&topic).map_or(0, |it| size(it));
+        if self.bytes - replaced + bytes > CLUSTER_BYTES_MAX {
+            return Err(Refusal::Limit(Limit::Other(format!(
+                "the further settings of a cluster have at most {CLUSTER_BYTES_MAX} bytes; remove some"
+            ))));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn put(&mut self, topic: TopicId, properties: Properties) {
+        self.take(topic);
+        if !properties.is_empty() {
+            self.bytes += size(&properties);
+            self.by_topic.insert_mut(topic, Arc::new(properties));
+        }
+    }
+
+    pub(crate) fn take(&mut self, topic: TopicId) -> Properties {
+        let taken = self.by_topic.get(&topic).map(|it| Properties::clone(it));
+        let taken = taken.unwrap_or_default();
+        self.by_topic.remove_mut(&topic);
+        self.bytes -= size(&taken);
+        taken
+    }
+}
+
+fn size(properties: &Properties) -> usize {
+    let sizes = properties.iter();
+    sizes.map(|(name, value)| name.len() + value.len()).sum()
+}
+
+impl Catalog {
+    /// Returns a topic's properties. A superseded topic has those of its latest successor.
+    pub fn properties_of(&self, topic: TopicId) -> &Properties {
+        static NONE: Properties = Properties::new();
+        let mut last = topic;
+        while let Some(after) = self.succession(last) {
+            last = after.next;
+        }
+        self.properties.by_topic.get(&last).map_or(&NONE, |it| it)
+    }
+
+    /// Checks that a topic, which need not exist yet, can have these properties.
+    pub fn check_properties(&self, topic: TopicId, properties: &Properties) -> Result<(), Refusal> {
+        self.properties.check(topic, properties)
+    }
+}
