@@ -4,22 +4,15 @@
 
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
-use login::{Account, PasswordKeys, ScramKeys, TokenEntry};
+use login::{Account, PasswordKeys, ScramCredential, ScramMechanism, TokenEntry};
 use model::Timestamp;
 
 begin_with!(|| {
-    let password = Some(PasswordKeys {
-        salt: [1; 16],
-        iterations: 4096,
-        sha256: ScramKeys {
-            stored: [2; 32],
-            server: [3; 32],
-        },
-        sha512: ScramKeys {
-            stored: [4; 64],
-            server: [5; 64],
-        },
-    });
+    let import = |keys, mechanism| {
+        let credential = ScramCredential::import(mechanism, b"salt", 4096, b"key").unwrap();
+        Some(PasswordKeys::with_imported(keys, credential))
+    };
+    let password = ScramMechanism::ALL.into_iter().fold(None, import);
     let tokens = vec![TokenEntry {
         name: "ci".to_owned(),
         hash: [6; 32],
@@ -31,7 +24,8 @@ begin_with!(|| {
         password,
         tokens,
     };
-    vec![Account::default().encode(), full.encode()]
+    let with_password = [&[1, 1, 1][..], &[2; 16 + 4 + 2 * 32 + 2 * 64], &[0; 4]].concat();
+    vec![Account::default().encode(), with_password, full.encode()]
 });
 
 fuzz_target!(|input: &[u8]| {

@@ -6,6 +6,7 @@
 mod log_in;
 mod permit;
 mod principal;
+mod scram;
 mod users;
 
 use std::future::pending;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use catalog::Catalog;
 use login::{
-    Attempt, PasswordKeys, Proof, RejectedLogins, Rejection, Secret, Throttle, VerifiedLogins,
+    Attempt, PasswordKeys, Proof, RejectedLogins, Rejection, ScramCredential, Throttle,
+    VerifiedLogins,
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
@@ -28,6 +29,8 @@ pub(super) struct Logins {
     verified: RwLock<Option<VerifiedLogins>>,
     rejected: Mutex<Option<RejectedLogins>>,
     password_throttle: Mutex<Throttle>,
+    /// Separate, because every retry of an outdated password counts: with SCRAM it looks like a new guess.
+    scram_throttle: Mutex<Throttle>,
     /// Separate, so that revoked tokens and unknown certificates do not hold up passwords.
     other_throttle: Mutex<Throttle>,
     refreshes_started: AtomicU64,
@@ -39,6 +42,7 @@ impl Logins {
     const fn throttle(&self, proof: &Proof) -> &Mutex<Throttle> {
         match proof {
             Proof::Password { .. } => &self.password_throttle,
+            Proof::Scram(_) => &self.scram_throttle,
             _ => &self.other_throttle,
         }
     }
@@ -61,8 +65,8 @@ impl Access {
             return is_valid.then(|| Principal(Identity::User(Arc::new(session))));
         }
         let is_anonymous = match self.mode(options, &catalog) {
-            // Ignore credentials while logins are off: a proxy may forward its own.
-            LoginMode::Off => true,
+            // Ignore credentials while logins are off: a proxy may forward its own. SCRAM cannot succeed without keys.
+            LoginMode::Off => !matches!(proof, Proof::Scram(_)),
             LoginMode::Optional => matches!(proof, Proof::None | Proof::Certificate { .. }),
             LoginMode::Required => false,
         };
@@ -117,7 +121,7 @@ impl Access {
     }
 
     /// Refreshes the catalog to see recent changes made through other nodes. Concurrent logins share one Raft read.
-    async fn refresh_catalog(&self) {
+    pub(crate) async fn refresh_catalog(&self) {
         if !self.node.cluster.has_majority() {
             return;
         }
@@ -161,11 +165,15 @@ impl Access {
         let account = account_of(user);
         let (method, expires) = match proof {
             Proof::Password { password, .. } => {
-                let (keys, verified) = (account.password.as_ref()?, self.logins.verified.read());
-                let is_right = verified
-                    .as_ref()?
-                    .contains(client, keys, password.exposed());
-                (is_right.then_some(LoginMethod::Password(keys.salt))?, None)
+                let mut credentials = account.password.as_ref()?.credentials().iter();
+                let secret = password.exposed().as_bytes();
+                let method = credentials.find_map(|it| self.verified_login(client, it, secret));
+                (method?, None)
+            }
+            Proof::Scram(proof) => {
+                let credential = account.password.as_ref()?.credential(proof.mechanism())?;
+                let secret = proof.client_key(credential);
+                (self.verified_login(client, credential, &secret)?, None)
             }
             Proof::Token(token) => (
                 LoginMethod::Token(token.hash),
@@ -182,14 +190,23 @@ impl Access {
         })
     }
 
+    fn verified_login(
+        &self,
+        client: IpAddr,
+        credential: &ScramCredential,
+        secret: &[u8],
+    ) -> Option<LoginMethod> {
+        let verified = self.logins.verified.read();
+        let is_verified = verified.as_ref()?.contains(client, credential, secret);
+        is_verified.then(|| LoginMethod::Password(credential.fingerprint()))
+    }
+
     /// Verifies a proof that is not cached. Hashing a password blocks for milliseconds.
     fn verify(&self, proof: &Proof, client: IpAddr) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
         let keys = keys.as_ref();
-        if let Proof::Password { password, .. } = proof {
-            self.remember_if_right(client, keys, password);
-        }
+        self.remember_if_right(client, keys, proof);
         self.conclude(
             &catalog,
             Attempt {
@@ -239,13 +256,25 @@ impl Access {
         }
     }
 
-    fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, password: &Secret) {
-        if PasswordKeys::accept(keys, password.exposed())
-            && let Some(keys) = keys
-        {
+    fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, proof: &Proof) {
+        let remember = |credential: &ScramCredential, secret: &[u8]| {
             let mut verified = self.logins.verified.write();
             let verified = verified.get_or_insert_with(|| VerifiedLogins::new(&*self.node.entropy));
-            verified.insert(client, keys, password.exposed());
+            verified.insert(client, credential, secret);
+        };
+        match proof {
+            Proof::Password { password, .. } => {
+                if let Some(credential) = PasswordKeys::accept(keys, password.exposed()) {
+                    remember(credential, password.exposed().as_bytes());
+                }
+            }
+            Proof::Scram(proof) => {
+                let credential = keys.and_then(|keys| keys.credential(proof.mechanism()));
+                if let Some(credential) = credential.filter(|it| proof.is_valid_for(it)) {
+                    remember(credential, &proof.client_key(credential));
+                }
+            }
+            _ => {}
         }
     }
 

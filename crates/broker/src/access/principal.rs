@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::{Catalog, User};
-use login::{Account, Hash};
+use login::{Account, Hash, PasswordKeys};
 use model::Timestamp;
 
 use crate::error::{Denied, LoginError, PermissionError};
@@ -32,8 +32,8 @@ pub(super) struct Session {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LoginMethod {
-    /// The salt, which identifies the password.
-    Password([u8; 16]),
+    /// The fingerprint of the credential that the password matched.
+    Password(Hash),
     Token(Hash),
     Certificate,
 }
@@ -73,7 +73,7 @@ impl Principal {
     }
 
     /// Returns the time until the login expires, or `None` if it never does.
-    pub(super) fn time_left(&self, now: Timestamp) -> Option<Duration> {
+    pub fn time_left(&self, now: Timestamp) -> Option<Duration> {
         let left = self.session()?.expires?.as_millis() - now.as_millis();
         Some(Duration::from_millis(left.max(1).unsigned_abs()))
     }
@@ -101,10 +101,9 @@ impl Session {
             return Ok(self.is_admin);
         }
         let account = account_of(user);
+        let mut credentials = account.password.iter().flat_map(PasswordKeys::credentials);
         match self.method {
-            LoginMethod::Password(salt)
-                if account.password.as_ref().map(|it| it.salt) != Some(salt) =>
-            {
+            LoginMethod::Password(used) if !credentials.any(|it| it.fingerprint() == used) => {
                 Err(LoginError::PasswordChanged)
             }
             LoginMethod::Token(hash) if account.token(&hash).is_none() => {

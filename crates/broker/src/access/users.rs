@@ -13,7 +13,7 @@ use crate::api::{TokenDescription, UserChanges, UserDescription};
 use crate::blocking::unblock;
 use crate::environment::ProposeError;
 use crate::error::{AccessError, Denied, Limit, Outage};
-use crate::remote::version::VERSION_OF_USERS;
+use crate::remote::version::{VERSION_OF_KAFKA, VERSION_OF_USERS};
 
 impl Access {
     pub(crate) fn users(&self) -> Vec<UserDescription> {
@@ -172,7 +172,7 @@ impl Access {
     }
 
     /// Applies `change` to the current account with compare-and-swap, retrying after a concurrent change.
-    async fn change_account(
+    pub(super) async fn change_account(
         &self,
         name: &str,
         is_new: bool,
@@ -197,6 +197,10 @@ impl Access {
                 }
             };
             change(&mut account)?;
+            if account.has_imported_keys() {
+                let known = self.remote.require_version(VERSION_OF_KAFKA).await;
+                known.map_err(unavailable)?;
+            }
             let user = User {
                 name: name.to_owned(),
                 credential: account.encode(),
@@ -214,7 +218,10 @@ impl Access {
 
     /// Returns an up-to-date catalog once all nodes support users. Checks the permit against it, so that errors cannot
     /// reveal user names to a client that has lost its right.
-    async fn catalog_to_change(&self, permit: Permit<'_>) -> Result<Arc<Catalog>, AccessError> {
+    pub(super) async fn catalog_to_change(
+        &self,
+        permit: Permit<'_>,
+    ) -> Result<Arc<Catalog>, AccessError> {
         self.node.registration.check()?;
         let known = self.remote.require_version(VERSION_OF_USERS).await;
         known.map_err(unavailable)?;
@@ -271,6 +278,10 @@ fn describe_user(name: &str, account: Account) -> UserDescription {
         name: name.to_owned(),
         is_admin: account.is_admin,
         has_password: account.password.is_some(),
+        scram_iterations: (account.password.iter())
+            .flat_map(PasswordKeys::credentials)
+            .map(|it| (it.mechanism(), it.iterations()))
+            .collect(),
         tokens: account.tokens.into_iter().map(describe_token).collect(),
     }
 }

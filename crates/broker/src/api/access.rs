@@ -1,6 +1,6 @@
 //! Users and logins.
 
-use login::{Secret, Token};
+use login::{ScramCredential, ScramMechanism, Secret, Token};
 use model::Timestamp;
 
 /// A node's own login settings, which apply in addition to the cluster's users and rules.
@@ -39,6 +39,8 @@ pub struct UserDescription {
     pub name: String,
     pub is_admin: bool,
     pub has_password: bool,
+    /// The SCRAM mechanisms that the user can log in with, and their iteration counts.
+    pub scram_iterations: Vec<(ScramMechanism, u32)>,
     /// Oldest first.
     pub tokens: Vec<TokenDescription>,
 }
@@ -49,6 +51,15 @@ pub struct TokenDescription {
     pub name: String,
     pub created: Timestamp,
     pub expires: Option<Timestamp>,
+}
+
+/// A change to a user's keys for one SCRAM mechanism.
+#[derive(Debug, Clone)]
+pub enum ScramChange {
+    /// Also adds the user, if there is none of this name.
+    Set(ScramCredential),
+    /// Keeps the user, with its tokens and rules.
+    Delete(ScramMechanism),
 }
 
 /// Changes to a user. Fields that are `None` stay unchanged.

@@ -9,7 +9,7 @@ use super::Operation::Alter;
 use super::Resource::Cluster;
 use super::{Call, Client, call};
 use crate::access::Right;
-use crate::api::{TokenDescription, UserChanges, UserDescription};
+use crate::api::{ScramChange, TokenDescription, UserChanges, UserDescription};
 use crate::error::AccessError;
 
 type Change<'a, T> = Call<'a, T, AccessError>;
@@ -62,6 +62,23 @@ impl<'a> Client {
                 Ok(user)
             },
         )
+    }
+
+    /// Sets or deletes a user's keys for one SCRAM mechanism. Refuses to add the first user.
+    pub fn change_scram(&'a self, name: &'a str, change: &'a ScramChange) -> Change<'a, ()> {
+        let granted = self.authorize_change(MANAGE);
+        call(granted, move |(services, permit)| async move {
+            if self.is_user(name) {
+                self.caller().principal.check_own_password()?;
+            }
+            services.access.change_scram(name, change, permit).await?;
+            let (what, mechanism) = match change {
+                ScramChange::Set(credential) => ("set a SCRAM credential", credential.mechanism()),
+                ScramChange::Delete(mechanism) => ("deleted a SCRAM credential", *mechanism),
+            };
+            self.log(what, name, mechanism.name());
+            Ok(())
+        })
     }
 
     /// Removes a user with its tokens and rules. Removing the last user turns logins off again.

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use login::{AclEntry, EVERYBODY, Proof};
+use login::{AclEntry, EVERYBODY, Proof, ScramExchange, ScramMechanism, ScramStart};
 use model::{ClusterId, Mode, NodeId, Timestamp};
 use seglog::Health;
 use wire::cursor::Cursor;
@@ -212,6 +212,21 @@ impl Client {
         client: Option<IpAddr>,
     ) -> Call<'a, Principal, AccessError> {
         Box::pin(self.services.access.log_in(&self.login, proof, client))
+    }
+
+    /// Returns the challenge for a SCRAM login, also for an unknown user. [`log_in`](Self::log_in) checks the response.
+    pub fn start_scram(
+        &self,
+        mechanism: ScramMechanism,
+        start: ScramStart,
+    ) -> Call<'_, ScramExchange, AccessError> {
+        let access = &self.services.access;
+        Box::pin(access.start_scram(&self.login, mechanism, start))
+    }
+
+    /// Waits briefly for the changes of users and rules that were made through other nodes.
+    pub fn refresh_access(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.services.access.refresh_catalog())
     }
 
     /// Returns whether the caller bypasses the access rules. Fails if a login is required or is no longer valid.

@@ -20,6 +20,8 @@ pub enum AccessError {
     Invalid(#[from] login::Invalid),
     #[error("there is no user '{name}'; list them with `hark user list`")]
     UnknownUser { name: String },
+    #[error("the user has no credential for {}", .0.name())]
+    UnknownCredential(login::ScramMechanism),
     #[error("user '{name}' exists already")]
     UserExists { name: String },
     #[error("{}; to confirm that, add --last (last=true)", Refusal::LastUser)]
@@ -44,6 +46,7 @@ codes!(AccessError {
     Self::TooManyLogins => TooManyLogins;
     Self::Invalid(_) => InvalidRequest;
     Self::UnknownUser { .. } => UnknownUser;
+    Self::UnknownCredential(_) => UnknownUser;
     Self::UserExists { .. } => UserExists;
     Self::LastUser => LastUser;
     Self::UnknownToken { .. } => UnknownToken;

@@ -32,6 +32,10 @@ pub enum LoginError {
     CertificateWithoutUser,
     #[error("the certificate is for '{user}', and there is no such user")]
     UnknownCertificateUser { user: Box<str> },
+    #[error(
+        "the cluster has no users, so a SCRAM login cannot succeed; connect without SASL, or run `hark user add NAME --admin`"
+    )]
+    ScramWithoutUsers,
     /// The explanation from [`login::Proof::Malformed`].
     #[error("{0}")]
     Malformed(&'static str),

@@ -2,18 +2,23 @@
 //!
 //! ```text
 //! account    01 · is admin: bool · password: option keys · tokens: list of token
+//!            02 · is admin: bool · list of credential, sorted by mechanism and not empty · tokens: list of token
 //! keys       salt: 16 bytes · iterations: u32 · stored and server key of SHA-256: 32 bytes each · of SHA-512: 64 each
+//! credential mechanism: 0 SHA-256, 1 SHA-512 · salt: bytes · iterations: u32 · stored and server key
 //! token      name: text · SHA-256 of its bytes · created: timestamp · expires: option timestamp
 //! ```
 
 use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
-use wire::codec::{DecodeError, Format, Reader, Writer};
+use wire::codec::{Coded, DecodeError, Format, Reader, Writer};
 use wire::coded;
 
-use crate::{Hash, PasswordKeys, ScramKeys};
+use crate::scram::SALT_BYTES;
+use crate::{Hash, PasswordKeys, ScramCredential, ScramMechanism};
 
 const VERSION: u8 = 1;
+/// Only used for the keys that version 1 cannot hold.
+const VERSION_OF_IMPORTED_KEYS: u8 = 2;
 
 /// A user's password keys, tokens and administrator flag.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,29 +49,45 @@ impl Format for CredentialFormat {
     const LIST_MAX: usize = TOKENS_PER_USER_MAX;
 }
 
-type Keys256 = ScramKeys<32>;
-type Keys512 = ScramKeys<64>;
-
 coded! { CredentialFormat:
-    struct Account { is_admin, password, tokens }
-    struct PasswordKeys { salt, iterations, sha256, sha512 => |it| it.iterations > 0 }
-    struct Keys256 { stored, server }
-    struct Keys512 { stored, server }
+    enum ScramMechanism { 0 => Sha256, 1 => Sha512 }
     struct TokenEntry { name, hash, created, expires }
 }
 
 impl Account {
     pub fn encode(&self) -> Vec<u8> {
-        Writer::<CredentialFormat>::default()
-            .u8(VERSION)
-            .put(self)
-            .finish()
+        let mut to = Writer::<CredentialFormat>::default();
+        let version = match self.has_imported_keys() {
+            true => VERSION_OF_IMPORTED_KEYS,
+            false => VERSION,
+        };
+        to.u8(version).put(&self.is_admin);
+        match &self.password {
+            Some(keys) if keys.is_imported => to.put(&keys.credentials),
+            keys => to.put(keys),
+        };
+        to.put(&self.tokens).finish()
     }
 
     pub fn decode(credential: &[u8]) -> Result<Self, DecodeError> {
-        Reader::<CredentialFormat>::new(credential)
-            .version(VERSION)?
-            .last()
+        let is_imported = credential.first() == Some(&VERSION_OF_IMPORTED_KEYS);
+        let mut from = Reader::<CredentialFormat>::new(credential).version(match is_imported {
+            true => VERSION_OF_IMPORTED_KEYS,
+            false => VERSION,
+        })?;
+        Ok(Self {
+            is_admin: from.get()?,
+            password: match is_imported {
+                true => Some(read_imported_keys(&mut from)?),
+                false => from.get()?,
+            },
+            tokens: from.last()?,
+        })
+    }
+
+    /// Returns whether the encoding has version 2, which releases without the Kafka door read as an empty account.
+    pub fn has_imported_keys(&self) -> bool {
+        self.password.as_ref().is_some_and(|keys| keys.is_imported)
     }
 
     /// Returns the token with this hash, even if it has expired.
@@ -81,6 +102,69 @@ impl TokenEntry {
     }
 }
 
+/// The keys of version 1.
+impl Coded<CredentialFormat> for PasswordKeys {
+    fn write(&self, to: &mut Writer<CredentialFormat>) {
+        if let Some(first) = self.credentials.first() {
+            to.raw(&first.salt).put(&first.iterations);
+        }
+        for credential in &self.credentials {
+            to.raw(&credential.stored_key).raw(&credential.server_key);
+        }
+    }
+
+    fn read(from: &mut Reader<'_, CredentialFormat>) -> Result<Self, DecodeError> {
+        let (salt, iterations) = (from.raw(SALT_BYTES)?, from.get()?);
+        let read = |mechanism| read_credential(from, mechanism, salt, iterations);
+        let credentials = ScramMechanism::ALL.into_iter().map(read);
+        Ok(Self {
+            credentials: credentials.collect::<Result<_, _>>()?,
+            is_imported: false,
+        })
+    }
+}
+
+impl Coded<CredentialFormat> for ScramCredential {
+    fn write(&self, to: &mut Writer<CredentialFormat>) {
+        to.put(&self.mechanism).sized(&self.salt);
+        to.put(&self.iterations);
+        to.raw(&self.stored_key).raw(&self.server_key);
+    }
+
+    fn read(from: &mut Reader<'_, CredentialFormat>) -> Result<Self, DecodeError> {
+        let (mechanism, salt, iterations) = (from.get()?, from.sized()?, from.get()?);
+        read_credential(from, mechanism, salt, iterations)
+    }
+}
+
+fn read_imported_keys(
+    from: &mut Reader<'_, CredentialFormat>,
+) -> Result<PasswordKeys, DecodeError> {
+    let credentials: Vec<ScramCredential> = from.get()?;
+    let is_sorted = credentials.is_sorted_by(|a, b| a.mechanism < b.mechanism);
+    from.check(is_sorted && !credentials.is_empty(), "list of credentials")?;
+    Ok(PasswordKeys {
+        credentials,
+        is_imported: true,
+    })
+}
+
+fn read_credential(
+    from: &mut Reader<'_, CredentialFormat>,
+    mechanism: ScramMechanism,
+    salt: &[u8],
+    iterations: u32,
+) -> Result<ScramCredential, DecodeError> {
+    from.check(iterations > 0, "iteration count")?;
+    Ok(ScramCredential {
+        mechanism,
+        salt: salt.to_vec(),
+        iterations,
+        stored_key: from.raw(mechanism.key_bytes())?.to_vec(),
+        server_key: from.raw(mechanism.key_bytes())?.to_vec(),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use model::limits::{CREDENTIAL_BYTES_MAX, TOKEN_NAME_BYTES_MAX};
@@ -88,6 +172,7 @@ mod tests {
 
     use super::*;
     use crate::CountingEntropy;
+    use crate::scram::SALT_BYTES_MAX;
 
     fn fullest() -> Account {
         let token = TokenEntry {
@@ -103,19 +188,30 @@ mod tests {
         }
     }
 
+    fn with_imported_keys(mut account: Account, salt_bytes: usize) -> Account {
+        for mechanism in ScramMechanism::ALL {
+            let credential = ScramCredential::import(mechanism, &vec![1; salt_bytes], 4096, b"key");
+            let keys = PasswordKeys::with_imported(account.password.take(), credential.unwrap());
+            account.password = Some(keys);
+        }
+        account
+    }
+
     #[test]
     fn the_fullest_account_fits_the_catalog() {
-        let bytes = fullest().encode();
-        assert!(bytes.len() <= CREDENTIAL_BYTES_MAX, "{}", bytes.len());
-        assert_eq!(Account::decode(&bytes), Ok(fullest()));
-        assert!((0..bytes.len()).all(|end| Account::decode(&bytes[..end]).is_err()));
+        for account in [fullest(), with_imported_keys(fullest(), SALT_BYTES_MAX)] {
+            let bytes = account.encode();
+            assert!(bytes.len() <= CREDENTIAL_BYTES_MAX, "{}", bytes.len());
+            assert_eq!(Account::decode(&bytes), Ok(account));
+            assert!((0..bytes.len()).all(|end| Account::decode(&bytes[..end]).is_err()));
+        }
     }
 
     #[test]
     fn released_accounts_keep_their_meaning() {
         test_support::check_golden("account", |password, bytes| {
             let account = Account::decode(&bytes).unwrap();
-            let is_accepted = PasswordKeys::accept(account.password.as_ref(), password);
+            let is_accepted = PasswordKeys::accept(account.password.as_ref(), password).is_some();
             assert_eq!(is_accepted, password != "-");
             (account.encode(), format!("{account:?}"))
         });
@@ -128,9 +224,12 @@ mod tests {
         })]
 
         #[test]
-        fn the_encoding_is_canonical(at in 0..330_usize, byte: u8) {
+        fn the_encoding_is_canonical(at in 0..330_usize, byte: u8, is_imported: bool) {
             let mut account = fullest();
             account.tokens.truncate(1);
+            if is_imported {
+                account = with_imported_keys(account, 2);
+            }
             let mut bytes = account.encode();
             bytes[at] = byte;
             if let Ok(read) = Account::decode(&bytes) {

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use model::Timestamp;
 use zeroize::Zeroizing;
 
-use crate::Token;
+use crate::{ScramProof, Token};
 
 /// A password or the text of a token. It is never printed.
 #[derive(Clone, PartialEq, Eq)]
@@ -22,6 +22,7 @@ pub enum Proof {
         user: String,
         password: Secret,
     },
+    Scram(Box<ScramProof>),
     Token(Token),
     /// A certificate that TLS has verified.
     Certificate {
@@ -68,6 +69,7 @@ impl Proof {
     pub fn user(&self) -> Option<&str> {
         match self {
             Self::Password { user, .. } | Self::Certificate { user, .. } => Some(user),
+            Self::Scram(proof) => Some(&proof.user),
             Self::Token(token) => Some(&token.user),
             Self::None | Self::Malformed(_) => None,
         }

@@ -84,11 +84,15 @@ impl RejectedLogins {
             Proof::Token(token) => (2, &token.hash),
             Proof::Certificate { .. } => (3, &[]),
             Proof::Malformed(why) => (4, why.as_bytes()),
+            // A proof depends on the nonces, so a repeated password cannot be recognised.
+            Proof::Scram(proof) => (5, &proof.bytes),
         };
         let user = attempt.proof.user().unwrap_or_default();
         let mut hash = hmac::Context::with_key(&self.key);
         hash.update(&network_of(attempt.client).octets());
-        hash.update(&attempt.keys.map_or([0; 32], |it| it.sha256.stored));
+        for credential in attempt.keys.map_or(&[][..], PasswordKeys::credentials) {
+            hash.update(&credential.stored_key);
+        }
         hash.update(&[kind]);
         hash.update(&user.len().to_be_bytes());
         hash.update(user.as_bytes());

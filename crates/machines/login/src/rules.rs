@@ -51,7 +51,7 @@ pub(crate) struct Verdict {
 
 /// The names that a rule matches: one exact name, or all names with a prefix.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Scope<'a> {
+pub enum Scope<'a> {
     Exact(Cow<'a, str>),
     Prefix(&'a str),
 }
@@ -123,11 +123,22 @@ impl Rules {
 }
 
 impl<'a> Scope<'a> {
-    pub(crate) fn of(pattern: &'a str) -> Self {
+    pub fn of(pattern: &'a str) -> Self {
         match (pattern.strip_suffix("\\*"), pattern.strip_suffix('*')) {
             (Some(before), _) => Self::Exact(format!("{before}*").into()),
             (None, Some(prefix)) => Self::Prefix(prefix),
             (None, None) => Self::Exact(pattern.into()),
+        }
+    }
+
+    /// Returns the pattern that [`of`](Self::of) reads as this scope. A prefix that ends with a backslash has none.
+    pub fn pattern(&self) -> Option<String> {
+        match self {
+            Self::Exact(name) => Some(match name.strip_suffix('*') {
+                Some(before) => format!("{before}\\*"),
+                None => name.to_string(),
+            }),
+            Self::Prefix(prefix) => (!prefix.ends_with('\\')).then(|| format!("{prefix}*")),
         }
     }
 

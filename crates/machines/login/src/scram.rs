@@ -2,121 +2,293 @@
 
 use std::fmt;
 use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
 
 use model::Entropy;
 use ring::{digest, hmac, pbkdf2};
 use zeroize::Zeroizing;
 
-use crate::array;
+use crate::{Hash, Invalid, sha256};
 
-/// PBKDF2 iterations for a new password. Kafka clients accept 4,096 to 16,384, and compute them for each connection.
+/// PBKDF2 iterations for a new password. Kafka clients compute them for each connection.
 const ITERATIONS: u32 = 8192;
+/// The iteration counts that Kafka's clients and brokers accept.
+const ITERATIONS_ALLOWED: RangeInclusive<u32> = 4096..=16384;
+pub(crate) const SALT_BYTES: usize = 16;
+pub(crate) const SALT_BYTES_MAX: usize = 256;
 
-/// The keys that verify a password for HTTP Basic, SASL PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ScramMechanism {
+    Sha256,
+    Sha512,
+}
+
+/// The keys that verify a password for one SCRAM mechanism.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ScramCredential {
+    pub(crate) mechanism: ScramMechanism,
+    pub(crate) salt: Vec<u8>,
+    /// Rounds of PBKDF2, at least 1.
+    pub(crate) iterations: u32,
+    /// `StoredKey`, which verifies the client's proof.
+    pub(crate) stored_key: Vec<u8>,
+    /// `ServerKey`, which authenticates the server to the client.
+    pub(crate) server_key: Vec<u8>,
+}
+
+/// The keys that verify a user's password for HTTP Basic, SASL PLAIN and SCRAM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordKeys {
-    pub salt: [u8; 16],
-    /// Rounds of PBKDF2, at least 1.
-    pub iterations: u32,
-    pub sha256: ScramKeys<32>,
-    pub sha512: ScramKeys<64>,
+    /// At least one, sorted by mechanism.
+    pub(crate) credentials: Vec<ScramCredential>,
+    /// True if clients derived the credentials, so that each may have its own password. Otherwise there is one for
+    /// every mechanism, with a common password, salt and iteration count.
+    pub(crate) is_imported: bool,
 }
 
-/// The SCRAM keys for a hash function with an `N`-byte digest.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScramKeys<const N: usize> {
-    /// `StoredKey`, which verifies the client's proof.
-    pub stored: [u8; N],
-    /// `ServerKey`, which authenticates the server to the client.
-    pub server: [u8; N],
+impl ScramMechanism {
+    pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
+
+    /// Returns the SASL name.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Sha256 => "SCRAM-SHA-256",
+            Self::Sha512 => "SCRAM-SHA-512",
+        }
+    }
+
+    pub(crate) fn key_bytes(self) -> usize {
+        self.hmac().digest_algorithm().output_len()
+    }
+
+    pub(crate) fn sign(self, key: &[u8], message: &[u8]) -> hmac::Tag {
+        hmac::sign(&hmac::Key::new(self.hmac(), key), message)
+    }
+
+    pub(crate) fn digest(self, bytes: &[u8]) -> digest::Digest {
+        digest::digest(self.hmac().digest_algorithm(), bytes)
+    }
+
+    /// Computes `SaltedPassword`. Takes a few milliseconds.
+    pub fn salt_password(self, password: &str, salt: &[u8], iterations: u32) -> Zeroizing<Vec<u8>> {
+        let algorithm = match self {
+            Self::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
+            Self::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
+        };
+        let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+        let mut salted = Zeroizing::new(vec![0; self.key_bytes()]);
+        pbkdf2::derive(algorithm, rounds, salt, password.as_bytes(), &mut salted);
+        salted
+    }
+
+    fn hmac(self) -> hmac::Algorithm {
+        match self {
+            Self::Sha256 => hmac::HMAC_SHA256,
+            Self::Sha512 => hmac::HMAC_SHA512,
+        }
+    }
 }
 
-struct HashFunction(pbkdf2::Algorithm, hmac::Algorithm);
+impl ScramCredential {
+    /// Creates a credential from a password that the client has already salted (KIP-554).
+    pub fn import(
+        mechanism: ScramMechanism,
+        salt: &[u8],
+        iterations: u32,
+        salted_password: &[u8],
+    ) -> Result<Self, Invalid> {
+        let (least, most) = ITERATIONS_ALLOWED.into_inner();
+        let why = if !ITERATIONS_ALLOWED.contains(&iterations) {
+            format!("a SCRAM credential has {least} to {most} iterations")
+        } else if !(1..=SALT_BYTES_MAX).contains(&salt.len()) {
+            format!("a salt has 1 to {SALT_BYTES_MAX} bytes")
+        } else if salted_password.is_empty() {
+            "the salted password is empty".to_owned()
+        } else {
+            return Ok(Self::of_salted(
+                mechanism,
+                salt,
+                iterations,
+                salted_password,
+            ));
+        };
+        Err(Invalid(why))
+    }
 
-static SHA256: HashFunction = HashFunction(pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256);
-static SHA512: HashFunction = HashFunction(pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512);
+    /// Returns a credential that no password matches, for a user who has none. Its salt depends only on `secret` and
+    /// `user`, so that repeated logins do not reveal which users exist.
+    pub fn decoy(mechanism: ScramMechanism, user: &str, secret: &[u8]) -> Self {
+        let salt = ScramMechanism::Sha256.sign(secret, user.as_bytes());
+        Self {
+            mechanism,
+            salt: salt.as_ref().iter().copied().take(SALT_BYTES).collect(),
+            iterations: ITERATIONS,
+            stored_key: vec![0; mechanism.key_bytes()],
+            server_key: vec![0; mechanism.key_bytes()],
+        }
+    }
+
+    pub const fn mechanism(&self) -> ScramMechanism {
+        self.mechanism
+    }
+
+    pub const fn iterations(&self) -> u32 {
+        self.iterations
+    }
+
+    /// Returns a value that changes with the password, even if a client reuses the salt.
+    pub fn fingerprint(&self) -> Hash {
+        sha256(&self.stored_key)
+    }
+
+    fn derive(mechanism: ScramMechanism, password: &str, salt: &[u8], iterations: u32) -> Self {
+        let salted = mechanism.salt_password(password, salt, iterations);
+        Self::of_salted(mechanism, salt, iterations, &salted)
+    }
+
+    fn of_salted(mechanism: ScramMechanism, salt: &[u8], iterations: u32, salted: &[u8]) -> Self {
+        let client_key = mechanism.sign(salted, b"Client Key");
+        Self {
+            mechanism,
+            salt: salt.to_vec(),
+            iterations,
+            stored_key: mechanism.digest(client_key.as_ref()).as_ref().to_vec(),
+            server_key: mechanism.sign(salted, b"Server Key").as_ref().to_vec(),
+        }
+    }
+
+    fn accepts(&self, password: &str) -> bool {
+        // The client cannot choose the compared bytes, so the comparison need not be constant-time.
+        Self::derive(self.mechanism, password, &self.salt, self.iterations) == *self
+    }
+}
 
 impl PasswordKeys {
     /// Derives the keys of a new password. Takes a few milliseconds.
     pub fn new(password: &str, entropy: &dyn Entropy) -> Self {
-        let salt = entropy.id();
+        let salt: [u8; SALT_BYTES] = entropy.id();
+        let derive = |mechanism| ScramCredential::derive(mechanism, password, &salt, ITERATIONS);
         Self {
-            sha256: SHA256.derive(password, &salt, ITERATIONS),
-            sha512: SHA512.derive(password, &salt, ITERATIONS),
-            iterations: ITERATIONS,
-            salt,
+            credentials: ScramMechanism::ALL.map(derive).into(),
+            is_imported: false,
         }
     }
 
-    /// Returns true if `password` matches `keys`. Without keys it returns false after the same work, so that timing
-    /// does not reveal which users exist.
+    /// Adds a credential that a client derived. It replaces a password from [`new`](Self::new) for all mechanisms:
+    /// otherwise the old password would still work.
+    pub fn with_imported(keys: Option<Self>, credential: ScramCredential) -> Self {
+        let imported = keys.filter(|keys| keys.is_imported);
+        let mut credentials = imported.map_or_else(Vec::new, |keys| keys.credentials);
+        credentials.retain(|it| it.mechanism != credential.mechanism);
+        credentials.push(credential);
+        credentials.sort_by_key(|it| it.mechanism);
+        Self {
+            credentials,
+            is_imported: true,
+        }
+    }
+
+    /// Removes the credential of one mechanism. Returns `None` if no other remains.
+    pub fn without(mut self, mechanism: ScramMechanism) -> Option<Self> {
+        self.credentials.retain(|it| it.mechanism != mechanism);
+        self.is_imported = true;
+        (!self.credentials.is_empty()).then_some(self)
+    }
+
+    pub fn credentials(&self) -> &[ScramCredential] {
+        &self.credentials
+    }
+
+    pub fn credential(&self, mechanism: ScramMechanism) -> Option<&ScramCredential> {
+        self.credentials.iter().find(|it| it.mechanism == mechanism)
+    }
+
+    /// Returns the credential that `password` matches. Without keys it returns `None` after the same work, so that
+    /// timing does not reveal which users exist.
     #[must_use]
-    pub fn accept(keys: Option<&Self>, password: &str) -> bool {
-        let (salt, iterations) = keys.map_or(([0; 16], ITERATIONS), |it| (it.salt, it.iterations));
-        let derived = SHA256.derive(password, &salt, iterations);
-        // The client cannot choose the compared bytes, so the comparison need not be constant-time.
-        keys.is_some_and(|keys| keys.sha256 == derived)
-    }
-}
-
-impl HashFunction {
-    fn derive<const N: usize>(&self, password: &str, salt: &[u8], rounds: u32) -> ScramKeys<N> {
-        let Self(stretch, mac) = *self;
-        let rounds = NonZeroU32::new(rounds).unwrap_or(NonZeroU32::MIN);
-        let mut salted = Zeroizing::new([0; N]);
-        pbkdf2::derive(stretch, rounds, salt, password.as_bytes(), &mut *salted);
-        let key = hmac::Key::new(mac, &*salted);
-        let client = hmac::sign(&key, b"Client Key");
-        ScramKeys {
-            stored: array(digest::digest(mac.digest_algorithm(), client.as_ref())),
-            server: array(hmac::sign(&key, b"Server Key")),
-        }
+    pub fn accept<'a>(keys: Option<&'a Self>, password: &str) -> Option<&'a ScramCredential> {
+        let Some(keys) = keys else {
+            let decoy = ScramCredential::decoy(ScramMechanism::Sha256, "", &[]);
+            std::hint::black_box(decoy.accepts(password));
+            return None;
+        };
+        let passwords = if keys.is_imported { usize::MAX } else { 1 };
+        let mut candidates = keys.credentials.iter().take(passwords);
+        candidates.find(|it| it.accepts(password))
     }
 }
 
 /// Omits the keys, which would allow offline guessing.
+impl fmt::Debug for ScramCredential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, iterations) = (self.mechanism.name(), self.iterations);
+        write!(f, "{name} with {iterations} iterations")
+    }
+}
+
 impl fmt::Debug for PasswordKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PasswordKeys({} iterations)", self.iterations)
+        match self.credentials.first().filter(|_| !self.is_imported) {
+            Some(first) => write!(f, "PasswordKeys({} iterations)", first.iterations),
+            None => write!(f, "PasswordKeys({:?})", self.credentials),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::STANDARD;
-
+    use super::ScramMechanism::{Sha256, Sha512};
     use super::*;
     use crate::CountingEntropy;
 
-    /// Uses the example exchange in section 3 of RFC 7677.
-    #[test]
-    fn the_keys_are_those_of_scram() {
-        let bytes = |text| STANDARD.decode(text).unwrap();
-        let keys: ScramKeys<32> = SHA256.derive("pencil", &bytes("W22ZaJ0SNY7soEsUEjb6gQ=="), 4096);
-        let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let exchange = format!(
-            "n=user,r=rOprNGfwEbeRWgbNEkqO,r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r={nonce}"
-        );
-        let sign = |key| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), exchange.as_bytes());
-        let of_server = bytes("6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
-        assert_eq!(sign(&keys.server).as_ref(), of_server);
+    fn imported(mechanism: ScramMechanism, password: &str) -> ScramCredential {
+        ScramCredential::derive(mechanism, password, b"salt", 4096)
+    }
 
-        let proof = bytes("dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
-        let signature = sign(&keys.stored);
-        let client_key = proof.iter().zip(signature.as_ref()).map(|(a, b)| a ^ b);
-        assert_eq!(crate::sha256(&Vec::from_iter(client_key)), keys.stored);
+    fn accepted(keys: &PasswordKeys) -> Vec<&'static str> {
+        let is_accepted = |it: &&str| PasswordKeys::accept(Some(keys), it).is_some();
+        ["old", "a", "b"].into_iter().filter(is_accepted).collect()
     }
 
     #[test]
     fn only_the_password_is_accepted() {
         let entropy = CountingEntropy::default();
         let keys = PasswordKeys::new("pässword", &entropy);
-        assert!(PasswordKeys::accept(Some(&keys), "pässword"));
+        assert!(PasswordKeys::accept(Some(&keys), "pässword").is_some());
         for other in ["", "password", "pässword ", "PÄSSWORD"] {
-            assert!(!PasswordKeys::accept(Some(&keys), other), "{other:?}");
+            assert_eq!(PasswordKeys::accept(Some(&keys), other), None, "{other:?}");
         }
-        assert!(!PasswordKeys::accept(None, ""));
-        assert_ne!(PasswordKeys::new("pässword", &entropy).sha256, keys.sha256);
+        assert_eq!(PasswordKeys::accept(None, ""), None);
+        assert_ne!(PasswordKeys::new("pässword", &entropy), keys);
+    }
+
+    #[test]
+    fn an_imported_credential_replaces_a_password_but_not_another_mechanism() {
+        let keys = PasswordKeys::new("old", &CountingEntropy::default());
+        let keys = PasswordKeys::with_imported(Some(keys), imported(Sha512, "a"));
+        assert_eq!(accepted(&keys), ["a"]);
+        let keys = PasswordKeys::with_imported(Some(keys), imported(Sha256, "b"));
+        assert_eq!(accepted(&keys), ["a", "b"]);
+        let keys = keys.without(Sha512).unwrap();
+        assert_eq!(accepted(&keys), ["b"]);
+        assert_eq!(keys.without(Sha256), None);
+    }
+
+    #[test]
+    fn weak_or_oversized_credentials_are_refused() {
+        let rows = [
+            (1, 4096, 1, true),
+            (SALT_BYTES_MAX, 16384, 32, true),
+            (1, 4095, 32, false),
+            (1, 16385, 32, false),
+            (0, 4096, 32, false),
+            (SALT_BYTES_MAX + 1, 4096, 32, false),
+            (1, 4096, 0, false),
+        ];
+        for (salt, iterations, salted, is_valid) in rows {
+            let made =
+                ScramCredential::import(Sha256, &vec![1; salt], iterations, &vec![2; salted]);
+            assert_eq!(made.is_ok(), is_valid, "{salt} {iterations} {salted}");
+        }
     }
 }
