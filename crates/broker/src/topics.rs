@@ -1,6 +1,7 @@
 //! The topics of this node: finds, creates, configures and switches them, and opens their replicas.
 
 pub(crate) mod applied;
+pub(crate) mod chain;
 pub(crate) mod change;
 mod expected;
 pub(crate) mod internal;
@@ -8,6 +9,7 @@ pub(crate) mod last_known;
 pub(crate) mod placement;
 mod provisional;
 pub(crate) mod replicas;
+mod routes;
 mod snapshots;
 mod switch;
 

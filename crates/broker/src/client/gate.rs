@@ -1,6 +1,7 @@
 //! The authorization gate between clients and services, and the few queries that need no right.
 
 mod lists;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

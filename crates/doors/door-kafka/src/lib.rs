@@ -1,1 +1,19 @@
-//! The Kafka door.
+//! The Kafka door: Apache Kafka's wire protocol in front of the broker. See `docs/kafka.md`.
+//!
+//! `connection` reads requests and writes their responses in order, `codec` decodes and encodes them, and `apis` has one
+//! file for each API. The door translates and decides nothing.
+
+mod apis;
+mod brokers;
+mod codec;
+mod connection;
+mod convert;
+mod error;
+mod limits;
+mod redirects;
+mod service;
+mod session;
+
+#[doc(hidden)]
+pub use apis::decode_request;
+pub use service::{KafkaDoor, KafkaService, Port};

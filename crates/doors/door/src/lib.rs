@@ -121,6 +121,21 @@ impl Door {
         Ok(self.of(visitor, principal.await?))
     }
 
+    /// Returns a door for a client that has not logged in, for protocols that log in after the connection has opened.
+    #[must_use]
+    pub fn anonymous(&self, visitor: &Visitor) -> Self {
+        self.of(visitor, Principal::default())
+    }
+
+    /// Returns a door for the same client, under the name that the client gives itself.
+    #[must_use]
+    pub fn with_agent(&self, agent: Option<Arc<str>>) -> Self {
+        self.for_caller(Caller {
+            agent,
+            ..self.client.caller().clone()
+        })
+    }
+
     /// Returns a door whose reads never subscribe this node to a gossip topic: they see only locally stored records.
     #[must_use]
     pub fn passive(&self) -> Self {

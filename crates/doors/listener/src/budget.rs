@@ -120,14 +120,28 @@ impl Budget {
         &self,
         response: Bytes,
     ) -> Result<impl Iterator<Item = io::Result<Bytes>> + use<>, LimitError> {
-        let (pool, length) = (&self.memory.answers, response.len());
-        let mut memory = pool.take_now(length);
-        if memory.is_none()
-            && let Ok(_waiting) = self.responses_waiting.try_acquire()
-        {
-            memory = pool.take_within(length, RESPONSE_WAIT_TIMEOUT).await.ok();
+        let memory = self.finished_response_memory(response.len()).await?;
+        Ok(self.pieces(response, memory))
+    }
+
+    /// Like [`Self::counted`], for a caller that writes the response itself. The caller must report an eviction with
+    /// [`Self::cut_off`].
+    pub async fn count<T: Send + 'static>(
+        &self,
+        response: T,
+        bytes: usize,
+    ) -> Result<Evictable<T>, LimitError> {
+        if bytes <= UNCOUNTED_BYTES {
+            return Ok(Evictable::small(response));
         }
-        Ok(self.pieces(response, memory.ok_or(LimitError::AnswerMemory)?))
+        let memory = self.finished_response_memory(bytes).await?;
+        let tenure = self.limits().slow_timeout;
+        Ok(self.memory.answers.keep(response, memory, tenure))
+    }
+
+    /// Logs and counts a client whose response was evicted, and returns the error that ends its connection.
+    pub fn cut_off(&self) -> io::Error {
+        cut_off(&self.listener)
     }
 
     /// Like [`Self::counted`], but exceeds the budget rather than fail. For responses built from reserved memory.
@@ -143,6 +157,17 @@ impl Budget {
         self.listener.limits()
     }
 
+    async fn finished_response_memory(&self, bytes: usize) -> Result<Hold, LimitError> {
+        let pool = &self.memory.answers;
+        let mut memory = pool.take_now(bytes);
+        if memory.is_none()
+            && let Ok(_waiting) = self.responses_waiting.try_acquire()
+        {
+            memory = pool.take_within(bytes, RESPONSE_WAIT_TIMEOUT).await.ok();
+        }
+        memory.ok_or(LimitError::AnswerMemory)
+    }
+
     fn pieces(
         &self,
         response: Bytes,
@@ -155,15 +180,19 @@ impl Budget {
             let range = start..length.min(start + PIECE_BYTES);
             // Copy, so that a chunk waiting in the socket buffer does not keep the whole response alive.
             let piece = kept.with(|whole| Bytes::copy_from_slice(&whole.slice(range)));
-            piece.ok_or_else(|| {
-                tracing::info!("disconnecting a client that reads a large response too slowly while memory is short");
-                listener.count_cut_off();
-                io::Error::from(io::ErrorKind::TimedOut)
-            })
+            piece.ok_or_else(|| cut_off(&listener))
         })
     }
 
     pub fn exhausted(&self) -> LimitError {
         LimitError::RequestMemory(self.memory.requests.bytes_max())
     }
+}
+
+fn cut_off(listener: &Listener) -> io::Error {
+    tracing::info!(
+        "disconnecting a client that reads a large response too slowly while memory is short"
+    );
+    listener.count_cut_off();
+    io::Error::from(io::ErrorKind::TimedOut)
 }

@@ -1,0 +1,42 @@
+//! The view of a cluster for clients that connect to each partition's leader themselves.
+
+use model::{ClusterId, LeaderEpoch, Mode, NodeId, TopicId, TopicName};
+
+/// The nodes that such clients may use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeRoutes {
+    pub cluster: Option<ClusterId>,
+    /// Ordered by id. Always includes this node, and never a node of a release without the Kafka door.
+    pub nodes: Vec<NodeRoute>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeRoute {
+    pub id: NodeId,
+    /// The advertised address of the client port, as `host:port`.
+    pub address: String,
+    pub rack: Option<String>,
+    /// True while the controller considers the node down.
+    pub is_fenced: bool,
+}
+
+/// A topic with all its predecessors, as one topic whose partitions never disappear.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicRoute {
+    pub name: TopicName,
+    /// The id of the oldest predecessor, which no change of mode or partition count affects.
+    pub id: TopicId,
+    pub mode: Mode,
+    /// Ordered by partition index.
+    pub partitions: Vec<PartitionRoute>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionRoute {
+    /// The node that clients should use. This node stands in for a leader of an earlier release.
+    pub leader: Option<NodeId>,
+    /// The epoch within the current topic. It starts again in a successor.
+    pub leader_epoch: LeaderEpoch,
+    pub replicas: Vec<NodeId>,
+    pub isr: Vec<NodeId>,
+}

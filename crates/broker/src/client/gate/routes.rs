@@ -1,0 +1,112 @@
+//! Routes for clients that connect to each partition's leader themselves.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use model::{TopicId, TopicName};
+
+use super::Client;
+use crate::access::Right;
+use crate::api::{NodeRoutes, TopicRoute};
+use crate::client::Operation::{Create, Describe, Write};
+use crate::client::Resource::Topic;
+use crate::error::{Denied, Outage, TopicError};
+use crate::topic;
+
+/// The number of topics that one lookup may create. Clients ask again for the others.
+const CREATIONS_PER_LOOKUP_MAX: usize = 64;
+
+impl Client {
+    /// Lists the nodes. Needs a valid login where one is required, but no right.
+    pub fn node_routes(&self) -> Result<NodeRoutes, Denied> {
+        self.has_all_rights()?;
+        Ok(self.services.topics.router().nodes())
+    }
+
+    /// Routes all topics that the caller may describe, sorted by name.
+    pub fn routes(&self) -> Vec<TopicRoute> {
+        let topics = self.visible(self.services.topics.all(), |it| Topic(&it.name));
+        let router = self.services.topics.router();
+        topics.iter().map(|it| router.topic(it)).collect()
+    }
+
+    /// Routes a topic from this node's local state.
+    pub fn route(&self, name: &TopicName) -> Result<TopicRoute, TopicError> {
+        let topics = &self.authorize(Describe, Topic(name))?.topics;
+        Ok(topics.router().topic(&topics.topic(name)?))
+    }
+
+    /// Routes the topic with this [`TopicRoute::id`], or returns `None` if this node knows none.
+    pub fn route_by_id(&self, id: TopicId) -> Result<Option<TopicRoute>, TopicError> {
+        let catalog = self.services.node.catalog();
+        let Some(first) = catalog.topic_by_id(id) else {
+            return Ok(None);
+        };
+        match self.route(&catalog.public_name(first)) {
+            Ok(route) => Ok(Some(route).filter(|it| it.id == id)),
+            Err(TopicError::Unknown(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Routes topics, in the order of `names`. Asks the cluster once before it reports a topic as unknown. With
+    /// `may_create`, creates missing topics as a publish would.
+    pub fn find_routes<'a>(
+        &'a self,
+        names: &'a [TopicName],
+        may_create: bool,
+    ) -> BoxFuture<'a, Vec<Result<TopicRoute, TopicError>>> {
+        Box::pin(async move {
+            let mut lookup = Lookup {
+                client: self,
+                creations_left: may_create.then_some(CREATIONS_PER_LOOKUP_MAX),
+                refreshed: None,
+            };
+            let mut found = Vec::with_capacity(names.len());
+            for name in names {
+                found.push(lookup.find(name).await);
+            }
+            let router = self.services.topics.router();
+            let routed = found.into_iter().map(|it| Ok(router.topic(&it?)));
+            routed.collect()
+        })
+    }
+}
+
+struct Lookup<'a> {
+    client: &'a Client,
+    creations_left: Option<usize>,
+    refreshed: Option<Result<(), TopicError>>,
+}
+
+impl Lookup<'_> {
+    async fn find(&mut self, name: &TopicName) -> Result<Arc<topic::Topic>, TopicError> {
+        let client = self.client;
+        let topics = &client.authorize(Describe, Topic(name))?.topics;
+        if let Some(topic) = topics.by_name(name) {
+            return Ok(topic);
+        }
+        let right = match [Write, Create].map(|it| client.check(it, Topic(name)).is_ok()) {
+            [_, true] => Some(Right::To(Create, Topic(name))),
+            [true, _] => Some(Right::ToCreateByPublishing(name)),
+            _ => None,
+        };
+        if let (Some(right), Some(left)) = (right, &mut self.creations_left)
+            && topics.would_create(name)
+        {
+            let postponed = TopicError::Unavailable(Outage::CatalogBehind);
+            *left = left.checked_sub(1).ok_or(postponed)?;
+            let created = topics.topic_to_publish(name, client.permit(right)).await;
+            if matches!(created, Err(TopicError::Unavailable(_))) {
+                // Each further attempt would wait for the same timeout.
+                *left = 0;
+            }
+            return created;
+        }
+        if self.refreshed.is_none() {
+            self.refreshed = Some(topics.refresh().await);
+        }
+        self.refreshed.clone().transpose()?;
+        topics.topic(name)
+    }
+}

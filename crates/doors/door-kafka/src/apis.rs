@@ -1,0 +1,147 @@
+//! The table of the APIs that the door serves, which is also what it advertises. Each API has a file.
+
+// The cluster.
+mod api_versions;
+mod describe_cluster;
+mod metadata;
+
+// Producing.
+
+// Fetching.
+
+// Groups.
+
+// Topics and settings.
+
+// Logins and rights.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, ready};
+use kafka_protocol::messages::{self, ApiKey};
+use kafka_protocol::protocol::SegmentedBuf;
+
+use crate::KafkaDoor;
+use crate::codec::{self, Frame, Prefix};
+use crate::error::Close;
+use crate::limits::REQUEST_FIELDS_MAX;
+use crate::session::Session;
+
+/// A decoded request, which starts when it is first polled.
+pub(crate) type Job = BoxFuture<'static, Outcome>;
+/// The encoded response, if the request has one.
+pub(crate) type Outcome = Result<Option<SegmentedBuf>, Close>;
+
+struct Api {
+    key: i16,
+    name: &'static str,
+    versions: RangeInclusive<i16>,
+    start: for<'a> fn(Arrival<'a>) -> BoxFuture<'a, Result<Job, Close>>,
+    decodes: fn(&Bytes, i16) -> bool,
+}
+
+struct Arrival<'a> {
+    kafka: &'a KafkaDoor,
+    session: &'a Arc<Session>,
+    prefix: Prefix,
+    frame: Frame,
+}
+
+/// The result of a handler, which returns either its response or `Result<Option<Response>, Close>`.
+struct Reply<R>(Result<Option<R>, Close>);
+
+macro_rules! served {
+    ($($key:ident $versions:expr => $module:ident($request:ident) -> $response:ident,)*) => {
+        &[$(Api {
+            key: ApiKey::$key as i16,
+            name: stringify!($key),
+            versions: $versions,
+            start: |Arrival { kafka, session, prefix, mut frame }| Box::pin(async move {
+                let decoded = frame.decode::<messages::$request>(stringify!($key), prefix.version, kafka.door.budget()).await?;
+                let cx = session.context(prefix.version, decoded.header.client_id.as_deref().unwrap_or_default());
+                let (request, memory) = (decoded.request, frame.memory);
+                let job: Job = Box::pin(async move {
+                    let reply = Reply::<messages::$response>::from($module::handle(&cx, request).await);
+                    drop(memory);
+                    reply.0?.map(|it| codec::encode(&it, prefix.version, prefix.correlation_id)).transpose()
+                });
+                Ok(job)
+            }),
+            decodes: |frame, version| codec::decode::<messages::$request>(frame, version, REQUEST_FIELDS_MAX).is_ok(),
+        },)*]
+    };
+}
+
+const SERVED: &[Api] = served! {
+    // The cluster.
+    ApiVersions 0..=4 => api_versions(ApiVersionsRequest) -> ApiVersionsResponse,
+    Metadata 0..=13 => metadata(MetadataRequest) -> MetadataResponse,
+    DescribeCluster 0..=2 => describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse,
+
+    // Producing.
+
+    // Fetching.
+
+    // Groups.
+
+    // Topics and settings.
+
+    // Logins and rights.
+};
+
+/// Returns true if requests of this API may run at the same time as each other.
+pub(crate) const fn overlaps(key: i16) -> bool {
+    key == ApiKey::Produce as i16
+}
+
+/// Decodes a request. Fails for an API or version that is not advertised, as Kafka does.
+pub(crate) async fn start(
+    kafka: &KafkaDoor,
+    session: &Arc<Session>,
+    prefix: Prefix,
+    frame: Frame,
+) -> Result<Job, Close> {
+    let Prefix { key, version, .. } = prefix;
+    let Some(api) = find(prefix) else {
+        if key != ApiKey::ApiVersions as i16 {
+            return Err(Close::Unsupported { key, version });
+        }
+        let response = codec::encode(&api_versions::unsupported(), 0, prefix.correlation_id)?;
+        return Ok(Box::pin(ready(Ok(Some(response)))));
+    };
+    kafka.requests.add(api.name, version.unsigned_abs());
+    let arrival = Arrival {
+        kafka,
+        session,
+        prefix,
+        frame,
+    };
+    (api.start)(arrival).await
+}
+
+/// Returns true if a frame holds a request that the door serves. For the fuzz target.
+pub fn decode_request(frame: &Bytes) -> bool {
+    let Ok(prefix) = Prefix::parse(frame) else {
+        return false;
+    };
+    find(prefix).is_some_and(|api| (api.decodes)(frame, prefix.version))
+}
+
+fn find(prefix: Prefix) -> Option<&'static Api> {
+    let api = SERVED.iter().find(|api| api.key == prefix.key)?;
+    api.versions.contains(&prefix.version).then_some(api)
+}
+
+impl<R> From<R> for Reply<R> {
+    fn from(response: R) -> Self {
+        Self(Ok(Some(response)))
+    }
+}
+
+impl<R> From<Result<Option<R>, Close>> for Reply<R> {
+    fn from(result: Result<Option<R>, Close>) -> Self {
+        Self(result)
+    }
+}

@@ -1,0 +1,51 @@
+//! ApiVersions, versions 0 to 4. No features are announced.
+
+use std::future::{Ready, ready};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+
+use super::{Api, SERVED};
+use crate::session::Context;
+
+pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVersionsResponse> {
+    let software = [
+        request.client_software_name,
+        request.client_software_version,
+    ];
+    let response = ApiVersionsResponse::default();
+    if cx.version >= 3 && !software.iter().all(|text| is_software_name(text)) {
+        return ready(response.with_error_code(ResponseError::InvalidRequest.code()));
+    }
+    let mut apis: Vec<ApiVersion> = SERVED.iter().map(advertised).collect();
+    apis.sort_by_key(|api| api.api_key);
+    ready(response.with_api_keys(apis))
+}
+
+/// Returns the response to a newer version, from which the client learns the version to use instead (KIP-511).
+pub(super) fn unsupported() -> ApiVersionsResponse {
+    let own = SERVED
+        .iter()
+        .filter(|api| api.key == ApiKey::ApiVersions as i16);
+    ApiVersionsResponse::default()
+        .with_error_code(ResponseError::UnsupportedVersion.code())
+        .with_api_keys(own.map(advertised).collect())
+}
+
+fn advertised(api: &Api) -> ApiVersion {
+    ApiVersion::default()
+        .with_api_key(api.key)
+        .with_min_version(*api.versions.start())
+        .with_max_version(*api.versions.end())
+}
+
+/// Accepts letters and digits, with dots and hyphens between them (KIP-511).
+fn is_software_name(text: &str) -> bool {
+    let is_alphanumeric = |it: char| it.is_ascii_alphanumeric();
+    text.starts_with(is_alphanumeric)
+        && text.ends_with(is_alphanumeric)
+        && text
+            .chars()
+            .all(|it| is_alphanumeric(it) || it == '.' || it == '-')
+}

@@ -1,0 +1,160 @@
+//! Decodes requests within a memory budget, and encodes responses without copying their records.
+//!
+//! A decoded request can be 50 times as large as its bytes, so decoding stops after a given number of fields.
+
+use std::ops::Range;
+
+use bytes::{Buf, BufMut as _, Bytes};
+use kafka_protocol::messages::{RequestHeader, ResponseHeader};
+use kafka_protocol::protocol::buf::{ByteBuf, NotEnoughBytesError};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, SegmentedBuf};
+use listener::Budget;
+use memory::Hold;
+
+use crate::error::Close;
+use crate::limits::REQUEST_FIELDS_MAX;
+
+/// An upper estimate of the memory that a decoded field takes.
+const FIELD_BYTES: usize = 64;
+/// Requests with up to this many fields need no reservation beyond that of their frame.
+const UNCOUNTED_FIELDS: usize = listener::UNCOUNTED_BYTES / FIELD_BYTES;
+/// The size of the largest field of fixed size, a UUID.
+const FIXED_FIELD_BYTES_MAX: usize = 16;
+
+/// The bytes of one request after its length, with their reservation.
+#[derive(Debug)]
+pub(crate) struct Frame {
+    pub(crate) bytes: Bytes,
+    pub(crate) memory: Hold,
+}
+
+/// The first fields of a request header, which are the same in all versions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Prefix {
+    pub(crate) key: i16,
+    pub(crate) version: i16,
+    pub(crate) correlation_id: i32,
+}
+
+pub(crate) struct Decoded<R> {
+    pub(crate) header: RequestHeader,
+    pub(crate) request: R,
+    fields: usize,
+}
+
+impl Prefix {
+    pub(crate) fn parse(mut frame: &[u8]) -> Result<Self, Close> {
+        let mut parse = || {
+            Some(Self {
+                key: frame.try_get_i16().ok()?,
+                version: frame.try_get_i16().ok()?,
+                correlation_id: frame.try_get_i32().ok()?,
+            })
+        };
+        parse().ok_or(Close::ShortHeader)
+    }
+}
+
+impl Frame {
+    /// Decodes the request, and grows the reservation to cover the result.
+    pub(crate) async fn decode<R: Decodable + HeaderVersion>(
+        &mut self,
+        api: &'static str,
+        version: i16,
+        budget: &Budget,
+    ) -> Result<Decoded<R>, Close> {
+        let malformed = |why| Close::Malformed { api, version, why };
+        let length = self.bytes.len();
+        match decode(&self.bytes, version, UNCOUNTED_FIELDS) {
+            Err(_) if length > UNCOUNTED_FIELDS => {}
+            decoded => return decoded.map_err(malformed),
+        }
+        // A field has at least one byte.
+        let fields = REQUEST_FIELDS_MAX.min(length);
+        budget
+            .grow(&mut self.memory, length + fields * FIELD_BYTES)
+            .await?;
+        let decoded = decode(&self.bytes, version, fields).map_err(malformed)?;
+        self.memory.shrink_to(length + decoded.fields * FIELD_BYTES);
+        Ok(decoded)
+    }
+}
+
+/// Decodes a header and a request. Like Kafka, ignores bytes after the request.
+pub(crate) fn decode<R: Decodable + HeaderVersion>(
+    frame: &Bytes,
+    version: i16,
+    fields_max: usize,
+) -> Result<Decoded<R>, String> {
+    let mut fields = Fields {
+        bytes: frame.clone(),
+        left: fields_max,
+    };
+    let header = RequestHeader::decode(&mut fields, R::header_version(version));
+    let header = header.map_err(|error| error.to_string())?;
+    let request = R::decode(&mut fields, version).map_err(|error| error.to_string())?;
+    Ok(Decoded {
+        header,
+        request,
+        fields: fields_max - fields.left,
+    })
+}
+
+/// Encodes a response with its length and header.
+pub(crate) fn encode<R: Encodable + HeaderVersion>(
+    response: &R,
+    version: i16,
+    correlation_id: i32,
+) -> Result<SegmentedBuf, Close> {
+    let mut frame = SegmentedBuf::new();
+    frame.put_i32(0);
+    let header = ResponseHeader::default().with_correlation_id(correlation_id);
+    let encoded = header.encode(&mut frame, R::header_version(version));
+    let encoded = encoded.and_then(|()| response.encode(&mut frame, version));
+    let length = i32::try_from(frame.remaining() - size_of::<i32>());
+    let length = length.map_err(|error| Close::Unencodable(error.to_string()))?;
+    let encoded = encoded.and_then(|()| frame.patch_i32(0, length));
+    encoded.map_err(|error| Close::Unencodable(error.to_string()))?;
+    Ok(frame)
+}
+
+/// A buffer that ends after a number of reads.
+///
+/// The decoders compare the length of an array with [`Buf::remaining`] before they allocate it, so that is capped too.
+/// Strings and records are slices of the frame, and may have any length that the frame holds.
+struct Fields {
+    bytes: Bytes,
+    left: usize,
+}
+
+impl Buf for Fields {
+    fn remaining(&self) -> usize {
+        match self.left {
+            0 => 0,
+            left => self.bytes.len().min(left + FIXED_FIELD_BYTES_MAX),
+        }
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.bytes.get(..self.remaining()).unwrap_or_default()
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.left = self.left.saturating_sub(1);
+        self.bytes.advance(count);
+    }
+}
+
+impl ByteBuf for Fields {
+    fn peek_bytes(&mut self, range: Range<usize>) -> Bytes {
+        self.bytes.slice(range)
+    }
+
+    fn get_bytes(&mut self, size: usize) -> Bytes {
+        self.bytes.split_to(size)
+    }
+
+    fn try_get_bytes(&mut self, size: usize) -> Result<Bytes, NotEnoughBytesError> {
+        self.bytes.try_get_bytes(size)
+    }
+}

@@ -1,0 +1,77 @@
+//! One connection: receives requests, runs them, and sends their responses in the order of the requests.
+//!
+//! Produce requests overlap each other, so that they share a sync. Every other request runs alone, as in Kafka. The three
+//! steps run concurrently in one task: a client that does not read must not stall appends that are in progress.
+
+mod receive;
+mod send;
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use futures_util::stream::{FuturesOrdered, StreamExt as _};
+use listener::{Connection, Stream};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use self::receive::Receiver;
+use crate::KafkaService;
+use crate::apis::{Job, Outcome};
+use crate::error::Close;
+use crate::session::Session;
+
+/// A request or response with its place among the requests in flight, which bounds the channels.
+struct InFlight<T> {
+    value: T,
+    turn: OwnedSemaphorePermit,
+}
+
+pub(crate) async fn serve(service: Arc<KafkaService>, mut stream: Stream, connection: Connection) {
+    let Ok(local) = stream.tcp().local_addr() else {
+        return;
+    };
+    let session = Session::open(&service, connection, local).await;
+    let (reader, mut writer) = tokio::io::split(stream);
+    let ((started, jobs), (finished, outcomes)) = (unbounded_channel(), unbounded_channel());
+    let receiver = Receiver::new(&service.kafka, &session, reader, started);
+    let sent = send::send_all(&mut writer, outcomes, service.kafka.door.budget());
+    let ended = tokio::select! {
+        biased;
+        ended = receiver.run() => ended,
+        () = run(jobs, finished) => Ok(()),
+        ended = sent => ended,
+    };
+    if let Err(why) = ended {
+        log(&session, &why);
+    }
+    let _ = tokio::time::timeout(listener::LINGER, writer.shutdown()).await;
+}
+
+/// Polls the jobs for the first time in the order of their arrival, and passes on their outcomes in that order.
+async fn run(
+    mut jobs: UnboundedReceiver<InFlight<Job>>,
+    finished: UnboundedSender<InFlight<Outcome>>,
+) {
+    let mut running = FuturesOrdered::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(InFlight { value, turn }) = jobs.recv() => {
+                running.push_back(async move { InFlight { value: value.await, turn } });
+            }
+            Some(outcome) = running.next() => drop(finished.send(outcome)),
+            else => return,
+        }
+    }
+}
+
+fn log(session: &Session, why: &Close) {
+    let client = session.connection.client;
+    match why {
+        Close::Io(error) if error.kind() != ErrorKind::InvalidData => {
+            tracing::debug!(%client, %why, "a Kafka connection broke");
+        }
+        _ => tracing::warn!(%client, %why, "closing a Kafka connection"),
+    }
+}

@@ -1,0 +1,136 @@
+//! Receives the requests of a connection, within its timeouts and the memory budget, and starts them.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use listener::{LINGER, LimitError, Stream};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, ReadHalf};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, timeout};
+
+use super::InFlight;
+use crate::KafkaDoor;
+use crate::apis::{self, Job};
+use crate::codec::{Frame, Prefix};
+use crate::error::Close;
+use crate::limits::{IDLE_TIMEOUT, REQUESTS_IN_FLIGHT_MAX};
+use crate::session::Session;
+
+/// Small requests arrive with one system call. Larger ones bypass the buffer.
+const BUFFER_BYTES: usize = 4096;
+/// The most memory that is allocated for a frame on the strength of its length alone.
+const FIRST_ALLOCATION_BYTES_MAX: usize = 2 << 20;
+
+pub(super) struct Receiver<'a> {
+    kafka: &'a KafkaDoor,
+    session: &'a Arc<Session>,
+    reader: BufReader<ReadHalf<Stream>>,
+    started: UnboundedSender<InFlight<Job>>,
+    /// A request holds one permit, or all if it runs alone, until its response is sent.
+    turns: Arc<Semaphore>,
+    /// True if the last request runs alone.
+    is_exclusive: bool,
+}
+
+impl<'a> Receiver<'a> {
+    pub(super) fn new(
+        kafka: &'a KafkaDoor,
+        session: &'a Arc<Session>,
+        reader: ReadHalf<Stream>,
+        started: UnboundedSender<InFlight<Job>>,
+    ) -> Self {
+        Self {
+            kafka,
+            session,
+            reader: BufReader::with_capacity(BUFFER_BYTES, reader),
+            started,
+            turns: Arc::new(Semaphore::new(REQUESTS_IN_FLIGHT_MAX as usize)),
+            is_exclusive: false,
+        }
+    }
+
+    /// Starts requests until the connection ends, and then waits for those in flight.
+    pub(super) async fn run(mut self) -> Result<(), Close> {
+        let ended = self.start_all().await;
+        // Appends are finished even without a client. A long poll or a join is not worth waiting for.
+        let grace = match self.is_exclusive && !self.kafka.door.listener().is_closing() {
+            true => LINGER,
+            false => self.kafka.door.limits().drain_timeout,
+        };
+        let _ = timeout(grace, take(&self.turns, REQUESTS_IN_FLIGHT_MAX)).await;
+        ended
+    }
+
+    async fn start_all(&mut self) -> Result<(), Close> {
+        while self.has_next_request().await? {
+            // Waiting before the frame is read leaves it in the socket, and lets a login take effect first.
+            let mut turn = take(&self.turns, 1).await?;
+            let frame = self.read_frame().await?;
+            let prefix = Prefix::parse(&frame.bytes)?;
+            self.is_exclusive = !apis::overlaps(prefix.key);
+            if self.is_exclusive {
+                turn.merge(take(&self.turns, REQUESTS_IN_FLIGHT_MAX - 1).await?);
+            }
+            let value = apis::start(self.kafka, self.session, prefix, frame).await?;
+            let _ = self.started.send(InFlight { value, turn });
+        }
+        Ok(())
+    }
+
+    /// Waits for the first byte of a request. Returns false if the client closes or idles, or the node shuts down.
+    async fn has_next_request(&mut self) -> Result<bool, Close> {
+        let idle = async {
+            drop(take(&self.turns, REQUESTS_IN_FLIGHT_MAX).await);
+            sleep(IDLE_TIMEOUT).await;
+        };
+        let listener = self.kafka.door.listener();
+        if listener.is_closing() {
+            return Ok(false);
+        }
+        tokio::select! {
+            biased;
+            buffered = self.reader.fill_buf() => Ok(!buffered?.is_empty()),
+            () = listener.closing() => Ok(false),
+            () = idle => Ok(false),
+        }
+    }
+
+    async fn read_frame(&mut self) -> Result<Frame, Close> {
+        let (budget, max) = (self.kafka.door.budget(), self.session.request_bytes_max());
+        let limits = budget.limits();
+        let bytes = timeout(limits.header_timeout, self.reader.read_i32()).await;
+        let bytes = bytes.map_err(|_| LimitError::BodyTimeout)??;
+        let length = usize::try_from(bytes).ok().filter(|length| *length <= max);
+        let length = length.ok_or(Close::RequestSize { bytes, max })?;
+        let (mut frame, mut upload) = (Vec::new(), budget.upload());
+        while frame.len() < length {
+            let missing = length - frame.len();
+            if frame.len() == frame.capacity() {
+                frame.reserve_exact(missing.min(FIRST_ALLOCATION_BYTES_MAX.max(frame.len())));
+            }
+            let mut rest = (&mut self.reader).take(missing as u64);
+            let read = tokio::select! {
+                biased;
+                read = timeout(limits.body_timeout, rest.read_buf(&mut frame)) => read,
+                () = upload.is_wanted() => return Err(LimitError::TooSlow.into()),
+            };
+            match read.map_err(|_| LimitError::BodyTimeout)?? {
+                0 => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
+                read => {
+                    let grown = upload.grow(read, limits.memory_timeout).await;
+                    grown.map_err(|_| budget.exhausted())?;
+                }
+            }
+        }
+        Ok(Frame {
+            bytes: frame.into(),
+            memory: upload.finish(),
+        })
+    }
+}
+
+async fn take(turns: &Arc<Semaphore>, count: u32) -> Result<OwnedSemaphorePermit, Close> {
+    let taken = Arc::clone(turns).acquire_many_owned(count).await;
+    taken.map_err(|_| LimitError::Closing.into())
+}

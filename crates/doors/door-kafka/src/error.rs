@@ -1,0 +1,150 @@
+//! Errors within a response, and the reasons for closing a connection.
+
+use std::io;
+
+use broker::{AccessError, Denied, FetchError, GroupError, PublishError, TopicError};
+use door::Refusal;
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use listener::LimitError;
+use model::ErrorCode;
+use thiserror::Error;
+
+/// The error of a request, or of one of its topics, partitions or groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KafkaError {
+    pub(crate) code: ResponseError,
+    pub(crate) message: StrBytes,
+}
+
+/// The reason for closing a connection. The protocol has no response for a request that cannot be decoded.
+#[derive(Debug, Error)]
+pub(crate) enum Close {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Limit(#[from] LimitError),
+    #[error(
+        "the request has {bytes} bytes, and at most {max} are allowed; check that the client's security.protocol fits this port, or send smaller requests"
+    )]
+    RequestSize { bytes: i32, max: usize },
+    #[error("the request ends within its header")]
+    ShortHeader,
+    #[error("API {key} is not served in version {version}")]
+    Unsupported { key: i16, version: i16 },
+    #[error("the {api} request of version {version} is malformed, or has too many fields: {why}")]
+    Malformed {
+        api: &'static str,
+        version: i16,
+        why: String,
+    },
+    #[error("the response cannot be encoded: {0}")]
+    Unencodable(String),
+    #[error("{}", .0.message)]
+    Refused(KafkaError),
+}
+
+impl KafkaError {
+    /// Creates an error. Redacts and truncates `message` like a [`Refusal`].
+    pub(crate) fn new(code: ResponseError, message: impl ToString) -> Self {
+        let refusal = Refusal::new(ErrorCode::InvalidRequest, message);
+        Self {
+            code,
+            ..refusal.into()
+        }
+    }
+
+    /// Replaces the code of a missing right, which refers to a topic by default.
+    pub(crate) fn denied_as(self, code: ResponseError) -> Self {
+        match self.code {
+            ResponseError::TopicAuthorizationFailed => Self { code, ..self },
+            _ => self,
+        }
+    }
+}
+
+impl From<Refusal> for KafkaError {
+    fn from(refusal: Refusal) -> Self {
+        Self {
+            code: response_error(refusal.code()),
+            message: refusal.message().to_owned().into(),
+        }
+    }
+}
+
+macro_rules! from_broker_errors {
+    ($($error:ty),*) => {$(
+        impl From<$error> for KafkaError {
+            fn from(error: $error) -> Self {
+                Refusal::from(error).into()
+            }
+        }
+    )*};
+}
+
+from_broker_errors!(
+    AccessError,
+    Denied,
+    FetchError,
+    GroupError,
+    PublishError,
+    TopicError
+);
+
+/// Chooses codes by how clients react: they retry what may succeed later, and report the rest.
+const fn response_error(code: ErrorCode) -> ResponseError {
+    use ErrorCode::*;
+    use ResponseError as Kafka;
+    match code {
+        NotAuthenticated | NotAuthorized => Kafka::TopicAuthorizationFailed,
+        TooManyLogins => Kafka::SaslAuthenticationFailed,
+        UnknownTopic | UnknownPartition | TopicReplaced => Kafka::UnknownTopicOrPartition,
+        InvalidTopicName | ReservedName => Kafka::InvalidTopicException,
+        TopicExists => Kafka::TopicAlreadyExists,
+        InvalidPartitions => Kafka::InvalidPartitions,
+        InvalidReplicationFactor | NoPlace => Kafka::InvalidReplicationFactor,
+        InvalidSetting | ModeNotAvailable => Kafka::InvalidConfig,
+        TooManyPartitions | TooManyTopics | LimitReached | LastUser => Kafka::PolicyViolation,
+        ClusterUnavailable | NotRegistered => Kafka::LeaderNotAvailable,
+        LeaderUnavailable | ShuttingDown => Kafka::NotLeaderOrFollower,
+        Busy | OutcomeUnknown | PartlyPublished | TooManyConnections => Kafka::RequestTimedOut,
+        DiskFull | StoreStopped | ReadFailed | Damaged => Kafka::KafkaStorageError,
+        MessageTooLarge | BodyTooLarge => Kafka::MessageTooLarge,
+        InvalidBatch | Undecodable | EmptyPublish => Kafka::InvalidRecord,
+        OutOfOrderSequence => Kafka::OutOfOrderSequenceNumber,
+        ProducerFenced => Kafka::InvalidProducerEpoch,
+        OffsetOutOfRange => Kafka::OffsetOutOfRange,
+        CoordinatorUnavailable | CommitFailed => Kafka::CoordinatorNotAvailable,
+        InvalidGroupName => Kafka::InvalidGroupId,
+        InvalidSessionTimeout => Kafka::InvalidSessionTimeout,
+        UnknownGroup => Kafka::GroupIdNotFound,
+        GroupNotEmpty => Kafka::NonEmptyGroup,
+        NotAMember => Kafka::UnknownMemberId,
+        Rebalanced => Kafka::RebalanceInProgress,
+        UnknownUser | UnknownToken | UnknownRule | UnknownNode | NotFound => {
+            Kafka::ResourceNotFound
+        }
+        UserExists | TokenExists => Kafka::DuplicateResource,
+        InternalError => Kafka::UnknownServerError,
+        InvalidRequest
+        | BodyIncomplete
+        | BodyTimeout
+        | CrossOrigin
+        | ForbiddenHost
+        | ForeignCursor
+        | InvalidCursor
+        | InvalidFrom
+        | InvalidHost
+        | InvalidJson
+        | InvalidNodeId
+        | InvalidPath
+        | InvalidQuery
+        | JsonTooDeep
+        | MethodNotAllowed
+        | NodeInUse
+        | TlsRequired
+        | UnsupportedMediaType
+        | UnsupportedTransferCoding
+        | WebsocketRequired => Kafka::InvalidRequest,
+    }
+}

@@ -1,0 +1,14 @@
+//! The limits of a Kafka connection, beyond those of the listener.
+
+use std::time::Duration;
+
+/// Kafka's `connections.max.idle.ms`. Clients close their idle connections shortly before it.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Produce requests of one connection that run at the same time.
+pub(crate) const REQUESTS_IN_FLIGHT_MAX: u32 = 32;
+/// The size of a request from a client that still has to log in.
+pub(crate) const REQUEST_BYTES_BEFORE_LOGIN_MAX: usize = 64 * 1024;
+/// The number of fields in a request: enough to fetch 50,000 partitions.
+pub(crate) const REQUEST_FIELDS_MAX: usize = 500_000;
+/// A longer client id is truncated where the node remembers it.
+pub(crate) const CLIENT_ID_CHARS_MAX: usize = 128;

@@ -1,0 +1,32 @@
+//! Sends a client to a partition's leader once, and serves it through this node if it asks again.
+//!
+//! So clients move to the leader, yet load balancers and port forwarding work.
+
+use std::collections::HashMap;
+
+use broker::PartitionRoute;
+use model::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use parking_lot::Mutex;
+
+/// The number of partitions remembered per connection. Further ones are served without a redirect.
+const PARTITIONS_MAX: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(crate) struct Redirects(Mutex<HashMap<(TopicId, PartitionIndex), (NodeId, LeaderEpoch)>>);
+
+impl Redirects {
+    /// Returns true if another node leads the partition, and this connection has not been told so in this epoch.
+    pub(crate) fn is_due(
+        &self,
+        me: NodeId,
+        partition: (TopicId, PartitionIndex),
+        route: &PartitionRoute,
+    ) -> bool {
+        let Some(leader) = route.leader.filter(|leader| *leader != me) else {
+            return false;
+        };
+        let (mut told, now) = (self.0.lock(), (leader, route.leader_epoch));
+        (told.len() < PARTITIONS_MAX || told.contains_key(&partition))
+            && told.insert(partition, now) != Some(now)
+    }
+}

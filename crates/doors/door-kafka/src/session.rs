@@ -1,0 +1,99 @@
+//! The state of a connection, and the context of one request.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker::Client;
+use door::Door;
+use kafka_protocol::protocol::StrBytes;
+use listener::Connection;
+use parking_lot::Mutex;
+
+use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
+use crate::redirects::Redirects;
+use crate::{KafkaService, Port};
+
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) connection: Connection,
+    pub(crate) port: Port,
+    /// The local address of the socket.
+    pub(crate) local: SocketAddr,
+    pub(crate) redirects: Redirects,
+    identity: Mutex<Identity>,
+}
+
+#[derive(Debug)]
+struct Identity {
+    door: Door,
+    /// The client id of the last request, which `door` has as its agent.
+    client_id: StrBytes,
+}
+
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) version: i16,
+    pub(crate) client_id: StrBytes,
+    /// The node, with the client's rights.
+    pub(crate) door: Door,
+    pub(crate) session: Arc<Session>,
+}
+
+impl Session {
+    /// Logs the client in by its certificate, if it has one.
+    pub(crate) async fn open(
+        service: &KafkaService,
+        connection: Connection,
+        local: SocketAddr,
+    ) -> Arc<Self> {
+        let door = &service.kafka.door;
+        let visitor = door.visitor(&connection, None, None, std::iter::empty());
+        let door = match door.authenticate_now(&visitor) {
+            Some(door) => door,
+            None if connection.certificate.is_none() => door.anonymous(&visitor),
+            None => {
+                let logged_in = door.authenticate(&visitor).await;
+                logged_in.unwrap_or_else(|_| door.anonymous(&visitor))
+            }
+        };
+        let client_id = StrBytes::default();
+        Arc::new(Self {
+            connection,
+            port: service.port,
+            local,
+            redirects: Redirects::default(),
+            identity: Mutex::new(Identity { door, client_id }),
+        })
+    }
+
+    pub(crate) fn request_bytes_max(&self) -> usize {
+        let identity = self.identity.lock();
+        match identity.door.client().has_all_rights() {
+            Ok(_) => identity.door.limits().body_bytes_max,
+            Err(_) => REQUEST_BYTES_BEFORE_LOGIN_MAX,
+        }
+    }
+
+    pub(crate) fn context(self: &Arc<Self>, version: i16, client_id: &str) -> Context {
+        let mut identity = self.identity.lock();
+        if identity.client_id != *client_id {
+            let printable = client_id.chars().filter(|it| !it.is_control());
+            let agent: String = printable.take(CLIENT_ID_CHARS_MAX).collect();
+            identity.door = identity.door.with_agent(Some(agent.into()));
+            // Copied, because a slice would keep the request's frame alive.
+            identity.client_id = client_id.to_owned().into();
+        }
+        Context {
+            version,
+            client_id: identity.client_id.clone(),
+            door: identity.door.clone(),
+            session: Arc::clone(self),
+        }
+    }
+}
+
+impl Context {
+    pub(crate) fn client(&self) -> &Client {
+        self.door.client()
+    }
+}
