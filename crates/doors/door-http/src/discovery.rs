@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use listener::{LimitError, Limits, Listener, Tls};
+use listener::{LimitError, Limits, Listener, SharedPort, Tls, Unavailable};
 use listener_http::{Connection, Handler, HttpService, Reuse};
 use model::limits::{BROKER_MAP_BYTES_MAX, DISCOVERY_CONNECTIONS_MAX};
 use serde::de::DeserializeOwned;
@@ -95,9 +95,10 @@ pub(crate) async fn serve_short_requests(port: &TcpListener, tls: Option<Tls>, r
     };
     let listener = Listener::new(limits, tls);
     let handler = Arc::new(RouterHandler(TowerToHyperService::new(router)));
-    listener
-        .accept(port, HttpService::new(handler, Reuse::SingleRequest))
-        .await;
+    let http = HttpService::new(handler, Reuse::SingleRequest);
+    // Kafka clients are disconnected, and try again.
+    let service = SharedPort::new(http, Arc::new(Unavailable));
+    listener.accept(port, service).await;
 }
 
 struct RouterHandler(TowerToHyperService<Router>);

@@ -105,8 +105,8 @@ impl Service for HttpService {
         }
     }
 
-    fn refusal(&self, why: LimitError) -> Vec<u8> {
-        http1::refusal(&*self.handler, why, &[])
+    fn refusal(&self, why: LimitError, received: &[u8]) -> Vec<u8> {
+        http1::refusal(&*self.handler, why, received)
     }
 
     fn lifetime_max(&self) -> Option<Duration> {

@@ -33,7 +33,8 @@ impl Socket {
     /// Boxes the socket, because each nested future that takes it by value would otherwise reserve its full size.
     pub(crate) fn new(stream: Stream, connection: listener::Connection) -> Box<Self> {
         let mut read_timer = Timer::default();
-        read_timer.start(connection.listener.limits().header_timeout);
+        let timeout = connection.listener.limits().header_timeout;
+        read_timer.start(timeout.saturating_sub(connection.opened.elapsed()));
 
         Box::new(Self {
             stream,

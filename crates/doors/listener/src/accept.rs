@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use futures_util::future::Either;
 use model::limits::HTTP_CONNECTIONS_RESERVED;
-use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::refusal::Refuser;
 use crate::transport::Transport;
 use crate::{Connection, LimitError, Limits, Service, Stream, Tls};
 
@@ -65,14 +65,18 @@ impl Listener {
 
     /// Accepts connections until the future is dropped. Each runs in its own task.
     pub async fn accept(&self, port: &TcpListener, service: Arc<impl Service>) {
-        let mut spare = spare_descriptor();
+        let (mut spare, mut refuser) = (spare_descriptor(), Refuser::new());
         loop {
             if service.lifetime_max().is_some() {
                 drop(self.0.slots.acquire().await);
             }
             match port.accept().await {
-                Ok((tcp, client)) => self.admit(tcp, client, Arc::clone(&service)),
-                Err(error) => recover(&error, port, &*service, &mut spare).await,
+                Ok((tcp, client)) => {
+                    if let Err((tcp, why)) = self.admit(tcp, client, Arc::clone(&service)) {
+                        refuser.refuse(tcp, &*service, why).await;
+                    }
+                }
+                Err(error) => recover(&error, port, &*service, &mut spare, &mut refuser).await,
             }
         }
     }
@@ -130,7 +134,13 @@ impl Listener {
         self.0.cut_off.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn admit(&self, tcp: TcpStream, client: SocketAddr, service: Arc<impl Service>) {
+    /// Starts the task of a connection. Returns the socket if not even an extra slot is free.
+    fn admit(
+        &self,
+        tcp: TcpStream,
+        client: SocketAddr,
+        service: Arc<impl Service>,
+    ) -> Result<(), (TcpStream, LimitError)> {
         let full = LimitError::Connections(self.limits().connections_max);
         if let Ok(slot) = Arc::clone(&self.0.slots).try_acquire_owned() {
             let lifetime = service.lifetime_max();
@@ -159,8 +169,9 @@ impl Listener {
                 }
             });
         } else {
-            refuse(&tcp, &*service, full);
+            return Err((tcp, full));
         }
+        Ok(())
     }
 
     /// Performs the TLS handshake, if the client starts one. Returns `None` if it fails or times out, or the listener closes.
@@ -184,6 +195,7 @@ impl Listener {
         let connection = Connection {
             listener: self.clone(),
             client,
+            opened: Instant::now(),
             is_encrypted: transport.is_encrypted(),
             certificate: transport.certificate(),
             _slot: slot,
@@ -213,6 +225,7 @@ async fn recover(
     port: &TcpListener,
     service: &impl Service,
     spare: &mut Option<File>,
+    refuser: &mut Refuser,
 ) {
     match classify(error) {
         AcceptFailure::ClientGone => {
@@ -226,7 +239,7 @@ async fn recover(
         }
         AcceptFailure::Descriptors => {
             tracing::warn!(%error, "no file descriptor left for a connection");
-            if spare.take().is_none() || refuse_queued(port, service).await == 0 {
+            if spare.take().is_none() || refuse_queued(port, service, refuser).await == 0 {
                 sleep(RETRY_DELAY).await;
             }
             *spare = spare_descriptor();
@@ -239,19 +252,18 @@ fn spare_descriptor() -> Option<File> {
     File::open("/dev/null").ok()
 }
 
-async fn refuse_queued(port: &TcpListener, service: &impl Service) -> usize {
+async fn refuse_queued(port: &TcpListener, service: &impl Service, refuser: &mut Refuser) -> usize {
     for count in 0..REFUSED_AT_ONCE_MAX {
         match timeout(RETRY_DELAY, port.accept()).await {
-            Ok(Ok((stream, _))) => refuse(&stream, service, LimitError::Descriptors),
+            Ok(Ok((stream, _))) => {
+                refuser
+                    .refuse(stream, service, LimitError::Descriptors)
+                    .await;
+            }
             _ => return count,
         }
     }
     REFUSED_AT_ONCE_MAX
-}
-
-/// Sends the service's refusal, best effort. Bypasses tokio, which does not know yet that the socket is writable.
-fn refuse(stream: &TcpStream, service: &impl Service, why: LimitError) {
-    let _ = SockRef::from(stream).send(&service.refusal(why));
 }
 
 fn classify(error: &io::Error) -> AcceptFailure {

@@ -2,6 +2,7 @@
 //!
 //! A [`Listener`] accepts connections, performs the [`Tls`] handshake, and passes each [`Stream`] with its [`Connection`]
 //! to a [`Service`], which speaks the protocol. Requests and responses take their memory from a shared [`Budget`].
+//! [`SharedPort`] serves two protocols on one port.
 
 mod accept;
 mod blocks;
@@ -9,7 +10,9 @@ mod budget;
 mod keepalive;
 mod limits;
 mod readers;
+mod refusal;
 mod service;
+mod shared_port;
 mod stream;
 mod timer;
 mod transport;
@@ -21,6 +24,7 @@ pub use keepalive::Keepalive;
 pub use limits::{LimitError, Limits};
 pub use readers::{ReaderSlot, Readers};
 pub use service::{Connection, Service};
+pub use shared_port::{SharedPort, Unavailable};
 pub use stream::{LINGER, Stream};
 pub use timer::Timer;
 pub use transport::{TLS_HANDSHAKE, Tls};

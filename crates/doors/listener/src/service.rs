@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tls::Subject;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use crate::{LimitError, Listener, Stream};
 
@@ -34,8 +35,8 @@ pub trait Service: Send + Sync + 'static {
     }
 
     /// Returns the bytes to send when the listener has no slot or file descriptor even for [`Self::refuse`]. They are sent
-    /// without TLS, before anything is read.
-    fn refusal(&self, _: LimitError) -> Vec<u8> {
+    /// without TLS. `received` is the client's input so far, and may be empty.
+    fn refusal(&self, _: LimitError, _received: &[u8]) -> Vec<u8> {
         Vec::new()
     }
 
@@ -52,6 +53,8 @@ pub trait Service: Send + Sync + 'static {
 pub struct Connection {
     pub listener: Listener,
     pub client: SocketAddr,
+    /// The start of the header timeout for the first request.
+    pub opened: Instant,
     pub is_encrypted: bool,
     /// The subject of the client certificate, verified in the TLS handshake.
     pub certificate: Option<Subject>,

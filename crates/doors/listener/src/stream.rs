@@ -57,6 +57,14 @@ impl Stream {
         self.transport.tcp()
     }
 
+    /// Returns the host name that the client sent in its TLS handshake (SNI).
+    pub fn server_name(&self) -> Option<&str> {
+        match &self.transport {
+            Transport::Plain(_) => None,
+            Transport::Tls(stream) => stream.get_ref().1.server_name(),
+        }
+    }
+
     pub const fn is_write_blocked(&self) -> bool {
         self.write_timer.is_running()
     }
@@ -72,17 +80,31 @@ impl Stream {
 
     /// Completes once the client has closed its sending side. Consumes no input.
     pub fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let unread = match &mut self.transport {
-            Transport::Plain(tcp) => ready!(tcp.poll_peek(cx, &mut ReadBuf::new(&mut [0]))),
-            Transport::Tls(stream) => {
-                ready!(Pin::new(&mut **stream).poll_fill_buf(cx)).map(<[u8]>::len)
-            }
-        };
-        match unread {
-            Ok(1..) => Poll::Pending,
+        match ready!(self.poll_peek(cx)) {
+            Ok(Some(_)) => Poll::Pending,
             // Many clients close without sending a TLS `close_notify`.
             Err(error) if error.kind() != ErrorKind::UnexpectedEof => Poll::Ready(Err(error)),
             _ => Poll::Ready(Ok(())),
+        }
+    }
+
+    /// Returns the next byte without consuming it, or `None` at the end of the input.
+    pub(crate) async fn peek(&mut self) -> io::Result<Option<u8>> {
+        poll_fn(|cx| self.poll_peek(cx)).await
+    }
+
+    fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
+        match &mut self.transport {
+            Transport::Plain(tcp) => {
+                let mut byte = [0];
+                let mut buf = ReadBuf::new(&mut byte);
+                ready!(tcp.poll_peek(cx, &mut buf))?;
+                Poll::Ready(Ok(buf.filled().first().copied()))
+            }
+            Transport::Tls(stream) => {
+                let unread = Pin::new(&mut **stream).poll_fill_buf(cx);
+                unread.map_ok(|unread| unread.first().copied())
+            }
         }
     }
 

@@ -1,0 +1,47 @@
+//! Refuses connections from within the accept loop, when no slot or file descriptor is left for a task.
+
+use std::io::{Read as _, Write as _};
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+
+use crate::{LimitError, Service};
+
+/// Total time per [`PERIOD`] that the loop waits for first bytes, so that silent clients cannot stall it.
+const WAIT_MAX: Duration = Duration::from_millis(100);
+const PERIOD: Duration = Duration::from_secs(1);
+const RECEIVED_BYTES_MAX: usize = 4096;
+
+#[derive(Debug)]
+pub(crate) struct Refuser {
+    period_start: Instant,
+    waited: Duration,
+}
+
+impl Refuser {
+    pub(crate) fn new() -> Self {
+        Self {
+            period_start: Instant::now(),
+            waited: Duration::ZERO,
+        }
+    }
+
+    /// Sends the service's refusal, best effort. Waits briefly for the client's first bytes, which reveal its protocol.
+    pub(crate) async fn refuse(&mut self, tcp: TcpStream, service: &impl Service, why: LimitError) {
+        if self.period_start.elapsed() >= PERIOD {
+            *self = Self::new();
+        }
+        if self.waited < WAIT_MAX {
+            let started = Instant::now();
+            let _ = timeout(WAIT_MAX.saturating_sub(self.waited), tcp.readable()).await;
+            self.waited += started.elapsed();
+        }
+        // Bypasses tokio, which may not know yet that the socket is ready. The socket stays non-blocking.
+        let Ok(mut tcp) = tcp.into_std() else { return };
+        let mut buffer = [0; RECEIVED_BYTES_MAX];
+        let count = tcp.read(&mut buffer).unwrap_or(0);
+        let refusal = service.refusal(why, buffer.get(..count).unwrap_or_default());
+        let _ = tcp.write_all(&refusal);
+    }
+}
