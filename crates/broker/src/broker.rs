@@ -146,6 +146,12 @@ impl Broker {
             .get_or_init(|| Box::new(count));
     }
 
+    /// Sets the advertised `host:port` of each extra client port, which other nodes fetch once. Call it once, even if the
+    /// node has no such port.
+    pub fn advertise_listeners(&self, addresses: Vec<Option<String>>) {
+        self.services.directory.advertise_listeners(addresses);
+    }
+
     pub fn monitor(&self) -> Monitor {
         Monitor(Arc::clone(&self.services))
     }

@@ -3,6 +3,7 @@
 //! Each node is the only writer of its own [`Profile`], so the copy with the highest version is the current one and no
 //! majority is needed. Every node stores all profiles in `hark.db`, and so knows the nodes that are down.
 
+mod listeners;
 mod names;
 mod sharing;
 
@@ -14,6 +15,7 @@ use model::{NodeId, TopicName};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use self::listeners::Listeners;
 pub use self::names::{NodeNames, NodeSyntax};
 use self::sharing::Peer;
 use crate::error::{Corruption, Limit, OpenError, TopicError};
@@ -30,6 +32,7 @@ pub(crate) struct Directory {
     write_lock: tokio::sync::Mutex<()>,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
     changed: Notify,
+    listeners: Listeners,
 }
 
 impl Directory {
@@ -60,6 +63,7 @@ impl Directory {
             write_lock: tokio::sync::Mutex::default(),
             peers: Mutex::default(),
             changed: Notify::new(),
+            listeners: Listeners::default(),
             node,
             remote,
         };

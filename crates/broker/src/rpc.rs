@@ -278,6 +278,10 @@ impl Services {
                 Err(TopicError::TooMany(why)) => Response::Profile(Err(why)).into(),
                 Err(error) => Response::Refused(error.to_string()).into(),
             },
+            RequestKind::Listeners => match self.directory.own_listeners() {
+                Some(addresses) => Response::Listeners(addresses).into(),
+                None => Response::Refused("its ports are not open yet".to_owned()).into(),
+            },
             RequestKind::Profiles { profiles } => {
                 self.directory.note_sender(from);
                 match Box::pin(self.directory.receive(profiles)).await {

@@ -185,6 +185,7 @@ impl Services {
         tasks.spawn(&self.adoption, Adoption::resolve_topics);
         tasks.spawn(&self.gossip, Gossip::exchange_subscriptions);
         tasks.spawn(&self.directory, Directory::share_profiles);
+        tasks.spawn(&self.directory, Directory::fetch_listeners);
         tasks.spawn(&self.gossip, Gossip::announce_key);
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);

@@ -339,6 +339,12 @@ impl Client {
         all.filter(|(_, address)| !address.is_empty()).collect()
     }
 
+    /// Returns the address that each node advertises for the extra client port at this position, or `None` if it advertises
+    /// none. Omits the nodes whose addresses are not known yet.
+    pub fn listener_addresses(&self, index: usize) -> BTreeMap<NodeId, Option<String>> {
+        self.services.directory.listener_addresses(index)
+    }
+
     pub fn node_names(&self) -> NodeNames {
         self.services.directory.names()
     }

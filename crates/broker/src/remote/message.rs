@@ -236,6 +236,8 @@ pub(crate) enum RequestKind {
     Profiles {
         profiles: Vec<Profile>,
     },
+    /// Returns the advertised addresses of the receiver's extra client ports.
+    Listeners,
     /// Changes the receiver's own subscriptions, or those that it holds as pending for another `node`.
     ChangeSubscriptions {
         node: NodeId,
@@ -319,6 +321,7 @@ pub(crate) enum Response {
     /// The stage of a provisional topic; `None` if the receiver never had it.
     Stage(Option<Stage>),
     Health(NodeHealth),
+    Listeners(Vec<Option<String>>),
     /// The receiver's profile after the change, or the limit that prevented it.
     Profile(Result<Profile, Limit>),
     /// The replication session is unknown, so the follower must start a new one.
@@ -389,6 +392,7 @@ impl RequestKind {
             | Self::Provisional { .. }
             | Self::Health(_)
             | Self::Profiles { .. }
+            | Self::Listeners
             | Self::ChangeSubscriptions { .. }
             | Self::Poll(_) => None,
         }
@@ -452,6 +456,7 @@ wire::coded! { Rpc:
         32 => Publishers { topic },
         33 => Health(health),
         40 => Profiles { profiles },
+        110 => Listeners,
         41 => ChangeSubscriptions { node, topics, is_on },
         11 => AppendQuickly { topic, partition, batches },
     }
@@ -492,6 +497,7 @@ wire::coded! { Rpc:
         31 => Ages(ages),
         32 => Publishers(publishers),
         33 => Health(health),
+        110 => Listeners(addresses),
         41 => Profile(outcome),
     }
 }

@@ -1,4 +1,4 @@
-//! Sends profiles to other nodes, and changes their subscriptions.
+//! Sends profiles to other nodes, changes their subscriptions, and fetches their advertised addresses.
 
 use std::time::Duration;
 
@@ -37,6 +37,14 @@ impl Remote {
             .await
         {
             Ok(Response::Noted) => Ok(()),
+            other => Err(unexpected(node, other)),
+        }
+    }
+
+    /// Returns the advertised address of each extra client port of a node. The node must have announced the Kafka door.
+    pub(crate) async fn listeners(&self, node: NodeId) -> Result<Vec<Option<String>>, Outage> {
+        match self.request(node, 0, RequestKind::Listeners, TIMEOUT).await {
+            Ok(Response::Listeners(addresses)) => Ok(addresses),
             other => Err(unexpected(node, other)),
         }
     }

@@ -22,6 +22,7 @@ impl RequestKind {
             | Self::Await { .. }
             | Self::Logs { .. }
             | Self::Stats
+            | Self::Listeners
             | Self::Replicas { .. }
             | Self::Groups { .. }
             | Self::Survey(_)

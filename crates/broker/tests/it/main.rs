@@ -25,6 +25,7 @@ mod groups_log;
 mod idempotence;
 mod importing;
 mod interest;
+mod listeners;
 mod lists;
 mod memory;
 mod names;

@@ -53,6 +53,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         vec(publisher(), 0..3).prop_map(Response::Publishers),
         vec(vec((offset(), duration()), 0..3), 0..3).prop_map(Response::Ages),
         health().prop_map(Response::Health),
+        vec(of(text()), 0..3).prop_map(Response::Listeners),
         either(profile(), reported().prop_map(Limit::Reported)).prop_map(Response::Profile),
         group_error().prop_map(Response::GroupFailed),
         (vec(group_description(), 0..3), any::<bool>())
@@ -100,6 +101,7 @@ fn profile() -> impl Strategy<Value = Profile> {
 fn request_kind() -> impl Strategy<Value = RequestKind> {
     prop_oneof![
         health().prop_map(RequestKind::Health),
+        Just(RequestKind::Listeners),
         vec(profile(), 0..3).prop_map(|profiles| RequestKind::Profiles { profiles }),
         (topic(), led(), vec(batch(), 0..3)).prop_map(|(topic, partition, batches)| {
             RequestKind::Append {

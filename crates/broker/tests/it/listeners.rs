@@ -1,0 +1,51 @@
+//! Nodes learn the addresses that other nodes advertise for their extra client ports.
+
+use std::collections::BTreeMap;
+
+use model::NodeId;
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::node::{eventually, options};
+
+fn address(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+fn advertise(node: &ClusterNode, addresses: &[&str]) {
+    let addresses = addresses.iter().map(|it| address(it));
+    node.broker.advertise_listeners(addresses.collect());
+}
+
+async fn until_known(node: &ClusterNode, index: usize, addresses: &[&str]) {
+    let addresses = addresses.iter().map(|it| address(it));
+    let expected = BTreeMap::from_iter((0..).map(NodeId).zip(addresses));
+    eventually(&format!("node {} knows {expected:?}", node.id), || {
+        node.broker.listener_addresses(index) == expected
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn listeners_are_matched_by_position() {
+    let (hub, nodes) = Hub::of(3).await;
+    let version = hub.catalog().version();
+    advertise(&nodes[0], &["a:1", "a:2"]);
+    advertise(&nodes[1], &["", "b:2"]);
+    advertise(&nodes[2], &[]);
+    until_known(&nodes[0], 0, &["a:1", "", ""]).await;
+    until_known(&nodes[1], 1, &["a:2", "b:2", ""]).await;
+    assert_eq!(hub.catalog().version(), version);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_an_older_release_is_not_asked() {
+    let (hub, mut nodes) = Hub::of(1).await;
+    hub.register_older(NodeId(2));
+    let older = hub.start(NodeId(2), options()).await;
+    advertise(&older, &["c:1"]);
+    hub.register(NodeId(1));
+    nodes.push(hub.start(NodeId(1), options()).await);
+    advertise(&nodes[1], &["b:1"]);
+    advertise(&nodes[0], &["a:1"]);
+    until_known(&nodes[0], 0, &["a:1", "b:1"]).await;
+}
