@@ -6,10 +6,12 @@
 //! The entry points are not generic and return boxed futures, so that callers do not compile the node's code again.
 
 mod access;
+mod client_ports;
 mod cluster;
 pub mod discovery;
 mod error;
 mod join;
+mod kafka;
 pub mod listen;
 pub mod majority;
 mod membership;
@@ -23,6 +25,7 @@ mod transport;
 pub use error::StartError;
 use http_api::PeerAddress;
 pub use join::JoinOutcome;
+pub use kafka::KafkaListener;
 pub use listen::{ListenAddress, local_url};
 pub use node::{Event, Node};
 pub use plan::{AccessPlan, ClusterPlan, NodePlan};

@@ -10,20 +10,21 @@ use broker::Broker;
 use control::{Control, ControlDeps, Loaded, Member};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
-use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::future::LocalBoxFuture;
 use http_api::BrokerMap;
 use listener::{Limits, Listener};
-use listener_http::{Handler, HttpService, Reuse};
+use listener_http::Handler;
 use model::NodeId;
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::client_ports::ClientPorts;
 use crate::cluster::{NodeCluster, notices};
 use crate::error::{Result, StartError};
 use crate::join::{Join, JoinOutcome};
+use crate::kafka::{KafkaPorts, own_host};
 use crate::membership::{self, Membership};
 use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
@@ -63,14 +64,14 @@ struct Registration {
 pub struct Node {
     pub own: NodeAddresses,
     pub member: Member,
+    /// The address to give to Kafka clients.
+    pub kafka_address: String,
     links: Links,
     control: Control,
     registration: Registration,
     broker: Broker,
-    /// One for each address of `--http`.
-    listeners: Vec<TcpListener>,
     door: Door,
-    handler: Arc<dyn Handler>,
+    client_ports: ClientPorts,
     tasks: JoinSet<()>,
 }
 
@@ -130,32 +131,40 @@ impl Node {
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send(broker.rpc()));
 
-        let door = door(plan, own.http, &broker).with_node_certificates(security.report());
-        let on_map = map_listener(&control, &links);
-        let listeners = http.listen()?;
+        let (main, kafka) = (http.listen()?, KafkaPorts::open(&plan.kafka).await);
+        broker.advertise_listeners(kafka.advertised());
+        let door = door(plan, own.http, &broker, &kafka).with_node_certificates(security.report());
+        let (on_map, kafka_address) = (
+            map_listener(&control, &links),
+            kafka.bootstrap_address(&own),
+        );
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map.clone()));
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
         tasks.spawn(notices::run(cluster));
-        tasks.spawn(membership::follow_member_list(
-            control.clone(),
-            links.clone(),
-        ));
+        let following = membership::follow_member_list(control.clone(), links.clone());
+        tasks.spawn(following);
         tasks.spawn(async move { join.announce_to_fenced().await });
+        let handler = handler(plan, &door, &kafka_address, on_map);
         Ok(Self {
             own,
             member,
-            handler: handler(plan, &door, on_map),
+            kafka_address,
+            client_ports: ClientPorts::new(main, handler, kafka, own_host(plan)),
             door,
             links,
             control,
             registration,
             broker,
-            listeners,
             tasks,
         })
+    }
+
+    /// Returns the local addresses of the extra ports for Kafka clients.
+    pub fn kafka_ports(&self) -> Vec<SocketAddr> {
+        self.client_ports.kafka.summary().addresses
     }
 
     /// Serves until `stop` completes, then finishes open requests and closes all parts. If `on_event` breaks, the node
@@ -184,7 +193,7 @@ impl Node {
                 ControlFlow::Break(result) = reported => outcome = result,
             }
         };
-        serve_clients(self.door, self.listeners, self.handler, until).await;
+        self.client_ports.serve(self.door, until).await;
         control.hand_over(LEADER_TRANSFER_TIMEOUT).await;
         broker.close().await;
         links.close().await;
@@ -200,26 +209,6 @@ impl fmt::Debug for Node {
             .field("own", &self.own)
             .finish_non_exhaustive()
     }
-}
-
-/// Serves all listeners through one `Door`, so that they share its limits and its shutdown.
-async fn serve_clients(
-    door: Door,
-    mut listeners: Vec<TcpListener>,
-    handler: Arc<dyn Handler>,
-    shutdown: impl Future<Output = ()>,
-) {
-    let Some(last) = listeners.pop() else { return };
-    let service = HttpService::new(handler, Reuse::KeepAlive);
-    let (shared, shared_service) = (door.listener().clone(), Arc::clone(&service));
-    let until = async move {
-        let accept = |port| shared.accept(port, Arc::clone(&shared_service));
-        tokio::select! {
-            _ = join_all(listeners.iter().map(accept)), if !listeners.is_empty() => {}
-            () = shutdown => {}
-        }
-    };
-    door.serve(last, service, until).await;
 }
 
 async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Result<Control> {
@@ -291,7 +280,7 @@ impl Registration {
     }
 }
 
-fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
+fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, kafka: &KafkaPorts) -> Door {
     let memory = plan.broker.memory;
     let limits = Limits {
         connections_max: FileBudget::now().clients.min(memory.connections),
@@ -304,15 +293,18 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
     broker.count_connections_with(move || counted.connections());
     let proxies = plan.trusted_proxies.clone();
     Door::behind(proxies, plan.name.clone(), address, client, listener)
+        .with_extra_ports(kafka.summary())
 }
 
 fn handler(
     plan: &NodePlan,
     door: &Door,
+    kafka_address: &str,
     on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
 ) -> Arc<dyn Handler> {
     let options = ServerOptions {
         on_broker_map: Some(BrokerMapListener::new(on_map)),
+        kafka_address: Some(kafka_address.to_owned()),
         hosts: plan.hosts.clone(),
         origins: plan.origins.clone(),
         serves_console: plan.serves_console,

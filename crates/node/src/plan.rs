@@ -15,7 +15,7 @@ use seglog::Sealer;
 
 use crate::error::{Result, StartError};
 use crate::storage::Engine;
-use crate::{ListenAddress, PeerAddress, discovery};
+use crate::{KafkaListener, ListenAddress, PeerAddress, discovery};
 
 #[derive(Debug)]
 pub struct NodePlan {
@@ -23,6 +23,8 @@ pub struct NodePlan {
     pub http: ListenAddress,
     /// The client address to advertise. By default it is derived from `http`.
     pub advertised_http: Option<PeerAddress>,
+    /// The ports for Kafka clients besides `http`.
+    pub kafka: Vec<KafkaListener>,
     /// The host names that clients may use in requests.
     pub hosts: Vec<HostName>,
     pub origins: Vec<Origin>,
@@ -44,6 +46,7 @@ impl NodePlan {
             data: data.to_owned(),
             http: any_port.clone(),
             advertised_http: None,
+            kafka: Vec::new(),
             hosts: Vec::new(),
             origins: Vec::new(),
             serves_console: true,

@@ -352,13 +352,16 @@ pub struct StatusAnswer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["off", "optional", "required"])))]
     pub tls: Option<String>,
+    /// An address at which Kafka clients reach the node, as `host:port`. Omitted by earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<String>,
     /// The absolute path of the node's `--cluster-dir`. Omitted if connections between nodes are not protected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_dir: Option<String>,
     /// The earliest expiry time among the node's client-facing certificate chain and the client CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<i64>,
-    /// Human-readable security warnings for the operator.
+    /// Human-readable warnings for the operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Warnings, _, _>")]
     pub warnings: Vec<String>,

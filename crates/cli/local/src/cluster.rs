@@ -13,7 +13,7 @@ use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::note;
 use terminal::text::{counted, quoted};
 
-use super::{DIR_DEFAULT, variables};
+use super::{DIR_DEFAULT, kafka, variables};
 
 const FILE: &str = "local.json";
 const NODES_DEFAULT: u16 = 3;
@@ -125,13 +125,22 @@ impl LocalCluster {
     pub fn start(&mut self, id: NodeId) -> Outcome {
         let node = self.node(id)?;
         let mut program = Program::current()?;
-        let inherited = variables::inherited();
+        let is_first = self.nodes().next() == Some(node);
+        let mut inherited = variables::inherited();
+        inherited.retain(|name| is_first || name != kafka::VARIABLE);
         node.warn_of_missing(&inherited);
         program.variables = inherited.iter().map(Into::into).collect();
         let peers: Vec<String> = self.nodes().map(|node| node.peer.to_string()).collect();
         let mut serve = Node::new(program, &self.data(node), node.http, node.peer)?;
         serve.join(node.id.into(), &peers.join(","));
         serve.options(&self.content.serve);
+        if is_first {
+            let StateFile {
+                nodes,
+                serve: options,
+            } = &self.content;
+            serve.options(kafka::default_options(nodes, options, &inherited));
+        }
         let process = Detached::start(&mut serve.command(), &self.output_file(node))?;
         if let Some(node) = self.content.nodes.iter_mut().find(|node| node.id() == id) {
             node.variables = inherited;

@@ -5,6 +5,7 @@
 
 mod cluster;
 pub mod forming;
+mod kafka;
 mod show;
 mod variables;
 
@@ -83,7 +84,8 @@ pub struct UpArgs {
     )]
     timeout: Span,
     /// Options for `hark serve` on every node, after `--`. Variables such as HARK_RETENTION reach
-    /// the nodes too; those for a single node, such as HARK_HTTP, do not.
+    /// the nodes too; those for a single node, such as HARK_HTTP, do not. The first node opens
+    /// port 9092 for Kafka clients if it is free, or the ports in HARK_KAFKA.
     #[arg(last = true, value_name = "SERVE-OPTION")]
     serve: Vec<String>,
 }

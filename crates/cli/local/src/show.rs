@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use files::data_directory::ADMIN_TOKEN;
+use futures_util::future::OptionFuture;
 use hark_client::{Access, Client, Login, Request};
 use http_api::{NodeAnswer, StatusAnswer};
 use model::NodeId;
@@ -35,6 +36,8 @@ struct LocalNodeAnswer {
     running: bool,
     pid: Option<i32>,
     http: String,
+    /// The address for Kafka clients, if the node responded.
+    kafka: Option<String>,
     peer: String,
     data: String,
     controller: bool,
@@ -48,7 +51,11 @@ pub(crate) fn formed(cluster: &mut LocalCluster, timeout: Duration, out: &mut Ou
     if out.format == Format::Json {
         return status(cluster, out);
     }
-    out.line(&try_out(cluster, begun.elapsed()))
+    let took = begun.elapsed();
+    let first = cluster.nodes().next().map(|node| ask(cluster, node));
+    let status = block_on(async { Ok(OptionFuture::from(first).await.flatten()) })?;
+    let kafka = status.and_then(|status| status.kafka);
+    out.line(&try_out(cluster, kafka.as_deref(), took))
 }
 
 /// Waits until a node responds, and briefly for its registration. Then reports the start.
@@ -117,6 +124,7 @@ pub(crate) fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
         running: node.is_running(),
         pid: node.pid(),
         http: format!("http://{}", node.http),
+        kafka: statuses.get(&node.id().0).and_then(|it| it.kafka.clone()),
         peer: node.peer.to_string(),
         data: cluster.data(node).display().to_string(),
         controller: controller == Some(node.id().0),
@@ -205,7 +213,7 @@ pub(crate) fn ended(cluster: &LocalCluster, node: &LocalNode) -> Failure {
 }
 
 /// Lists the nodes of a newly formed cluster, and commands to try on it.
-pub fn try_out(cluster: &LocalCluster, took: Duration) -> String {
+pub fn try_out(cluster: &LocalCluster, kafka: Option<&str>, took: Duration) -> String {
     let mut servers = cluster.nodes().map(|node| node.http.to_string());
     let first = servers.next().unwrap_or_default();
     let others: Vec<String> = servers.collect();
@@ -217,12 +225,15 @@ pub fn try_out(cluster: &LocalCluster, took: Duration) -> String {
     for node in cluster.nodes() {
         let _ = writeln!(text, "  node {}  http://{}", node.id(), node.http);
     }
+    if let Some(address) = kafka {
+        let _ = writeln!(text, "Kafka clients connect to {address}.");
+    }
     let last = others.last().unwrap_or(&first);
     let id = cluster.nodes().next().map_or(NodeId(0), LocalNode::id);
     let id = id.argument();
     let _ = write!(
         text,
-        "\nOpen any of these addresses in a browser, or try:\n  \
+        "\nOpen any node in a browser, or try:\n  \
          hark --server {first} topic create orders --partitions 12\n  \
          echo hello | hark --server {first} pub orders\n  \
          hark --server {last} sub orders --from earliest --count 1\n  \
@@ -237,7 +248,9 @@ pub fn try_out(cluster: &LocalCluster, took: Duration) -> String {
 }
 
 fn table(answer: &LocalAnswer) -> Table {
-    let mut table = Table::new(&["NODE", "PROCESS", "HTTP", "LIVENESS", "ROLE", "DATA"]);
+    let mut table = Table::new(&[
+        "NODE", "PROCESS", "HTTP", "LIVENESS", "ROLE", "KAFKA", "DATA",
+    ]);
     for node in &answer.nodes {
         let process = match node.pid {
             Some(pid) => pid.to_string(),
@@ -255,6 +268,7 @@ fn table(answer: &LocalAnswer) -> Table {
             node.http.clone(),
             view(|it| &it.liveness),
             role,
+            node.kafka.as_deref().unwrap_or("-").to_owned(),
             node.data.clone(),
         ]);
     }

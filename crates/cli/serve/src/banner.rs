@@ -27,6 +27,10 @@ pub(crate) struct Banner {
     http: String,
     /// The URL of the web console, unless it is turned off.
     console: Option<String>,
+    /// The address to give to Kafka clients.
+    kafka: String,
+    /// The extra ports for Kafka clients that are open.
+    kafka_ports: Vec<SocketAddr>,
     /// `off`, `optional` or `required`.
     tls: String,
     /// `off`, `optional` or `required`.
@@ -65,6 +69,8 @@ impl Banner {
             address: own.http,
             console: plan.serves_console.then(|| format!("{http}/ui/")),
             http,
+            kafka: node.kafka_address.clone(),
+            kafka_ports: node.kafka_ports(),
             tls: Tls::mode(plan.access.tls.as_ref()).to_owned(),
             login: String::new(),
             data: std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone()),
@@ -141,7 +147,8 @@ impl Banner {
             "\
 Hark {version}{name}
   listens on  {everywhere}{http}{console}
-  clients     HTTP and gRPC, TLS {tls}, login {login}
+  Kafka at    {kafka}
+  clients     HTTP, gRPC and Kafka, TLS {tls}, login {login}
   data in     {data} ({store}, {encrypted})
   node        {id} ({binary}) of cluster {cluster}, {entry}
   peers       {peer} ({protected})
@@ -152,6 +159,7 @@ Hark {version}{name}
   look        {curl} {status}",
             console = (self.console.as_ref())
                 .map_or_else(String::new, |url| format!("\n  console     {url}")),
+            kafka = self.kafka,
             tls = self.tls,
             login = self.login,
             advice = self.advice(),
@@ -239,6 +247,8 @@ mod tests {
             address,
             http: local_url(address, false),
             console: Some(format!("{}/ui/", local_url(address, false))),
+            kafka: "localhost:9092".to_owned(),
+            kafka_ports: Vec::new(),
             tls: "off".to_owned(),
             login: "off".to_owned(),
             data: "/data".into(),
@@ -260,7 +270,8 @@ mod tests {
             Hark 1.2.3
               listens on  http://127.0.0.1:7070
               console     http://127.0.0.1:7070/ui/
-              clients     HTTP and gRPC, TLS off, login off
+              Kafka at    localhost:9092
+              clients     HTTP, gRPC and Kafka, TLS off, login off
               data in     /data (log, not encrypted)
               node        3 (011) of cluster 01234567, founded now, alone
               peers       127.0.0.1:7946 (not protected: this machine only)

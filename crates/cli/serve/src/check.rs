@@ -36,6 +36,16 @@ pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Form
     let http = plan.http.resolve("http").await.map_err(failure)?;
     let bound = bind_all(&http).map(drop);
     check_bound("http", &plan.http, bound, is_released)?;
+    for listener in &plan.kafka {
+        let addresses = listener.bind.resolve("kafka").await.map_err(failure)?;
+        // A node starts without a Kafka port that is in use.
+        check_bound(
+            "kafka",
+            &listener.bind,
+            bind_all(&addresses).map(drop),
+            |_| true,
+        )?;
+    }
     if !plan.cluster.may_change_port {
         let bind = &plan.cluster.bind;
         let addresses = bind.resolve("peer-address").await.map_err(failure)?;

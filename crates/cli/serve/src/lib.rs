@@ -10,6 +10,7 @@ mod data_directory;
 pub mod discovery;
 mod exit_code;
 pub mod export;
+mod kafka_option;
 mod logging;
 mod options;
 mod plan;

@@ -15,6 +15,8 @@ use serde::{Deserialize, Deserializer};
 use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
+use crate::kafka_option::{self, KafkaArg};
+
 /// Headings in the help text.
 const SECURITY: &str = "TLS and users";
 const TOPICS: &str = "Topics and groups";
@@ -27,9 +29,21 @@ pub struct ServeOptions {
     /// Directory for records, control data and log files; created if missing [default: ./hark-data].
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Address for clients (HTTP and gRPC); port 0 chooses a free port [default: 127.0.0.1:7070].
+    /// Address for clients (HTTP, gRPC and Kafka); port 0 chooses a free port [default:
+    /// 127.0.0.1:7070].
     #[arg(long, env = "HARK_HTTP", value_name = "HOST:PORT")]
     pub http: Option<ListenAddress>,
+    /// Extra port for Kafka clients, as in 0.0.0.0:9092, or `off` for none. After `=`, the address
+    /// at which they reach it, if that is another one. Can be repeated [default: localhost:9092, or
+    /// off with --http].
+    #[arg(
+        long,
+        env = "HARK_KAFKA",
+        value_name = "BIND[=ADVERTISED]",
+        value_delimiter = ','
+    )]
+    #[serde(deserialize_with = "kafka_option::deserialize")]
+    pub kafka: Vec<KafkaArg>,
     /// Host name that clients may use for this node besides names without a dot, IP addresses and
     /// --advertise; `*.example.com` allows all names below, `*` every name. Can be repeated.
     #[arg(
@@ -207,6 +221,7 @@ impl ServeOptions {
         Self {
             data: self.data.or(fallback.data),
             http: self.http.or(fallback.http),
+            kafka: list_or(self.kafka, fallback.kafka),
             allow_host: list_or(self.allow_host, fallback.allow_host),
             allow_origin: list_or(self.allow_origin, fallback.allow_origin),
             no_ui: self.no_ui || fallback.no_ui,

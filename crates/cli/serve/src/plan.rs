@@ -19,7 +19,7 @@ use terminal::mode::ModeArg;
 use terminal::units::Span;
 use zeroize::Zeroizing;
 
-use crate::{EngineArg, ServeOptions};
+use crate::{EngineArg, ServeOptions, kafka_option};
 
 /// The variable that may hold the encryption key. There is no option for it, because every user can read a command
 /// line.
@@ -52,6 +52,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     check_replication_factor(copies)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
+    let kafka = kafka_option::listeners(&options.kafka, options.http.is_some())?;
     let default_http = ListenAddress::Ip(SocketAddr::from(([127, 0, 0, 1], 7070)));
     let http = options.http.unwrap_or(default_http);
     let advertised = [
@@ -66,6 +67,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         hosts: options.allow_host.into_iter().chain(advertised).collect(),
         http,
         advertised_http,
+        kafka,
         origins: options.allow_origin,
         serves_console: !options.no_ui,
         trusted_proxies: options.trusted_proxy,

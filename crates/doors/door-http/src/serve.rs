@@ -39,6 +39,8 @@ pub struct ServerOptions {
     pub serves_console: bool,
     /// The directory with the node-to-node certificate, which `GET /status` reports.
     pub cluster_dir: Option<PathBuf>,
+    /// The address for Kafka clients, which `GET /status` reports.
+    pub kafka_address: Option<String>,
     /// Receives each broker map that a discovery service pushes.
     pub on_broker_map: Option<BrokerMapListener>,
 }
@@ -51,6 +53,7 @@ impl Default for ServerOptions {
             origins: Vec::new(),
             serves_console: true,
             cluster_dir: None,
+            kafka_address: None,
             on_broker_map: None,
         }
     }

@@ -48,6 +48,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         clocks_off: status.clocks_off.into_iter().map(clock).collect(),
         login: Some(door.client().login_mode().as_str().to_owned()),
         tls: Some(door.tls_mode().to_owned()),
+        kafka: door.options().kafka_address.clone(),
         cluster_dir: door
             .options()
             .cluster_dir

@@ -1,4 +1,15 @@
 //! The nodes of the cluster, with the addresses that a connection should be given.
+//!
+//! | port | a cluster of one | a larger cluster |
+//! |---|---|---|
+//! | extra, and the node advertises an address for it | that address | that address |
+//! | the client port, with `--advertise-http` | that address | that address |
+//! | any other | the address that the client used | the address of the node's client port |
+//!
+//! A request does not say which address the client used. It is inferred from the socket, the TLS handshake and the node's
+//! settings, so a port that is forwarded to another port number needs an advertised address.
+
+use std::net::{IpAddr, SocketAddr};
 
 use broker::{Denied, NodeRoute};
 use kafka_protocol::protocol::StrBytes;
@@ -16,21 +27,73 @@ pub(crate) struct Broker {
     pub(crate) is_fenced: bool,
 }
 
+/// The host names in a node's settings.
+#[derive(Debug, Clone, Default)]
+pub struct OwnHost {
+    /// True if the address of the client port is configured, not derived.
+    pub is_main_address_fixed: bool,
+    /// The host at which other machines reach the node.
+    pub advertised: Option<String>,
+    /// The name on whose addresses the client port listens.
+    pub of_main_port: Option<String>,
+    pub of_extra_ports: Vec<Option<String>>,
+}
+
+/// The address at which a client has reached this node.
+#[derive(Debug)]
+pub(crate) struct UsedAddress {
+    host: String,
+    port: u16,
+    /// True if the configured address of the client port takes precedence.
+    is_overridden: bool,
+}
+
+impl OwnHost {
+    /// Prefers names to IP addresses, because a certificate may cover only the name, and NAT hides the address.
+    pub(crate) fn used_address(
+        &self,
+        port: Port,
+        local: SocketAddr,
+        tls_server_name: Option<&str>,
+    ) -> UsedAddress {
+        let ip = local.ip().to_canonical();
+        let bound = match port {
+            Port::Main => self.of_main_port.as_deref(),
+            Port::Extra(index) => self.of_extra_ports.get(index).and_then(Option::as_deref),
+        };
+        let advertised = self.advertised.as_deref();
+        // A client on loopback may come through a tunnel, from where the advertised host is unreachable.
+        let advertised = advertised.filter(|host| !ip.is_loopback() && !is_loopback(host));
+        let name = tls_server_name.or(advertised).or(bound);
+        UsedAddress {
+            host: name.map_or_else(|| ip.to_string(), str::to_owned),
+            port: local.port(),
+            is_overridden: port == Port::Main && self.is_main_address_fixed,
+        }
+    }
+}
+
 /// Returns the nodes that have the Kafka door, ordered by id. Always includes this node.
 pub(crate) fn brokers(cx: &Context) -> Result<Vec<Broker>, Denied> {
-    let nodes = cx.client().node_routes()?.nodes;
-    let is_alone = nodes.len() == 1;
+    let (client, used) = (cx.client(), &cx.session.used_address);
+    let nodes = client.node_routes()?.nodes;
+    let listeners = match cx.session.port {
+        Port::Main => None,
+        Port::Extra(index) => Some(client.listener_addresses(index)),
+    };
+    let has_main_addresses = nodes.len() > 1 || used.is_overridden;
     let broker = |node: NodeRoute| {
-        let local = cx.session.local;
-        let advertised =
-            split(&node.address).filter(|_| !is_alone || cx.session.port == Port::Main);
-        let (host, port) = match advertised {
-            Some((host, port)) => (host.to_owned(), port),
-            None => (local.ip().to_canonical().to_string(), local.port()),
-        };
+        // Until a node has reported its address, this node takes its requests and forwards them.
+        let advertised = listeners.as_ref().and_then(|all| {
+            let known = all.get(&node.id).or_else(|| all.get(&client.node()));
+            known?.as_deref()
+        });
+        let main = has_main_addresses.then_some(node.address.as_str());
+        let address = advertised.or(main);
+        let (host, port) = address.and_then(split).unwrap_or((&used.host, used.port));
         Broker {
             id: node.id,
-            host: host.into(),
+            host: host.to_owned().into(),
             port: port.into(),
             rack: node.rack.map(StrBytes::from),
             is_fenced: node.is_fenced,
@@ -43,4 +106,37 @@ pub(crate) fn brokers(cx: &Context) -> Result<Vec<Broker>, Denied> {
 fn split(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_used_host_is_one_that_the_client_can_reach() {
+        // The local address, the name in the TLS handshake, the advertised host, the bound name, and the result.
+        let cases = [
+            ("10.0.0.3:1", None, None, None, "10.0.0.3"),
+            ("[::ffff:10.0.0.3]:1", None, None, None, "10.0.0.3"),
+            ("[::1]:1", None, None, None, "::1"),
+            ("[::1]:1", None, None, Some("localhost"), "localhost"),
+            ("10.0.0.3:1", None, Some("public"), Some("own"), "public"),
+            ("10.0.0.3:1", None, Some("localhost"), None, "10.0.0.3"),
+            ("127.0.0.1:1", None, Some("public"), None, "127.0.0.1"),
+            ("10.0.0.3:1", Some("hark"), Some("public"), None, "hark"),
+        ];
+        for (local, tls, advertised, bound, expected) in cases {
+            let own = OwnHost {
+                advertised: advertised.map(str::to_owned),
+                of_extra_ports: vec![None, bound.map(str::to_owned)],
+                ..OwnHost::default()
+            };
+            let used = own.used_address(Port::Extra(1), local.parse().unwrap(), tls);
+            assert_eq!((used.host.as_str(), used.port), (expected, 1), "{local}");
+        }
+    }
 }

@@ -31,7 +31,9 @@ pub(crate) async fn serve(service: Arc<KafkaService>, mut stream: Stream, connec
     let Ok(local) = stream.tcp().local_addr() else {
         return;
     };
-    let session = Session::open(&service, connection, local).await;
+    let own_host = &service.kafka.own_host;
+    let used_address = own_host.used_address(service.port, local, stream.server_name());
+    let session = Session::open(&service, connection, used_address).await;
     let (reader, mut writer) = tokio::io::split(stream);
     let ((started, jobs), (finished, outcomes)) = (unbounded_channel(), unbounded_channel());
     let receiver = Receiver::new(&service.kafka, &session, reader, started);

@@ -16,4 +16,5 @@ mod session;
 
 #[doc(hidden)]
 pub use apis::decode_request;
+pub use brokers::OwnHost;
 pub use service::{KafkaDoor, KafkaService, Port};

@@ -7,7 +7,7 @@ use door::{Door, RequestCounter};
 use listener::{Connection, LimitError, Service, Stream};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::connection;
+use crate::{OwnHost, connection};
 
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -16,6 +16,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct KafkaDoor {
     pub(crate) door: Door,
+    pub(crate) own_host: Arc<OwnHost>,
     pub(crate) requests: Arc<RequestCounter>,
 }
 
@@ -38,7 +39,17 @@ impl KafkaDoor {
     pub fn new(door: Door) -> Self {
         let help = "Requests of the Kafka protocol that have arrived";
         let requests = door.register_counter("kafka_requests", help, ["api", "version"]);
-        Self { door, requests }
+        Self {
+            door,
+            own_host: Arc::default(),
+            requests,
+        }
+    }
+
+    #[must_use]
+    pub fn with_own_host(mut self, own_host: OwnHost) -> Self {
+        self.own_host = Arc::new(own_host);
+        self
     }
 
     pub fn service(&self, port: Port) -> Arc<KafkaService> {

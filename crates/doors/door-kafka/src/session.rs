@@ -1,6 +1,5 @@
 //! The state of a connection, and the context of one request.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker::Client;
@@ -9,6 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 use listener::Connection;
 use parking_lot::Mutex;
 
+use crate::brokers::UsedAddress;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::redirects::Redirects;
 use crate::{KafkaService, Port};
@@ -17,8 +17,7 @@ use crate::{KafkaService, Port};
 pub(crate) struct Session {
     pub(crate) connection: Connection,
     pub(crate) port: Port,
-    /// The local address of the socket.
-    pub(crate) local: SocketAddr,
+    pub(crate) used_address: UsedAddress,
     pub(crate) redirects: Redirects,
     identity: Mutex<Identity>,
 }
@@ -44,7 +43,7 @@ impl Session {
     pub(crate) async fn open(
         service: &KafkaService,
         connection: Connection,
-        local: SocketAddr,
+        used_address: UsedAddress,
     ) -> Arc<Self> {
         let door = &service.kafka.door;
         let visitor = door.visitor(&connection, None, None, std::iter::empty());
@@ -60,7 +59,7 @@ impl Session {
         Arc::new(Self {
             connection,
             port: service.port,
-            local,
+            used_address,
             redirects: Redirects::default(),
             identity: Mutex::new(Identity { door, client_id }),
         })

@@ -36,12 +36,21 @@ pub struct Door {
     client: Arc<Client>,
 }
 
+/// The ports that clients can use besides the door's main address.
+#[derive(Debug, Clone, Default)]
+pub struct ExtraPorts {
+    pub addresses: Vec<SocketAddr>,
+    /// One for each port that could not be opened.
+    pub warnings: Vec<String>,
+}
+
 #[derive(Debug)]
 struct DoorState {
     name: String,
     address: SocketAddr,
     listener: Listener,
     node_certificates: OnceLock<Arc<Report>>,
+    extra_ports: OnceLock<ExtraPorts>,
     budget: Budget,
     readers: Readers,
     share: Share,
@@ -71,6 +80,7 @@ impl Door {
             logins_missing: AtomicU64::new(0),
             trusted_proxies,
             node_certificates: OnceLock::new(),
+            extra_ports: OnceLock::new(),
             name,
             address,
             listener,
@@ -84,6 +94,13 @@ impl Door {
     #[must_use]
     pub fn with_node_certificates(self, report: Arc<Report>) -> Self {
         self.shared.node_certificates.get_or_init(|| report);
+        self
+    }
+
+    /// Includes these ports in [`Self::warnings`].
+    #[must_use]
+    pub fn with_extra_ports(self, ports: ExtraPorts) -> Self {
+        self.shared.extra_ports.get_or_init(|| ports);
         self
     }
 
@@ -191,9 +208,11 @@ impl Door {
         Tls::mode(self.listener().tls())
     }
 
-    /// Returns security warnings for the operator: an exposed port, or problems with certificates.
+    /// Returns warnings for the operator: an exposed or closed port, or problems with certificates.
     pub fn warnings(&self) -> Vec<String> {
-        let is_exposed = !self.shared.address.ip().is_loopback();
+        let extra = self.shared.extra_ports.get().cloned().unwrap_or_default();
+        let mut addresses = extra.addresses.iter().chain([&self.shared.address]);
+        let is_exposed = addresses.any(|it| !it.ip().is_loopback());
         let has_proxy = !self.shared.trusted_proxies.is_empty();
         let (tls, now) = (self.listener().tls(), self.client.now());
         let exposure = match self.client.login_mode() {
@@ -213,7 +232,8 @@ impl Door {
         };
         let exposure = exposure.map(str::to_owned);
         let certificates = self.certificates().flat_map(|it| it.warnings(now));
-        exposure.into_iter().chain(certificates).collect()
+        let security = exposure.into_iter().chain(certificates);
+        security.chain(extra.warnings).collect()
     }
 
     /// Returns the earliest expiry among the node's client-facing and node-to-node certificates, including CAs.

@@ -183,7 +183,7 @@ fn commands_that_local_up_suggests_work() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("my cluster");
     let cluster = LocalCluster::open_or_create(&dir, Some(2), Some(9200), Vec::new()).unwrap();
-    let text = try_out(&cluster, Duration::ZERO);
+    let text = try_out(&cluster, None, Duration::ZERO);
     let (_, lines) = text.split_once("or try:\n").unwrap();
     let parts = lines.split(['|', '&', '\n']).map(str::trim);
     let typed: Vec<&str> = parts.filter(|part| part.starts_with("hark")).collect();

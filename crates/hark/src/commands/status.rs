@@ -52,10 +52,18 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
 fn table(status: &StatusAnswer) -> Table {
     let counters = &status.counters;
     let uptime = rough(Duration::from_millis(status.uptime_ms));
-    let rows: [(&str, String); 19] = [
+    let rows: [(&str, String); 20] = [
         ("version", status.version.clone()),
         ("health", health(status)),
         ("clients", protection(status)),
+        (
+            "kafka",
+            status
+                .kafka
+                .as_deref()
+                .unwrap_or("not supported")
+                .to_owned(),
+        ),
         ("store", format!("{}, {}", status.store, status.storage_id)),
         ("disk", disk(status)),
         (

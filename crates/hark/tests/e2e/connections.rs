@@ -52,10 +52,14 @@ async fn connections_do_not_exhaust_the_file_descriptors_of_the_store() {
     for _ in 0..3 * FILES {
         held.push(TcpStream::connect(node.http).await.unwrap());
     }
-    let mut answer = String::new();
-    let last = held.last_mut().unwrap().read_to_string(&mut answer);
-    tokio::time::timeout(DEADLINE, last).await.unwrap().unwrap();
-    assert!(answer.contains("too_many_connections"), "{answer}");
+    // Retry: a full node closes a connection without a response unless its first bytes arrive promptly.
+    until("a new client is refused", DEADLINE, async || {
+        let answer = response_to(&node, b"GET /status HTTP/1.1\r\n\r\n").await;
+        answer.contains("too_many_connections")
+    })
+    .await;
+    let kafka_request = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff";
+    assert!(!response_to(&node, kafka_request).await.contains("HTTP"));
     let topics: Vec<String> = (0..FILES + 24)
         .map(|number| format!("topic-{number}"))
         .collect();
@@ -80,6 +84,17 @@ async fn connections_do_not_exhaust_the_file_descriptors_of_the_store() {
         "{}",
         node.printed()
     );
+}
+
+/// Sends a request on a new connection, and returns the first bytes of the response.
+async fn response_to(node: &Node, request: &[u8]) -> String {
+    let mut stream = TcpStream::connect(node.http).await.unwrap();
+    let mut answer = Vec::with_capacity(4096);
+    // A refused connection may be reset.
+    let _ = stream.write_all(request).await;
+    let read = tokio::time::timeout(DEADLINE, stream.read_buf(&mut answer));
+    let _ = read.await.unwrap();
+    String::from_utf8_lossy(&answer).into_owned()
 }
 
 async fn reads(client: &reqwest::Client, node: &Node, topic: &str) -> bool {

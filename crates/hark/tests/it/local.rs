@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use test_support::eventually;
 
+use crate::kafka_ports::brokers;
 use crate::support::{Answer, Node, hark, run};
 
 /// Elections should finish within 3 s; the rest is slack for loaded machines.
@@ -18,6 +19,8 @@ pub(crate) struct Local<'a>(pub(crate) &'a Path);
 impl Local<'_> {
     pub(crate) fn run(&self, arguments: &[&str]) -> Answer {
         let mut command = hark(&["local"]);
+        // Tests run concurrently, so none may take the usual port.
+        command.env("HARK_KAFKA", "127.0.0.1:0");
         run(command.args(arguments).arg("--dir").arg(self.0))
     }
 }
@@ -54,6 +57,11 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     up.prints("3 nodes, formed in");
     let down = format!("hark local down --dir {}", directory.path().display());
     up.prints(&down);
+    let (_, kafka) = up.stdout.split_once("Kafka clients connect to ").unwrap();
+    let (kafka, _) = kafka.split_once(".\n").unwrap();
+    let http_ports = [0, 1, 2].map(|id| format!("127.0.0.1 {}", base + id));
+    assert_eq!(brokers(kafka), http_ports);
+    local.run(&["status"]).prints(kafka);
     local.run(&["kill", "0"]).exits(0);
     let server = format!("127.0.0.1:{}", base + 1);
     eventually("the remaining nodes create a topic", DEADLINE, || {
@@ -114,6 +122,7 @@ fn no_setting_of_serve_is_dropped_silently() {
         std::fs::write(&config, format!("[serve]\n{settings}")).unwrap();
         let mut up = hark(&["local", "up", "--nodes", "1", "--base-port", &base]);
         up.arg("--dir").arg(local.0).arg("--config").arg(&config);
+        up.env("HARK_KAFKA", "off");
         run(up.envs(variables.iter().copied()))
     };
     up("", &[("HARK_TLS_ONLY", "1")])

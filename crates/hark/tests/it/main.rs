@@ -20,6 +20,7 @@ mod exec;
 mod failed_topic;
 mod forming;
 mod guards;
+mod kafka_ports;
 mod load;
 mod local;
 mod lossy;

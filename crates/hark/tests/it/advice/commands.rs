@@ -75,7 +75,7 @@ fn a_local_cluster_that_is_there_already() {
     let directory = shell.at("nodes");
     let _stopped = Local(&directory);
     let base = free_base(7);
-    let up = format!("hark local up --nodes 1 --base-port {base} --dir nodes");
+    let up = format!("hark local up --nodes 1 --base-port {base} --dir nodes -- --kafka off");
     shell.ok(&up);
     let printed = shell.refused(&up);
     shell.ok(&between(&printed, "look with `", "`"));
@@ -84,5 +84,7 @@ fn a_local_cluster_that_is_there_already() {
     shell.ok(&between(&printed, "or remove it with `", "`"));
     let printed = shell.refused("hark local status --dir nodes");
     let again = between(&printed, "start one with `", "`");
-    shell.ok(&format!("{again} --nodes 1 --base-port {base}"));
+    shell.ok(&format!(
+        "{again} --nodes 1 --base-port {base} -- --kafka off"
+    ));
 }
