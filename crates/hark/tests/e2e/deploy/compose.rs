@@ -29,6 +29,7 @@ fn four_containers_lose_nothing_whatever_happens_to_them() {
     let limits = "docker inspect $(./compose ps -q a) --format '{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}'";
     assert_eq!(shell.ok(limits), "7070:7070 true");
     a_message_reaches_d_also_without_a(&shell);
+    kafka_clients_are_given_addresses_that_they_can_reach(&shell);
     subscriptions_are_listed_by_name(&shell);
     faults_lose_nothing(&shell);
     nodes_meet_again_at_new_addresses(&shell);
@@ -94,6 +95,23 @@ fn a_message_reaches_d_also_without_a(shell: &Shell) {
     publish("$HARK_PORT_B", "without a");
     shell.ok("./compose start a");
     until_whole(shell);
+}
+
+fn kafka_clients_are_given_addresses_that_they_can_reach(shell: &Shell) {
+    // Sends a `Metadata` request, and prints the hosts in the response. Each is followed by the zero bytes of its port.
+    let hosts = |host: &str, port: &str| {
+        format!(
+            r#"exec 3<>/dev/tcp/{host}/{port}; printf "\0\0\0\016\0\3\0\1\0\0\0\0\377\377\0\0\0\0" >&3; (timeout 1 cat <&3 || true) | tr "\0\1\11" "_::" | LC_ALL=C grep -aoE ":(localhost|[a-d])__" | tr -d :_ | xargs"#
+        )
+    };
+    let on_host = hosts("127.0.0.1", "$HARK_PORT_A");
+    shell.until(&format!(
+        "({on_host}) | grep -x 'localhost localhost localhost localhost'"
+    ));
+    let inside = hosts("a", "9092");
+    shell.until(&format!(
+        "docker run --rm --network ${{NAME}}_default hark-test-base bash -c '{inside}' | grep -x 'a b c d'"
+    ));
 }
 
 fn subscriptions_are_listed_by_name(shell: &Shell) {

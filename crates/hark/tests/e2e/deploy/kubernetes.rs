@@ -52,6 +52,11 @@ fn a_node_starts_with_their_settings_and_the_secrets_of_the_manual() {
             shell.set(name, format!("{here}{path}"));
         }
     }
+    let variables = container["env"].as_array().unwrap();
+    let kafka = variables.iter().find(|it| it["name"] == "HARK_KAFKA");
+    let kafka = kafka.unwrap()["value"].as_str().unwrap();
+    let on_free_ports = kafka.replace("0.0.0.0:9092", "127.0.0.1:0");
+    shell.set("HARK_KAFKA", on_free_ports.replace(":9094=", ":0="));
     let manual = include_str!("../../../../../docs/deploy.md");
     let secrets = manual
         .split("```")
@@ -71,6 +76,7 @@ fn a_node_starts_with_their_settings_and_the_secrets_of_the_manual() {
     ));
     let status = shell.json(&format!("hark status --output json --server {http}"));
     assert_eq!(status["login"], Value::from("required"));
+    shell.until("test $(grep -c 'listening for Kafka clients' log) = 2");
 }
 
 /// A fake `kubectl` that copies the files of the secret `hark-NAME` to `etc/hark/NAME`.
