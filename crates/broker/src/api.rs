@@ -2,6 +2,7 @@
 
 mod access;
 mod browse;
+mod chain;
 mod diagnosis;
 mod groups;
 mod health;
@@ -30,6 +31,7 @@ pub use replica::Lag;
 
 pub use self::access::*;
 pub use self::browse::{Browse, Browsed, BrowsedRecord};
+pub use self::chain::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};

@@ -10,6 +10,7 @@
 
 mod browse;
 mod by_time;
+mod chain;
 mod confirm;
 mod decode;
 mod last;

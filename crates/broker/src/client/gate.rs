@@ -1,5 +1,6 @@
 //! The authorization gate between clients and services, and the few queries that need no right.
 
+mod chains;
 mod lists;
 mod routes;
 

@@ -32,6 +32,8 @@ pub(crate) enum Purpose {
     Exact,
     /// Like `Exact`, for another node. The read ends if this node stops leading one of the partitions.
     Peer,
+    /// Like `Exact`, but it skips control batches and duplicates as `Group` does.
+    Chain,
 }
 
 /// A reader's positions in a topic, and the output collected up to them.
@@ -79,7 +81,7 @@ enum Stop {
 
 impl Purpose {
     pub(super) const fn is_exact(self) -> bool {
-        matches!(self, Self::Exact | Self::Peer)
+        matches!(self, Self::Exact | Self::Peer | Self::Chain)
     }
 }
 
@@ -289,7 +291,7 @@ impl Span<'_> {
             _ if header.is_control => true,
             // A partly read batch is always finished.
             _ if self.next > header.base_offset => false,
-            Purpose::Group => duplicates.is_some_and(|it| it.is_second(at)),
+            Purpose::Group | Purpose::Chain => duplicates.is_some_and(|it| it.is_second(at)),
             Purpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
         };
         if skips {

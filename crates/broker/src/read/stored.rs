@@ -211,7 +211,7 @@ impl Read<BatchCollector> {
     }
 }
 
-fn unanswered(topic: &Topic, index: PartitionIndex) -> Outage {
+pub(super) fn unanswered(topic: &Topic, index: PartitionIndex) -> Outage {
     let leader = topic.partition(index).and_then(|it| it.agreed().leader);
     leader.map_or(Outage::NoLeader, Outage::Pending)
 }

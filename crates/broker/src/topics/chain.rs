@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use catalog::{Catalog, Succession};
-use model::{Mode, Offset, PartitionIndex, TopicId};
+use model::{Mode, Offset, OriginEpoch, PartitionId, PartitionIndex, TopicId};
 
 use super::Topics;
+use crate::error::{FetchError, Outage};
 use crate::topic::Topic;
 
 #[derive(Debug)]
@@ -17,6 +18,21 @@ pub(crate) struct Chain {
     links: Vec<Arc<Topic>>,
     current: Arc<Topic>,
     catalog: Arc<Catalog>,
+    /// False if this node has not opened a predecessor yet, so that `links` lacks it.
+    is_whole: bool,
+}
+
+/// One partition of one link, with the offsets that belong to it.
+#[derive(Debug, Clone)]
+pub(crate) struct ChainLog {
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) index: PartitionIndex,
+    /// The lowest offset that the link can assign.
+    pub(crate) first: Offset,
+    /// The final end offset, once the partition is closed. At least `first`.
+    pub(crate) end: Option<Offset>,
+    /// The lowest offset of the next link.
+    limit: Offset,
 }
 
 impl Topics {
@@ -24,11 +40,19 @@ impl Topics {
         let mut links = self.predecessors_of(current);
         links.reverse();
         links.push(Arc::clone(current));
+        let catalog = self.node.catalog();
         Chain {
+            is_whole: links.len() > catalog.before(current.id).len(),
             links,
             current: Arc::clone(current),
-            catalog: self.node.catalog(),
+            catalog,
         }
+    }
+
+    /// Returns the chain with this [`Chain::id`].
+    pub(crate) fn chain_by_id(&self, id: TopicId) -> Option<Chain> {
+        let current = self.by_name(&self.by_id(id)?.name)?;
+        Some(self.chain(&current)).filter(|chain| chain.id() == id)
     }
 }
 
@@ -62,6 +86,37 @@ impl Chain {
         self.links.iter().find(continues).unwrap_or(&self.current)
     }
 
+    /// Returns a partition's logs, oldest first. There is at least one.
+    pub(crate) fn logs(&self, index: PartitionIndex) -> Result<Vec<ChainLog>, FetchError> {
+        if !self.is_whole {
+            return Err(FetchError::Unavailable(Outage::TopicNotOpen));
+        }
+        let later = self.links.iter().skip(1);
+        let limits =
+            later.map(|link| OriginEpoch::after(Offset::ZERO, link.created).first_offset());
+        let (mut logs, mut first) = (Vec::new(), Offset::ZERO);
+        for (link, limit) in self.links.iter().zip(limits.chain([Offset::MAX])) {
+            if index.0 < self.partitions_in(link) {
+                let end = self.succession(link).and_then(|it| it.end_of(index));
+                logs.push(ChainLog {
+                    topic: Arc::clone(link),
+                    index,
+                    first,
+                    end: end.map(|end| end.max(first)),
+                    limit,
+                });
+            }
+            first = limit;
+        }
+        if logs.is_empty() {
+            return Err(FetchError::Partition {
+                topic: self.current.name.to_string(),
+                partition: index,
+            });
+        }
+        Ok(logs)
+    }
+
     pub(crate) fn partitions_in(&self, link: &Topic) -> u32 {
         match (self.succession(link), link.mode()) {
             (Some(succession), _) => succession.partitions,
@@ -72,5 +127,22 @@ impl Chain {
 
     pub(crate) fn succession(&self, link: &Topic) -> Option<&Arc<Succession>> {
         self.catalog.succession(link.id)
+    }
+}
+
+impl ChainLog {
+    pub(crate) fn id(&self) -> PartitionId {
+        self.topic.partition_id(self.index)
+    }
+
+    /// Returns the offset at which readers leave the log. An origin log may hold late messages above it, which move to
+    /// the successor.
+    pub(crate) fn stop(&self) -> Offset {
+        self.end.unwrap_or(self.limit)
+    }
+
+    /// Returns true if the log has, or may still get, a record at or after `offset`.
+    pub(crate) fn reaches(&self, offset: Offset) -> bool {
+        offset.max(self.first) < self.stop()
     }
 }

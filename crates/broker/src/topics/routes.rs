@@ -67,7 +67,7 @@ impl Router<'_> {
     }
 
     /// Routes a partition that only a predecessor had like the partition that takes its records.
-    fn led(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
+    pub(crate) fn led(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
         let index = PartitionIndex(index.0.checked_rem(topic.partition_count())?);
         let state = topic.partition(index)?.agreed();
         let leader = state.leader.filter(|node| !self.is_fenced(*node));

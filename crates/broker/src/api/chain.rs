@@ -1,0 +1,69 @@
+//! Reads by partition number and offset, for clients that know nothing of successors.
+//!
+//! To such a client, partition *n* of a topic is one log: the partitions *n* of all links of the topic's chain, oldest
+//! first. Its offsets increase, but are not contiguous.
+
+use std::time::Duration;
+
+use model::{Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use wire::Batch;
+
+use super::Share;
+
+/// A topic's name, or the id of its chain.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TopicKey {
+    Name(TopicName),
+    Id(TopicId),
+}
+
+/// A long-polling read of stored batches. Partitions are served in the order of the request.
+#[derive(Debug, Clone)]
+pub struct ChainRead {
+    pub topics: Vec<(TopicKey, Vec<ChainPosition>)>,
+    /// The bytes to wait for, in all partitions together.
+    pub min_bytes: usize,
+    /// The limit on the response. Only its first batch may exceed this limit, that of its partition, or the share.
+    pub max_bytes: usize,
+    pub share: Share,
+    pub wait: Duration,
+    /// True if the wait also ends when a position has moved over offsets without records.
+    pub reports_skips: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChainPosition {
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub max_bytes: usize,
+}
+
+/// The result of reading at one [`ChainPosition`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChainPart {
+    /// Unsigned batches of records; never control batches or duplicates. The first may begin before the position.
+    pub batches: Vec<Batch>,
+    /// The position for the next read. It may have advanced even if there are no batches.
+    pub next: Offset,
+    /// The first retained offset, or a lower bound if that lies in a predecessor on another node.
+    pub start: Offset,
+    /// The high watermark of the partition's last link.
+    pub end: Offset,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetQuery {
+    Earliest,
+    Latest,
+    /// The first record at or after this time.
+    Time(Timestamp),
+    /// The first of the records that have the largest timestamp.
+    MaxTimestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FoundOffset {
+    pub offset: Offset,
+    /// The record's timestamp; `None` for the earliest and the latest offset.
+    pub timestamp: Option<Timestamp>,
+}
