@@ -8,6 +8,9 @@ mod metadata;
 // Producing.
 
 // Fetching.
+mod fetch;
+mod list_offsets;
+mod offset_for_leader_epoch;
 
 // Groups.
 
@@ -83,6 +86,9 @@ const SERVED: &[Api] = served! {
     // Producing.
 
     // Fetching.
+    Fetch 4..=17 => fetch(FetchRequest) -> FetchResponse,
+    ListOffsets 1..=10 => list_offsets(ListOffsetsRequest) -> ListOffsetsResponse,
+    OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch(OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse,
 
     // Groups.
 

@@ -91,6 +91,14 @@ from_broker_errors!(
     TopicError
 );
 
+/// Returns the code for a partition that cannot be read. Java's consumer treats `LEADER_NOT_AVAILABLE` as fatal there.
+pub(crate) fn read_error(error: &FetchError) -> ResponseError {
+    match response_error(error.code()) {
+        ResponseError::LeaderNotAvailable => ResponseError::NotLeaderOrFollower,
+        code => code,
+    }
+}
+
 /// Chooses codes by how clients react: they retry what may succeed later, and report the rest.
 const fn response_error(code: ErrorCode) -> ResponseError {
     use ErrorCode::*;

@@ -1,0 +1,236 @@
+//! Fetch, versions 4 to 17.
+//!
+//! - There are no fetch sessions (KIP-227): every response is a full one with session id 0.
+//! - A response holds at most the door's share of 8 MiB, unless its first batch is larger.
+//! - Leader epochs of requests are ignored, and those of batches are -1.
+//! - A node that does not lead a partition says so once per connection and epoch, and then forwards.
+//! - There are no transactions, so the last stable offset is the high watermark.
+//! - A request with a replica id is served like a consumer's.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::time::Duration;
+
+use broker::{ChainPart, ChainPosition, ChainRead, FetchError, TopicKey};
+use bytes::{BufMut as _, Bytes, BytesMut};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use listener::LimitError;
+use model::{LeaderEpoch, Offset, PartitionIndex};
+use wire::{Batch, Gap};
+
+use crate::convert::{topic_id, topic_name};
+use crate::error::{Close, read_error};
+use crate::session::Context;
+
+const FIRST_VERSION_WITH_STORAGE_ERRORS: i16 = 6;
+/// The reader of kafka-go, which speaks up to version 10, hands control records to the application.
+const FIRST_VERSION_WITH_FILLERS: i16 = 11;
+const FIRST_VERSION_WITH_IDS: i16 = 13;
+/// The session epochs of a full request: one that needs no session, and one that would open it.
+const FULL_REQUEST_EPOCHS: [i32; 2] = [-1, 0];
+/// The size of a batch's base offset and length, which the leader epoch follows.
+const LEADER_EPOCH_AT: usize = 12;
+
+/// A partition's position, or the error that keeps it from being read.
+type Planned = Result<ChainPosition, ResponseError>;
+
+pub(super) async fn handle(
+    cx: &Context,
+    request: FetchRequest,
+) -> Result<Option<FetchResponse>, Close> {
+    if !FULL_REQUEST_EPOCHS.contains(&request.session_epoch) {
+        let code = ResponseError::FetchSessionIdNotFound.code();
+        return Ok(Some(FetchResponse::default().with_error_code(code)));
+    }
+    let topics = distinct(request.topics);
+    let mut read = ChainRead {
+        topics: Vec::new(),
+        min_bytes: size(request.min_bytes),
+        max_bytes: size(request.max_bytes),
+        share: cx.door.share().clone(),
+        wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)),
+        reports_skips: cx.version >= FIRST_VERSION_WITH_FILLERS,
+    };
+    let mut planned = Vec::new();
+    for topic in &topics {
+        let (key, partitions) = plan(cx, topic);
+        let positions: Vec<_> = partitions.iter().flatten().copied().collect();
+        read.topics.extend(
+            key.filter(|_| !positions.is_empty())
+                .map(|key| (key, positions)),
+        );
+        planned.extend(partitions);
+    }
+    if planned.iter().any(Result::is_err) {
+        read.wait = Duration::ZERO;
+    }
+    let mut parts = read_or_wait(cx, read).await?.into_iter();
+    let mut rows = planned.into_iter().filter_map(|planned| match planned {
+        Ok(position) => Some(row(cx, position, parts.next()?)),
+        Err(code) => Some(failed(code)),
+    });
+    let responses = topics.into_iter().map(|topic| {
+        let rows = topic.partitions.iter().zip(rows.by_ref());
+        let rows = rows.map(|(asked, row)| row.with_partition_index(asked.partition));
+        FetchableTopicResponse::default()
+            .with_partitions(rows.collect())
+            .with_topic(topic.topic)
+            .with_topic_id(topic.topic_id)
+    });
+    Ok(Some(
+        FetchResponse::default().with_responses(responses.collect()),
+    ))
+}
+
+/// Keeps each partition once, as Kafka does: in the place of its first mention, with the values of its last.
+fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
+    let (mut all, mut places) = (Vec::<FetchTopic>::new(), BTreeMap::new());
+    let mut numbers = BTreeMap::new();
+    for mut topic in topics {
+        let count = numbers.len();
+        let key = (topic.topic_id, topic.topic.clone());
+        let number = *numbers.entry(key).or_insert(count);
+        let mut kept = Vec::new();
+        for partition in std::mem::take(&mut topic.partitions) {
+            match places.entry((number, partition.partition)) {
+                Entry::Vacant(place) => {
+                    place.insert((all.len(), kept.len()));
+                    kept.push(partition);
+                }
+                Entry::Occupied(place) => {
+                    let (topic, at) = *place.get();
+                    let list = all
+                        .get_mut(topic)
+                        .map_or(&mut kept, |it| &mut it.partitions);
+                    if let Some(first) = list.get_mut(at) {
+                        *first = partition;
+                    }
+                }
+            }
+        }
+        if !kept.is_empty() {
+            all.push(topic.with_partitions(kept));
+        }
+    }
+    all
+}
+
+fn plan(cx: &Context, topic: &FetchTopic) -> (Option<TopicKey>, Vec<Planned>) {
+    let key = match cx.version >= FIRST_VERSION_WITH_IDS {
+        true => Some(TopicKey::Id(topic_id(topic.topic_id))),
+        false => topic_name(&topic.topic).ok().map(TopicKey::Name),
+    };
+    let Some(key) = key else {
+        let unknown = Err(ResponseError::UnknownTopicOrPartition);
+        return (None, vec![unknown; topic.partitions.len()]);
+    };
+    let positions: Vec<_> = topic.partitions.iter().map(position).collect();
+    let indexes: Vec<_> = positions.iter().map(|it| it.partition).collect();
+    let (client, redirects) = (cx.client(), &cx.session.redirects);
+    let mut moved = client.routes_elsewhere(&key, &indexes);
+    moved.retain(|(id, index, route)| redirects.is_due(client.node(), (*id, *index), route));
+    let mut moved = moved.into_iter().map(|(_, index, _)| index).peekable();
+    let planned = positions
+        .into_iter()
+        .map(|it| match moved.next_if_eq(&it.partition) {
+            Some(_) => Err(ResponseError::NotLeaderOrFollower),
+            None => Ok(it),
+        });
+    (Some(key), planned.collect())
+}
+
+/// Turns negative numbers into ones that are too large, so that they fail like those, after the check of the right.
+fn position(asked: &FetchPartition) -> ChainPosition {
+    ChainPosition {
+        partition: PartitionIndex(asked.partition.cast_unsigned()),
+        offset: Offset::from_wire(asked.fetch_offset).unwrap_or(Offset::MAX),
+        max_bytes: size(asked.partition_max_bytes),
+    }
+}
+
+fn size(bytes: i32) -> usize {
+    bytes.try_into().unwrap_or(0)
+}
+
+/// Reads without waiting if too many readers wait already. The attempt to wait has then slowed the client down.
+async fn read_or_wait(
+    cx: &Context,
+    mut read: ChainRead,
+) -> Result<Vec<Result<ChainPart, FetchError>>, LimitError> {
+    if !read.wait.is_zero() {
+        let waited = cx.door.wait_for_records(cx.client().read_chains(&read));
+        match waited.await {
+            Err(LimitError::Readers(_)) => read.wait = Duration::ZERO,
+            waited => return waited,
+        }
+    }
+    Ok(cx.client().read_chains(&read).await)
+}
+
+fn row(cx: &Context, asked: ChainPosition, part: Result<ChainPart, FetchError>) -> PartitionData {
+    let code = match part {
+        Ok(part) => {
+            let needs_filler = part.batches.is_empty()
+                && part.next > asked.offset
+                && cx.version >= FIRST_VERSION_WITH_FILLERS;
+            let batches = match needs_filler {
+                true => Vec::from_iter(filler(part.next)),
+                false => part.batches,
+            };
+            let row = PartitionData::default().with_records(Some(records(&batches)));
+            return with_bounds(row, part.start, part.end);
+        }
+        Err(FetchError::OutOfRange { start, end, .. }) => {
+            return with_bounds(failed(ResponseError::OffsetOutOfRange), start, end);
+        }
+        Err(FetchError::UnknownTopic(_)) if cx.version >= FIRST_VERSION_WITH_IDS => {
+            ResponseError::UnknownTopicId
+        }
+        Err(error) => read_error(&error),
+    };
+    match code {
+        ResponseError::KafkaStorageError if cx.version < FIRST_VERSION_WITH_STORAGE_ERRORS => {
+            failed(ResponseError::NotLeaderOrFollower)
+        }
+        code => failed(code),
+    }
+}
+
+fn failed(code: ResponseError) -> PartitionData {
+    PartitionData::default()
+        .with_error_code(code.code())
+        .with_high_watermark(-1)
+}
+
+fn with_bounds(row: PartitionData, start: Offset, end: Offset) -> PartitionData {
+    row.with_log_start_offset(start.to_wire())
+        .with_high_watermark(end.to_wire())
+        .with_last_stable_offset(end.to_wire())
+}
+
+/// Returns a control batch that moves a client to `next`. It covers one offset, because kafkajs advances only to the
+/// offset of its record.
+fn filler(next: Offset) -> Option<Batch> {
+    let last = Offset::new(next.get().checked_sub(1)?)?;
+    let gap = Gap {
+        offsets: last..next,
+        epoch: LeaderEpoch(0),
+    };
+    gap.to_batch()
+}
+
+/// Concatenates batches, and clears their leader epochs, which the checksum does not cover. Epochs start again in a
+/// successor, and librdkafka never commits a position whose epoch is lower than that of its last commit.
+fn records(batches: &[Batch]) -> Bytes {
+    let mut all = BytesMut::with_capacity(batches.iter().map(|it| it.bytes().len()).sum());
+    for batch in batches {
+        let (front, rest) = batch.bytes().split_at(LEADER_EPOCH_AT);
+        all.put_slice(front);
+        all.put_i32(-1);
+        all.put_slice(rest.get(size_of::<i32>()..).unwrap_or_default());
+    }
+    all.freeze()
+}
