@@ -39,6 +39,7 @@ mod receipts;
 mod reconcile;
 mod replication;
 mod restarts;
+mod scram;
 mod signing;
 mod slow_disk;
 mod stats;

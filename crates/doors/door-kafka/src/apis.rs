@@ -17,6 +17,13 @@ mod offset_for_leader_epoch;
 // Topics and settings.
 
 // Logins and rights.
+mod alter_user_scram_credentials;
+mod create_acls;
+mod delete_acls;
+mod describe_acls;
+mod describe_user_scram_credentials;
+mod sasl_authenticate;
+mod sasl_handshake;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -26,6 +33,7 @@ use futures_util::future::{BoxFuture, ready};
 use kafka_protocol::messages::{self, ApiKey};
 use kafka_protocol::protocol::SegmentedBuf;
 
+pub(crate) use self::sasl_authenticate::start_raw_sasl;
 use crate::KafkaDoor;
 use crate::codec::{self, Frame, Prefix};
 use crate::error::Close;
@@ -68,6 +76,7 @@ macro_rules! served {
                 let job: Job = Box::pin(async move {
                     let reply = Reply::<messages::$response>::from($module::handle(&cx, request).await);
                     drop(memory);
+                    cx.session.admit_response(prefix.key)?;
                     reply.0?.map(|it| codec::encode(&it, prefix.version, prefix.correlation_id)).transpose()
                 });
                 Ok(job)
@@ -95,6 +104,13 @@ const SERVED: &[Api] = served! {
     // Topics and settings.
 
     // Logins and rights.
+    SaslHandshake 0..=1 => sasl_handshake(SaslHandshakeRequest) -> SaslHandshakeResponse,
+    SaslAuthenticate 0..=2 => sasl_authenticate(SaslAuthenticateRequest) -> SaslAuthenticateResponse,
+    DescribeAcls 1..=3 => describe_acls(DescribeAclsRequest) -> DescribeAclsResponse,
+    CreateAcls 1..=3 => create_acls(CreateAclsRequest) -> CreateAclsResponse,
+    DeleteAcls 1..=3 => delete_acls(DeleteAclsRequest) -> DeleteAclsResponse,
+    DescribeUserScramCredentials 0..=0 => describe_user_scram_credentials(DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse,
+    AlterUserScramCredentials 0..=0 => alter_user_scram_credentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse,
 };
 
 /// Returns true if requests of this API may run at the same time as each other.
@@ -118,6 +134,7 @@ pub(crate) async fn start(
         return Ok(Box::pin(ready(Ok(Some(response)))));
     };
     kafka.requests.add(api.name, version.unsigned_abs());
+    session.admit(key).await?;
     let arrival = Arrival {
         kafka,
         session,

@@ -33,7 +33,7 @@ pub(crate) async fn serve(service: Arc<KafkaService>, mut stream: Stream, connec
     };
     let own_host = &service.kafka.own_host;
     let used_address = own_host.used_address(service.port, local, stream.server_name());
-    let session = Session::open(&service, connection, used_address).await;
+    let session = Session::open(&service, connection, used_address);
     let (reader, mut writer) = tokio::io::split(stream);
     let ((started, jobs), (finished, outcomes)) = (unbounded_channel(), unbounded_channel());
     let receiver = Receiver::new(&service.kafka, &session, reader, started);
@@ -43,6 +43,7 @@ pub(crate) async fn serve(service: Arc<KafkaService>, mut stream: Stream, connec
         ended = receiver.run() => ended,
         () = run(jobs, finished) => Ok(()),
         ended = sent => ended,
+        why = session.until_login_is_late() => Err(why),
     };
     if let Err(why) = ended {
         log(&session, &why);
@@ -74,6 +75,7 @@ fn log(session: &Session, why: &Close) {
         Close::Io(error) if error.kind() != ErrorKind::InvalidData => {
             tracing::debug!(%client, %why, "a Kafka connection broke");
         }
+        Close::LoginRejected(_) => tracing::debug!(%client, %why, "closing a Kafka connection"),
         _ => tracing::warn!(%client, %why, "closing a Kafka connection"),
     }
 }

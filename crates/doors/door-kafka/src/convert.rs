@@ -6,6 +6,7 @@ use broker::{Client, Operation, Resource};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{self, BrokerId};
 use kafka_protocol::protocol::StrBytes;
+use login::ScramMechanism;
 use model::{ClusterId, NodeId, TopicId, TopicName};
 use uuid::Uuid;
 
@@ -50,6 +51,13 @@ pub(crate) fn authorized_operations(client: &Client, resource: Resource<'_>) -> 
         .into_iter()
         .filter_map(operation_code);
     codes.fold(0, |bits, code| bits | 1 << code)
+}
+
+pub(crate) const fn scram_mechanism_code(mechanism: ScramMechanism) -> i8 {
+    match mechanism {
+        ScramMechanism::Sha256 => 1,
+        ScramMechanism::Sha512 => 2,
+    }
 }
 
 /// Returns Kafka's code of an operation. `Admin` stands for several operations and has none.

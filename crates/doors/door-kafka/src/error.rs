@@ -42,6 +42,17 @@ pub(crate) enum Close {
     Unencodable(String),
     #[error("{}", .0.message)]
     Refused(KafkaError),
+    /// Wrong credentials. The broker has logged them, at a limited rate.
+    #[error("{}", .0.message)]
+    LoginRejected(KafkaError),
+    #[error(
+        "the client has not logged in, which this cluster requires; set security.protocol to SASL_SSL or SASL_PLAINTEXT, or use a client certificate"
+    )]
+    LoginRequired,
+    #[error("another request came during a SASL login")]
+    LoginIncomplete,
+    #[error(transparent)]
+    LoginEnded(Denied),
 }
 
 impl KafkaError {

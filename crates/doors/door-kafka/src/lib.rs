@@ -3,6 +3,7 @@
 //! `connection` reads requests and writes their responses in order, `codec` decodes and encodes them, and `apis` has one
 //! file for each API. The door translates and decides nothing.
 
+mod acl;
 mod apis;
 mod brokers;
 mod codec;

@@ -8,6 +8,10 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: u32 = 32;
 /// The size of a request from a client that still has to log in.
 pub(crate) const REQUEST_BYTES_BEFORE_LOGIN_MAX: usize = 64 * 1024;
+/// The size of a SASL message. The longest name and password take less than half of it.
+pub(crate) const SASL_MESSAGE_BYTES_MAX: usize = 4096;
+/// The ACLs that the filters of one `DeleteAcls` request may match in all, as in Kafka.
+pub(crate) const ACLS_DELETED_MAX: usize = 10_000;
 /// The number of fields in a request: enough to fetch 50,000 partitions.
 pub(crate) const REQUEST_FIELDS_MAX: usize = 500_000;
 /// A longer client id is truncated where the node remembers it.

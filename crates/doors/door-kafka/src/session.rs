@@ -1,5 +1,7 @@
 //! The state of a connection, and the context of one request.
 
+mod login;
+
 use std::sync::Arc;
 
 use broker::Client;
@@ -8,6 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 use listener::Connection;
 use parking_lot::Mutex;
 
+use self::login::Login;
+pub(crate) use self::login::{Failure, Mechanism};
 use crate::brokers::UsedAddress;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::redirects::Redirects;
@@ -20,6 +24,7 @@ pub(crate) struct Session {
     pub(crate) used_address: UsedAddress,
     pub(crate) redirects: Redirects,
     identity: Mutex<Identity>,
+    login: Mutex<Login>,
 }
 
 #[derive(Debug)]
@@ -39,22 +44,16 @@ pub(crate) struct Context {
 }
 
 impl Session {
-    /// Logs the client in by its certificate, if it has one.
-    pub(crate) async fn open(
+    /// Logs the client in by its certificate, if it has one for a known user.
+    pub(crate) fn open(
         service: &KafkaService,
         connection: Connection,
         used_address: UsedAddress,
     ) -> Arc<Self> {
         let door = &service.kafka.door;
         let visitor = door.visitor(&connection, None, None, std::iter::empty());
-        let door = match door.authenticate_now(&visitor) {
-            Some(door) => door,
-            None if connection.certificate.is_none() => door.anonymous(&visitor),
-            None => {
-                let logged_in = door.authenticate(&visitor).await;
-                logged_in.unwrap_or_else(|_| door.anonymous(&visitor))
-            }
-        };
+        let logged_in = door.authenticate_now(&visitor);
+        let door = logged_in.unwrap_or_else(|| door.anonymous(&visitor));
         let client_id = StrBytes::default();
         Arc::new(Self {
             connection,
@@ -62,6 +61,7 @@ impl Session {
             used_address,
             redirects: Redirects::default(),
             identity: Mutex::new(Identity { door, client_id }),
+            login: Mutex::default(),
         })
     }
 

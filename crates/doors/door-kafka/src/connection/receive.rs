@@ -7,7 +7,7 @@ use listener::{LINGER, LimitError, Stream};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, ReadHalf};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::InFlight;
 use crate::KafkaDoor;
@@ -67,12 +67,18 @@ impl<'a> Receiver<'a> {
             // Waiting before the frame is read leaves it in the socket, and lets a login take effect first.
             let mut turn = take(&self.turns, 1).await?;
             let frame = self.read_frame().await?;
-            let prefix = Prefix::parse(&frame.bytes)?;
-            self.is_exclusive = !apis::overlaps(prefix.key);
+            let prefix = match self.session.expects_raw_sasl() {
+                true => None,
+                false => Some(Prefix::parse(&frame.bytes)?),
+            };
+            self.is_exclusive = prefix.is_none_or(|prefix| !apis::overlaps(prefix.key));
             if self.is_exclusive {
                 turn.merge(take(&self.turns, REQUESTS_IN_FLIGHT_MAX - 1).await?);
             }
-            let value = apis::start(self.kafka, self.session, prefix, frame).await?;
+            let value = match prefix {
+                Some(prefix) => apis::start(self.kafka, self.session, prefix, frame).await?,
+                None => apis::start_raw_sasl(Arc::clone(self.session), frame),
+            };
             let _ = self.started.send(InFlight { value, turn });
         }
         Ok(())
@@ -82,7 +88,8 @@ impl<'a> Receiver<'a> {
     async fn has_next_request(&mut self) -> Result<bool, Close> {
         let idle = async {
             drop(take(&self.turns, REQUESTS_IN_FLIGHT_MAX).await);
-            sleep(IDLE_TIMEOUT).await;
+            let ended = timeout(IDLE_TIMEOUT, self.session.until_login_ends()).await;
+            ended.map_or(Ok(false), Err)
         };
         let listener = self.kafka.door.listener();
         if listener.is_closing() {
@@ -92,7 +99,7 @@ impl<'a> Receiver<'a> {
             biased;
             buffered = self.reader.fill_buf() => Ok(!buffered?.is_empty()),
             () = listener.closing() => Ok(false),
-            () = idle => Ok(false),
+            ended = idle => ended,
         }
     }
 

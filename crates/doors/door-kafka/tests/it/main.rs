@@ -2,8 +2,13 @@
 
 #![expect(
     clippy::unwrap_used,
+    clippy::indexing_slicing,
     reason = "a test fails by panicking, and its helpers are part of it"
 )]
 
+mod acls;
+mod logins;
 mod metadata;
+mod sasl;
+mod scram_credentials;
 mod server;

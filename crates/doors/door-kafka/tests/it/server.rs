@@ -11,7 +11,7 @@ use door::Door;
 use door_kafka::{KafkaDoor, Port};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable as _, HeaderVersion, Request, StrBytes};
-use listener::{Limits, Listener};
+use listener::{Limits, Listener, Tls};
 use seglog::{LogOptions, LogStore, RealDisk};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -31,6 +31,7 @@ pub(crate) struct Setup {
     pub(crate) limits: Limits,
     pub(crate) broker: BrokerOptions,
     pub(crate) login: LoginOptions,
+    pub(crate) tls: Option<Tls>,
 }
 
 pub(crate) struct Connection {
@@ -48,6 +49,7 @@ impl Default for Setup {
                 ..BrokerOptions::default()
             },
             login: LoginOptions::default(),
+            tls: None,
         }
     }
 }
@@ -76,7 +78,7 @@ impl Server {
         let address = port.local_addr().unwrap();
         let (client, listener) = (
             broker.client(setup.login),
-            Listener::new(setup.limits, None),
+            Listener::new(setup.limits, setup.tls),
         );
         let door = Door::new("hark".to_owned(), address, client, listener);
         let service = KafkaDoor::new(door.clone()).service(Port::Extra(0));
@@ -90,9 +92,7 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> Connection {
-        let stream = TcpStream::connect(self.address).await.unwrap();
-        stream.set_nodelay(true).unwrap();
-        Connection { stream, sent: 0 }
+        Connection::to(self.address).await
     }
 
     pub(crate) async fn create_topic(&self, name: &str, partitions: u32) {
@@ -105,6 +105,12 @@ impl Server {
 }
 
 impl Connection {
+    pub(crate) async fn to(address: SocketAddr) -> Self {
+        let stream = TcpStream::connect(address).await.unwrap();
+        stream.set_nodelay(true).unwrap();
+        Self { stream, sent: 0 }
+    }
+
     pub(crate) async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let id = self.send(version, request).await;
         self.receive(version, id).await

@@ -1,0 +1,279 @@
+//! The login of a connection: by client certificate, by SASL, or as `anonymous`.
+//!
+//! SASL takes precedence over a certificate, and may be repeated for the same user (KIP-368). A connection whose login
+//! has ended is closed, because clients treat authorization errors as final but log in again after a disconnect.
+
+use std::future::pending;
+use std::iter::empty;
+
+use broker::{AccessError, Denied, LoginError};
+use bytes::Bytes;
+use door::{Door, Visitor};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use login::{Proof, ScramExchange, ScramMechanism, ScramStart};
+use tokio::time::sleep;
+
+use super::Session;
+use crate::error::{Close, KafkaError};
+use crate::limits::SASL_MESSAGE_BYTES_MAX;
+
+const LOGIN_APIS: [ApiKey; 3] = [
+    ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+];
+/// The requests with which a client may end its own login. It still gets their response.
+const ACCESS_APIS: [ApiKey; 2] = [ApiKey::DeleteAcls, ApiKey::AlterUserScramCredentials];
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Mechanism {
+    Plain,
+    Scram(ScramMechanism),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Login {
+    step: Step,
+    /// True if the messages of the current exchange come without a Kafka header.
+    is_raw: bool,
+    /// True once a SASL login has succeeded.
+    has_sasl: bool,
+}
+
+#[derive(Debug, Default)]
+enum Step {
+    #[default]
+    Idle,
+    AwaitsFirst(Mechanism),
+    AwaitsProof(Box<ScramExchange>),
+    /// The connection closes after the response that reports the failure.
+    Failed(Failure),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Failure {
+    /// Wrong or malformed credentials, which the broker has logged.
+    Rejected(KafkaError),
+    Refused(KafkaError),
+    /// The client should try again. It gets no response, because it would take any error as final.
+    Temporary(KafkaError),
+}
+
+impl Mechanism {
+    pub(crate) const ALL: [Self; 3] = [
+        Self::Plain,
+        Self::Scram(ScramMechanism::Sha256),
+        Self::Scram(ScramMechanism::Sha512),
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::Scram(mechanism) => mechanism.name(),
+        }
+    }
+}
+
+/// The checks of a connection.
+impl Session {
+    /// Decides whether a request may start.
+    pub(crate) async fn admit(&self, key: i16) -> Result<(), Close> {
+        let has_sasl = {
+            let login = self.login.lock();
+            match &login.step {
+                Step::Failed(failure) => return Err(failure.clone().into()),
+                _ if is_one_of(key, &LOGIN_APIS) => return Ok(()),
+                Step::Idle => login.has_sasl,
+                _ => return Err(Close::LoginIncomplete),
+            }
+        };
+        let door = self.door();
+        let is_anonymous = !has_sasl && door.client().caller().principal.user().is_none();
+        if is_anonymous && self.connection.certificate.is_some() {
+            // Not done earlier, because a client that goes on to use SASL may have a certificate that names no user.
+            let door = door.authenticate(&self.visitor(&door, None)).await;
+            self.identity.lock().door = door.map_err(Failure::from)?;
+        } else if is_anonymous && door.client().has_all_rights().is_err() {
+            door.count_missing_login();
+            return Err(Close::LoginRequired);
+        }
+        self.check_login().map_err(Close::LoginEnded)
+    }
+
+    /// Withholds the response to a request during which the login has ended.
+    pub(crate) fn admit_response(&self, key: i16) -> Result<(), Close> {
+        match is_one_of(key, &LOGIN_APIS) || is_one_of(key, &ACCESS_APIS) {
+            true => Ok(()),
+            false => self.check_login().map_err(Close::LoginEnded),
+        }
+    }
+
+    /// Waits until an idle connection must close, because its login has failed or ended.
+    pub(crate) async fn until_login_ends(&self) -> Close {
+        if let Step::Failed(failure) = &self.login.lock().step {
+            return failure.clone().into();
+        }
+        let door = self.door();
+        // An anonymous connection may still log in.
+        if door.client().caller().principal.user().is_none() {
+            return pending().await;
+        }
+        Close::LoginEnded(door.client().until_denied(|| self.check_login()).await)
+    }
+
+    /// Completes if a new connection misses the deadline for a required login.
+    pub(crate) async fn until_login_is_late(&self) -> Close {
+        let timeout = self.door().limits().body_timeout;
+        sleep(timeout).await;
+        match self.check_login() {
+            Err(Denied::Login(LoginError::Required)) => Close::LoginRequired,
+            _ => pending().await,
+        }
+    }
+
+    fn check_login(&self) -> Result<(), Denied> {
+        let door = self.door();
+        let is_anonymous =
+            !door.client().has_all_rights()? && door.client().caller().principal.user().is_none();
+        // The credentials were ignored while the cluster had no users.
+        match is_anonymous && self.login.lock().has_sasl {
+            true => Err(LoginError::Required.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+/// The SASL exchange.
+impl Session {
+    pub(crate) fn start_sasl(&self, name: &str, is_raw: bool) -> Result<(), KafkaError> {
+        let mut login = self.login.lock();
+        let mechanism = Mechanism::ALL.into_iter().find(|it| it.name() == name);
+        let error = match (&login.step, mechanism) {
+            (Step::Idle, Some(mechanism)) => {
+                (login.step, login.is_raw) = (Step::AwaitsFirst(mechanism), is_raw);
+                return Ok(());
+            }
+            (Step::Idle, None) => KafkaError::new(
+                ResponseError::UnsupportedSaslMechanism,
+                "the SASL mechanism is not supported; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+            ),
+            _ => illegal_state("a second SaslHandshake request came during a login"),
+        };
+        login.step = Step::Failed(Failure::Refused(error.clone()));
+        Err(error)
+    }
+
+    /// Returns true if the next frame is a SASL message without a Kafka header.
+    pub(crate) fn expects_raw_sasl(&self) -> bool {
+        let login = self.login.lock();
+        login.is_raw && matches!(login.step, Step::AwaitsFirst(_) | Step::AwaitsProof(_))
+    }
+
+    /// Handles the client's next SASL message, and returns the server's.
+    pub(crate) async fn continue_sasl(&self, message: &[u8]) -> Result<Bytes, Failure> {
+        let step = std::mem::take(&mut self.login.lock().step);
+        let (step, outcome) = match self.next_step(step, message).await {
+            Ok((step, reply)) => (step, Ok(reply.into())),
+            Err(failure) => (Step::Failed(failure.clone()), Err(failure)),
+        };
+        self.login.lock().step = step;
+        outcome
+    }
+
+    pub(crate) fn door(&self) -> Door {
+        self.identity.lock().door.clone()
+    }
+
+    async fn next_step(&self, step: Step, message: &[u8]) -> Result<(Step, String), Failure> {
+        if message.len() > SASL_MESSAGE_BYTES_MAX {
+            return self.parsed(Err("the SASL message is too long")).await;
+        }
+        match step {
+            Step::AwaitsFirst(Mechanism::Plain) => {
+                let proof = self.parsed(Proof::of_plain(message)).await?;
+                self.log_in(proof).await?;
+                Ok((Step::Idle, String::new()))
+            }
+            Step::AwaitsFirst(Mechanism::Scram(mechanism)) => {
+                let (start, door) = (self.parsed(ScramStart::parse(message)).await?, self.door());
+                let exchange = door.client().start_scram(mechanism, start).await?;
+                let challenge = exchange.challenge().to_owned();
+                Ok((Step::AwaitsProof(Box::new(exchange)), challenge))
+            }
+            Step::AwaitsProof(exchange) => {
+                let proof = self.parsed(exchange.proof(message)).await?;
+                self.log_in(Proof::Scram(Box::new(proof.clone()))).await?;
+                Ok((Step::Idle, exchange.confirmation(&proof)))
+            }
+            Step::Idle | Step::Failed(_) => Err(Failure::Refused(illegal_state(
+                "a SaslAuthenticate request must follow a SaslHandshake request",
+            ))),
+        }
+    }
+
+    /// Reports a malformed message to the broker, which counts, throttles and logs it as a failed login.
+    async fn parsed<T>(&self, result: Result<T, &'static str>) -> Result<T, Failure> {
+        let why = match result {
+            Ok(parsed) => return Ok(parsed),
+            Err(why) => why,
+        };
+        let door = self.door();
+        let visitor = self.visitor(&door, Some(Proof::Malformed(why)));
+        door.authenticate(&visitor).await?;
+        // A cluster without users ignores all credentials.
+        Err(Failure::Refused(authentication_failed(why)))
+    }
+
+    async fn log_in(&self, proof: Proof) -> Result<(), Failure> {
+        let before = self.door();
+        let visitor = self.visitor(&before, Some(proof));
+        let door = before.authenticate(&visitor).await?;
+        let [old, new] = [&before, &door].map(|it| it.client().caller().principal.user());
+        let is_repeated = std::mem::replace(&mut self.login.lock().has_sasl, true);
+        if is_repeated && old != new {
+            let why = "a connection cannot change its user when it logs in again";
+            return Err(Failure::Refused(authentication_failed(why)));
+        }
+        self.identity.lock().door = door;
+        Ok(())
+    }
+
+    fn visitor(&self, door: &Door, proof: Option<Proof>) -> Visitor {
+        let agent = door.client().caller().agent.as_deref();
+        door.visitor(&self.connection, proof, agent, empty())
+    }
+}
+
+impl From<AccessError> for Failure {
+    fn from(error: AccessError) -> Self {
+        match error {
+            AccessError::NoLogin(why @ LoginError::ScramWithoutUsers) => {
+                Self::Refused(authentication_failed(why))
+            }
+            AccessError::NoLogin(why) => Self::Rejected(authentication_failed(why)),
+            error => Self::Temporary(error.into()),
+        }
+    }
+}
+
+impl From<Failure> for Close {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Rejected(error) => Self::LoginRejected(error),
+            Failure::Refused(error) | Failure::Temporary(error) => Self::Refused(error),
+        }
+    }
+}
+
+fn authentication_failed(why: impl ToString) -> KafkaError {
+    KafkaError::new(ResponseError::SaslAuthenticationFailed, why)
+}
+
+fn illegal_state(why: &str) -> KafkaError {
+    KafkaError::new(ResponseError::IllegalSaslState, why)
+}
+
+fn is_one_of(key: i16, apis: &[ApiKey]) -> bool {
+    apis.iter().any(|api| *api as i16 == key)
+}
