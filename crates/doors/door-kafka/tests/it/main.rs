@@ -8,6 +8,8 @@
 
 mod acls;
 mod logins;
+mod fetch;
+mod list_offsets;
 mod metadata;
 mod sasl;
 mod scram_credentials;

@@ -1,0 +1,253 @@
+//! Reads by partition and offset through any node, across changes of mode, partition count and leader.
+
+mod gossiped;
+mod limits;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker::{
+    Broker, ChainPart, ChainPosition, ChainRead, FetchError, NewTopic, OffsetQuery, Share, TopicKey,
+};
+use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
+use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, TopicName};
+use wire::BatchBuilder;
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::node::{AppendAcked as _, eventually, offset, record, time, topic, until_waiting};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn name() -> TopicName {
+    topic("news")
+}
+
+async fn cluster(nodes: u16, partitions: u32, replicas: u16) -> (Arc<Hub>, Vec<ClusterNode>) {
+    let (hub, nodes) = Hub::of(nodes).await;
+    let new = NewTopic {
+        partitions: Some(partitions),
+        replication_factor: Some(replicas),
+        ..NewTopic::named(name())
+    };
+    nodes[0].broker.create_topic(new).await.unwrap();
+    (hub, nodes)
+}
+
+/// Returns the current topic's partition and its leader.
+fn led(hub: &Hub, index: u32) -> (PartitionId, usize) {
+    let (catalog, index) = (hub.catalog(), PartitionIndex(index));
+    let topic = catalog.topic(&name()).unwrap();
+    let leader = topic.partition(index).unwrap().leader.unwrap();
+    let topic = topic.id;
+    (PartitionId { topic, index }, usize::from(leader.0))
+}
+
+async fn append(broker: &Broker, partition: u32, text: &str, millis: u64) -> Offset {
+    let mut builder = BatchBuilder::new(time(millis));
+    let timestamp = Some(time(millis));
+    let record = Record {
+        timestamp,
+        ..record(text)
+    };
+    builder.push(&record).unwrap();
+    let (name, batch) = (name(), builder.build().unwrap());
+    let appended = broker.append_acked(&name, PartitionIndex(partition), batch);
+    appended.await.unwrap().offset
+}
+
+/// Changes the topic, and waits until every node reads the successor.
+async fn switch(nodes: &[ClusterNode], mode: Mode, partitions: Option<u32>) {
+    let name = name();
+    let next = nodes[0].broker.switch_mode(&name, mode, partitions);
+    let next = next.await.unwrap().id;
+    let knows = |node: &ClusterNode| node.broker.topic(&name).is_ok_and(|it| it.id == next);
+    eventually("all nodes know the successor", || nodes.iter().all(knows)).await;
+}
+
+fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
+    let positions = positions.iter().map(|&(index, offset)| ChainPosition {
+        partition: PartitionIndex(index),
+        offset,
+        max_bytes: usize::MAX,
+    });
+    ChainRead {
+        topics: vec![(TopicKey::Name(name()), positions.collect())],
+        min_bytes: 1,
+        max_bytes: usize::MAX,
+        share: Share::default(),
+        wait,
+        reports_skips: true,
+    }
+}
+
+async fn read(broker: &Broker, partition: u32, at: Offset) -> Result<ChainPart, FetchError> {
+    let request = request(&[(partition, at)], Duration::ZERO);
+    broker.read_chains(&request).await.remove(0)
+}
+
+fn texts(part: &ChainPart) -> Vec<String> {
+    assert!(part.batches.iter().all(|it| !it.header().is_control));
+    let records = part.batches.iter();
+    let records = records.flat_map(|it| compress::records(it).unwrap());
+    let values = records.map(|it| it.unwrap().1.value.unwrap());
+    values
+        .map(|it| String::from_utf8(it.to_vec()).unwrap())
+        .collect()
+}
+
+async fn find(broker: &Broker, partition: u32, query: OffsetQuery) -> Option<Offset> {
+    let queries = vec![(name(), vec![(PartitionIndex(partition), query)])];
+    let found = broker.find_offsets(queries).await.remove(0).unwrap();
+    found.map(|it| it.offset)
+}
+
+/// Reads from `at` until it has `count` records and has reached the partition's end. Returns them and that end.
+async fn drain(
+    broker: &Broker,
+    partition: u32,
+    mut at: Offset,
+    count: usize,
+) -> (Vec<String>, Offset) {
+    let (mut all, started) = (Vec::new(), Instant::now());
+    loop {
+        assert!(started.elapsed() < TIMEOUT, "{all:?} up to {at}");
+        let request = request(&[(partition, at)], Duration::from_millis(10));
+        let part = match broker.read_chains(&request).await.remove(0) {
+            Err(FetchError::LeaderUnavailable(_)) => continue,
+            part => part.unwrap(),
+        };
+        all.extend(texts(&part));
+        at = part.next;
+        if all.len() >= count && at == part.end {
+            return (all, at);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_crosses_every_kind_of_change_through_any_node() {
+    let (_hub, nodes) = cluster(3, 4, 1).await;
+    let broker = |at: usize| &nodes[at].broker;
+    append(broker(0), 1, "a", 10).await;
+    append(broker(0), 3, "only in the first", 10).await;
+    switch(&nodes, Mode::Leader, Some(2)).await;
+    let b = append(broker(0), 1, "b", 40).await;
+    switch(&nodes, Mode::Gossip, None).await;
+    let c = append(broker(1), 1, "c", 50).await;
+    switch(&nodes, Mode::Leader, Some(3)).await;
+    append(broker(2), 1, "d", 20).await;
+    append(broker(2), 2, "only in the last", 20).await;
+
+    for ClusterNode { broker, .. } in &nodes {
+        for (partition, expected) in [
+            (0, &[][..]),
+            (1, &["a", "b", "c", "d"]),
+            (2, &["only in the last"]),
+            (3, &["only in the first"]),
+        ] {
+            let (texts, end) = drain(broker, partition, Offset::ZERO, expected.len()).await;
+            assert_eq!(texts, expected);
+            let latest = find(broker, partition, OffsetQuery::Latest).await;
+            assert_eq!(latest, Some(end));
+            let beyond = read(broker, partition, end.saturating_add(1)).await;
+            assert_eq!(beyond.unwrap_err().code(), ErrorCode::OffsetOutOfRange);
+        }
+        let unknown = read(broker, 4, Offset::ZERO).await.unwrap_err();
+        assert_eq!(unknown.code(), ErrorCode::UnknownPartition);
+        for (query, expected) in [
+            (OffsetQuery::Earliest, Some(Offset::ZERO)),
+            (OffsetQuery::Time(time(10)), Some(Offset::ZERO)),
+            (OffsetQuery::Time(time(11)), Some(b)),
+            (OffsetQuery::Time(time(41)), Some(c)),
+            // The marker that starts the origin log is newer than every record.
+            (OffsetQuery::Time(time(51)), None),
+            (OffsetQuery::MaxTimestamp, Some(c)),
+        ] {
+            assert_eq!(find(broker, 1, query).await, expected, "{query:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_emptied_predecessor_resets_only_readers_that_missed_records() {
+    let (_hub, nodes) = cluster(2, 1, 1).await;
+    append(&nodes[0].broker, 0, "a", 1).await;
+    switch(&nodes, Mode::Leader, Some(2)).await;
+    let b = append(&nodes[0].broker, 0, "b", 1).await;
+    let name = name();
+    let delete = |before| {
+        nodes[0]
+            .broker
+            .delete_records(&name, PartitionIndex(0), before)
+    };
+    delete(offset(1)).await.unwrap();
+    for ClusterNode { broker, .. } in &nodes {
+        assert_eq!(find(broker, 0, OffsetQuery::Earliest).await, Some(b));
+        assert_eq!(texts(&read(broker, 0, offset(1)).await.unwrap()), ["b"]);
+        let missed = read(broker, 0, Offset::ZERO).await.unwrap_err();
+        assert_eq!(missed.code(), ErrorCode::OffsetOutOfRange);
+    }
+    delete(b.saturating_add(1)).await.unwrap();
+    for ClusterNode { broker, .. } in &nodes {
+        let missed = read(broker, 0, offset(1)).await.unwrap_err();
+        assert_eq!(missed.code(), ErrorCode::OffsetOutOfRange);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_read_gets_records_from_another_leader() {
+    let (hub, nodes) = cluster(2, 1, 1).await;
+    let leader = led(&hub, 0).1;
+    let (leader, other) = (&nodes[leader].broker, &nodes[1 - leader].broker);
+    eventually("the topic is open", || other.topic(&name()).is_ok()).await;
+    let request = request(&[(0, Offset::ZERO)], TIMEOUT * 4);
+    let publish = async {
+        until_waiting(other, 1).await;
+        append(leader, 0, "a", 1).await
+    };
+    let (mut parts, _) = tokio::join!(other.read_chains(&request), publish);
+    let part = parts.remove(0).unwrap();
+    assert_eq!((texts(&part), part.end), (vec!["a".to_owned()], offset(1)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deposed_leader_never_calls_a_valid_offset_out_of_range() {
+    let (hub, nodes) = cluster(3, 1, 3).await;
+    append(&nodes[0].broker, 0, "a", 1).await;
+    let old = &nodes[led(&hub, 0).1];
+    hub.cut(old.id, true);
+    hub.fence(old.id, true);
+    let new = &nodes[led(&hub, 0).1].broker;
+    drain(new, 0, Offset::ZERO, 1).await;
+    let end = append(new, 0, "b", 1).await.saturating_add(1);
+    let refused = read(&old.broker, 0, end).await.unwrap_err();
+    assert_eq!(refused.code(), ErrorCode::LeaderUnavailable);
+    hub.cut(old.id, false);
+    assert_eq!(drain(&old.broker, 0, end, 0).await, (Vec::new(), end));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_partitions_of_other_nodes_are_routed_elsewhere() {
+    let (hub, nodes) = cluster(2, 2, 1).await;
+    let (key, all) = (TopicKey::Name(name()), [0, 1, 2].map(PartitionIndex));
+    let elsewhere = u32::from(led(&hub, 0).1 == 0);
+    let routes = nodes[0].broker.routes_elsewhere(&key, &all);
+    let routes: Vec<_> = routes.iter().map(|it| (it.1.0, it.2.leader)).collect();
+    assert_eq!(routes, [(elsewhere, Some(NodeId(1)))]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_records_are_skipped() {
+    let (hub, nodes) = cluster(2, 1, 1).await;
+    let long = "x".repeat(TAIL_CACHE_BYTES_PER_PARTITION_MAX / 3);
+    for text in ["a", "b", "c", &long, &long, &long, &long] {
+        append(&nodes[0].broker, 0, text, 1).await;
+    }
+    let (id, leader) = led(&hub, 0);
+    nodes[leader].store.damage(id, 1);
+    for ClusterNode { broker, .. } in &nodes {
+        let (mut texts, _) = drain(broker, 0, Offset::ZERO, 6).await;
+        texts.retain(|text| text.len() == 1);
+        assert_eq!(texts, ["a", "c"]);
+    }
+}

@@ -1,0 +1,65 @@
+//! Origin logs as partitions.
+
+use futures_util::future::join;
+
+use super::*;
+use crate::gossip::cluster_with;
+use crate::idempotence::batch;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reading_its_own_log_does_not_subscribe_a_node() {
+    let (_hub, nodes, name) = cluster_with(3, 1).await;
+    let home = nodes[0].broker.subscribers().remove(0).homes[0];
+    let node = nodes.iter().find(|node| node.id != home).unwrap();
+    let (broker, own) = (&node.broker, u32::from(node.id.0));
+    let at = append(broker, own, "own", 1).await;
+    append(&nodes[usize::from(home.0)].broker, 0, "other", 1).await;
+    assert_eq!(find(broker, own, OffsetQuery::Earliest).await, Some(at));
+    assert_eq!(drain(broker, own, Offset::ZERO, 1).await.0, ["own"]);
+    assert!(!broker.can_read_passively(&name).unwrap());
+    let (texts, _) = drain(broker, home.0.into(), Offset::ZERO, 1).await;
+    assert_eq!(texts, ["other"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partitioned_node_serves_what_it_has_and_waits_for_the_rest() {
+    let (hub, nodes, _) = cluster_with(3, 3).await;
+    let (origin, cut) = (&nodes[0].broker, &nodes[2].broker);
+    append(origin, 0, "a", 1).await;
+    drain(cut, 0, Offset::ZERO, 1).await;
+    hub.cut(NodeId(2), true);
+    let ahead = append(origin, 0, "b", 1).await.saturating_add(1);
+    assert_eq!(drain(cut, 0, Offset::ZERO, 1).await.0, ["a"]);
+    let behind = read(cut, 0, ahead).await.unwrap();
+    assert_eq!((behind.batches.len(), behind.next), (0, ahead));
+    hub.cut(NodeId(2), false);
+    append(origin, 0, "c", 1).await;
+    assert_eq!(drain(cut, 0, ahead, 1).await.0, ["c"]);
+    let unresolved = read(cut, 0, Offset::MAX).await.unwrap_err();
+    assert_eq!(unresolved.code(), ErrorCode::OffsetOutOfRange);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_in_two_logs_is_read_once_and_both_ends_are_reached() {
+    let (hub, nodes, name) = cluster_with(4, 4).await;
+    let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
+    for node in &nodes {
+        drain(&node.broker, 0, Offset::ZERO, 0).await;
+    }
+    hub.part([NodeId(0), NodeId(1)]);
+    let give = |node: usize| {
+        let (broker, batch) = (&nodes[node].broker, batch(grant, 0, 0, &["a"]));
+        broker.append(&name, None, PartitionIndex(0), batch, broker::Acks::Leader)
+    };
+    let (first, second) = join(give(0), give(2)).await;
+    first.unwrap();
+    let end = second.unwrap().unwrap().offset.saturating_add(1);
+    hub.part([]);
+    let (broker, started) = (&nodes[2].broker, Instant::now());
+    assert_eq!(drain(broker, 0, Offset::ZERO, 1).await.0, ["a"]);
+    // The node pairs the two batches just after it has stored the second one.
+    while drain(broker, 2, Offset::ZERO, 0).await != (Vec::new(), end) {
+        assert!(started.elapsed() < TIMEOUT);
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}

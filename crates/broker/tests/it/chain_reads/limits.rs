@@ -1,0 +1,48 @@
+//! The work and the size of a read.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_first_batches_are_neither_all_sent_nor_all_read() {
+    let (_hub, nodes) = cluster(1, 50, 1).await;
+    let ClusterNode { broker, store, .. } = &nodes[0];
+    for partition in 0..50 {
+        append(broker, partition, &"x".repeat(100_000), 1).await;
+    }
+    let positions: Vec<_> = (0..50).map(|index| (index, Offset::ZERO)).collect();
+    for (partition_bytes, share, expected) in [(10, 500_000, 1), (usize::MAX, 350_000, 3)] {
+        let mut request = request(&positions, Duration::ZERO);
+        request.share = Share::new(share);
+        for position in &mut request.topics[0].1 {
+            position.max_bytes = partition_bytes;
+        }
+        let reads = store.reads();
+        let parts = broker.read_chains(&request).await;
+        let parts: Vec<_> = parts.into_iter().map(Result::unwrap).collect();
+        let served = parts.iter().filter(|part| !part.batches.is_empty());
+        assert_eq!(served.count(), expected);
+        assert!(parts.iter().all(|part| part.end == offset(1)));
+        assert!(store.reads() - reads <= 6);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_response_has_the_bounds_of_partitions_on_other_nodes() {
+    let (hub, nodes) = cluster(2, 1, 1).await;
+    let other = &nodes[1 - led(&hub, 0).1].broker;
+    let mut request = request(&[(0, Offset::ZERO)], Duration::ZERO);
+    request.max_bytes = 1;
+    let positions = request.topics.remove(0).1;
+    for number in 0..24 {
+        let name = topic(&format!("t{number}"));
+        let publish = broker::Publish::new(&name, vec![record("a")]);
+        other.publish(publish, broker::Acks::Usual).await.unwrap();
+        request
+            .topics
+            .push((TopicKey::Name(name), positions.clone()));
+    }
+    let parts = other.read_chains(&request).await;
+    let parts: Vec<_> = parts.into_iter().map(Result::unwrap).collect();
+    assert_eq!(parts.iter().flat_map(texts).count(), 1);
+    assert!(parts.iter().all(|part| part.end == offset(1)));
+}

@@ -1,0 +1,264 @@
+//! Fetch: versions, limits, waiting, errors, and offsets without records.
+
+use std::time::Duration;
+
+use broker::{Acks, UserChanges};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use model::{Mode, Offset, PartitionIndex, Record, Timestamp};
+use uuid::Uuid;
+use wire::{Batch, BatchBuilder, Compression, Gap};
+
+use crate::server::{Connection, Server, TIMEOUT, topic};
+
+/// Longer than any test waits for a response.
+const FOREVER_MS: i32 = 250_000;
+
+/// Appends one batch with a record of `bytes` for each timestamp, and returns its offset.
+pub(crate) async fn append(
+    server: &Server,
+    (name, partition): (&str, u32),
+    times: &[i64],
+    bytes: usize,
+) -> i64 {
+    let mut builder = BatchBuilder::new(Timestamp::default());
+    for time in times {
+        let record = Record {
+            value: Some(vec![b'x'; bytes].into()),
+            timestamp: Timestamp::from_millis(*time),
+            ..Record::default()
+        };
+        builder.push(&record).unwrap();
+    }
+    let compression = match times.len() {
+        1 => Compression::None,
+        _ => Compression::Zstd,
+    };
+    let batch = compress::build(builder, compression).unwrap();
+    let (name, index) = (name.parse().unwrap(), PartitionIndex(partition));
+    let appended = server.broker.append(&name, None, index, batch, Acks::Usual);
+    appended.await.unwrap().unwrap().offset.to_wire()
+}
+
+pub(crate) async fn delete_before(server: &Server, name: &str, before: i64) {
+    let (name, before) = (name.parse().unwrap(), Offset::from_wire(before).unwrap());
+    let deleted = server
+        .broker
+        .delete_records(&name, PartitionIndex(0), before);
+    deleted.await.unwrap();
+}
+
+/// Builds a request that waits for one byte, with one topic entry for each position.
+fn request(server: &Server, positions: &[(&str, i32, i64)]) -> FetchRequest {
+    let topics = positions.iter().map(|&(name, partition, offset)| {
+        let route = name.parse().ok();
+        let route = route.and_then(|name| server.broker.route(&name).ok());
+        let partition = FetchPartition::default()
+            .with_partition(partition)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(1 << 20);
+        FetchTopic::default()
+            .with_topic(topic(name))
+            .with_topic_id(route.map_or(Uuid::max(), |it| Uuid::from_bytes(*it.id.as_bytes())))
+            .with_partitions(vec![partition])
+    });
+    FetchRequest::default()
+        .with_max_wait_ms(FOREVER_MS)
+        .with_min_bytes(1)
+        .with_topics(topics.collect())
+}
+
+fn rows(response: FetchResponse) -> Vec<PartitionData> {
+    assert_eq!((response.error_code, response.session_id), (0, 0));
+    let topics = response.responses.into_iter();
+    topics.flat_map(|topic| topic.partitions).collect()
+}
+
+async fn fetch(
+    client: &mut Connection,
+    version: i16,
+    request: &FetchRequest,
+) -> Vec<PartitionData> {
+    rows(client.call(version, request).await)
+}
+
+/// Checks that `records` is not null and that leader epochs are -1.
+fn batches(row: &PartitionData) -> Vec<Batch> {
+    let (mut rest, mut all) = (row.records.clone().unwrap(), Vec::new());
+    while !rest.is_empty() {
+        assert_eq!(rest.get(12..16).unwrap(), [0xff; 4]);
+        let batch = Batch::parse_first(&rest).unwrap();
+        rest = rest.slice(batch.header().size..);
+        all.push(batch);
+    }
+    all
+}
+
+/// Returns the base offsets of each row's batches.
+fn offsets(rows: &[PartitionData]) -> Vec<Vec<i64>> {
+    let base = |batch: Batch| batch.header().base_offset.to_wire();
+    let of_row = |row| batches(row).into_iter().map(base).collect();
+    rows.iter().map(of_row).collect()
+}
+
+async fn until_waiting(server: &Server, count: u64) {
+    let waiting = async {
+        while server.broker.monitor().counters().polls_waiting != count {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
+}
+
+#[tokio::test]
+async fn every_version_returns_whole_batches_and_watermarks() {
+    let server = Server::start().await;
+    server.create_topic("t", 2).await;
+    append(&server, ("t", 0), &[1, 2, 3], 100).await;
+    append(&server, ("t", 0), &[4], 100).await;
+    delete_before(&server, "t", 1).await;
+    let mut client = server.connect().await;
+    let request = request(&server, &[("t", 0, 2), ("t", 1, 0)]);
+    for version in 4..=17 {
+        let rows = fetch(&mut client, version, &request).await;
+        assert_eq!(offsets(&rows), [vec![0, 3], vec![]]);
+        let marks = |row: &PartitionData| (row.high_watermark, row.last_stable_offset);
+        assert_eq!(Vec::from_iter(rows.iter().map(marks)), [(4, 4), (0, 0)]);
+        let start = rows.first().unwrap().log_start_offset;
+        assert_eq!(start, if version >= 5 { 1 } else { -1 });
+    }
+}
+
+#[tokio::test]
+async fn an_error_ends_the_wait_and_spares_other_partitions() {
+    use ResponseError::{OffsetOutOfRange, UnknownTopicId, UnknownTopicOrPartition};
+    let server = Server::start().await;
+    server.create_topic("t", 2).await;
+    append(&server, ("t", 0), &[1, 2], 1).await;
+    delete_before(&server, "t", 1).await;
+    let mut client = server.connect().await;
+    for (version, position, code) in [
+        (12, ("t", 0, 0), OffsetOutOfRange),
+        (12, ("t", 0, 3), OffsetOutOfRange),
+        (12, ("t", 0, -1), OffsetOutOfRange),
+        (12, ("t", 0, i64::MAX), OffsetOutOfRange),
+        (12, ("t", 0, i64::MAX - 1), OffsetOutOfRange),
+        (12, ("t", 2, 0), UnknownTopicOrPartition),
+        (13, ("t", -1, 0), UnknownTopicOrPartition),
+        (12, ("missing", 0, 0), UnknownTopicOrPartition),
+        (12, ("__groups", 0, 0), UnknownTopicOrPartition),
+        (4, ("no name", 0, 0), UnknownTopicOrPartition),
+        (13, ("missing", 0, 0), UnknownTopicId),
+    ] {
+        let request = request(&server, &[position, ("t", 1, 0)]);
+        let rows = fetch(&mut client, version, &request).await;
+        let codes: Vec<_> = rows.iter().map(|row| row.error_code).collect();
+        assert_eq!(codes, [code.code(), 0], "{position:?}");
+        assert!(offsets(&rows).concat().is_empty());
+    }
+    assert_eq!(fetch(&mut client, 12, &request(&server, &[])).await, []);
+    let incremental = request(&server, &[])
+        .with_session_id(7)
+        .with_session_epoch(1);
+    let code = client.call(12, &incremental).await.error_code;
+    assert_eq!(code, ResponseError::FetchSessionIdNotFound.code());
+}
+
+#[tokio::test]
+async fn only_the_first_batch_exceeds_the_limits() {
+    let server = Server::start().await;
+    for name in ["a", "b", "c"] {
+        for _ in 0..3 {
+            append(&server, (name, 0), &[1], 1000).await;
+        }
+    }
+    let mut client = server.connect().await;
+    for (max_bytes, partition_max_bytes, expected) in [
+        (0, 0, [0, 1, 0]),
+        (i32::MAX, 10, [0, 1, 0]),
+        (10, i32::MAX, [0, 1, 0]),
+        (i32::MAX, 2500, [0, 2, 2]),
+        (3500, 2500, [0, 2, 1]),
+        (i32::MAX, i32::MAX, [0, 3, 3]),
+    ] {
+        let mut request = request(&server, &[("b", 0, 3), ("c", 0, 0), ("a", 0, 0)]);
+        request.max_bytes = max_bytes;
+        for partition in request.topics.iter_mut().flat_map(|it| &mut it.partitions) {
+            partition.partition_max_bytes = partition_max_bytes;
+        }
+        let rows = fetch(&mut client, 12, &request).await;
+        let counts: Vec<_> = offsets(&rows).iter().map(Vec::len).collect();
+        assert_eq!(counts, expected, "{max_bytes}, {partition_max_bytes}");
+        assert!(rows.iter().all(|row| row.high_watermark == 3));
+    }
+    let repeated = request(&server, &[("a", 0, 0), ("b", 0, 2), ("a", 0, 1)]);
+    let rows = fetch(&mut client, 12, &repeated).await;
+    assert_eq!(offsets(&rows), [vec![1, 2], vec![2]]);
+}
+
+#[tokio::test]
+async fn a_fetch_waits_for_enough_bytes_in_all_topics_together() {
+    let server = Server::start().await;
+    server.create_topic("a", 1).await;
+    server.create_topic("b", 1).await;
+    let mut client = server.connect().await;
+    // The broker holds the smaller batches while it waits, and only counts the larger ones.
+    for (at, bytes) in [(0, 1000), (1, 100_000)] {
+        let request = request(&server, &[("a", 0, at), ("b", 0, at)]).with_min_bytes(bytes * 3 / 2);
+        let bytes = bytes.try_into().unwrap();
+        append(&server, ("a", 0), &[1], bytes).await;
+        let id = client.send(12, &request).await;
+        until_waiting(&server, 2).await;
+        append(&server, ("b", 0), &[1], bytes).await;
+        assert_eq!(offsets(&rows(client.receive(12, id).await)), [[at], [at]]);
+    }
+    let too_few = request(&server, &[("a", 0, 1)]).with_min_bytes(i32::MAX);
+    let rows = fetch(&mut client, 12, &too_few.with_max_wait_ms(20)).await;
+    assert_eq!(offsets(&rows), [[1]]);
+}
+
+#[tokio::test]
+async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
+    let server = Server::start().await;
+    append(&server, ("t", 0), &[1], 1).await;
+    let name = "t".parse().unwrap();
+    let at_end = request(&server, &[("t", 0, 1)]);
+    let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
+    switched.await.unwrap();
+    let mut client = server.connect().await;
+    let row = fetch(&mut client, 13, &at_end).await.remove(0);
+    let gaps: Vec<_> = batches(&row).iter().map(Gap::read).collect();
+    let [Some(Gap { offsets: gap, .. })] = gaps.as_slice() else {
+        panic!("{gaps:?}");
+    };
+    let end = row.high_watermark;
+    assert_eq!((gap.start.to_wire(), gap.end.to_wire()), (end - 1, end));
+
+    // An older client gets no control batch: neither a filler, nor the marker that starts the origin log.
+    let id = client.send(10, &at_end).await;
+    until_waiting(&server, 1).await;
+    let at = append(&server, ("t", 0), &[1], 1).await;
+    assert_eq!(offsets(&rows(client.receive(10, id).await)), [[at]]);
+}
+
+#[tokio::test]
+async fn a_waiting_fetch_gets_nothing_once_its_right_is_gone() {
+    let server = Server::start().await;
+    server.create_topic("t", 1).await;
+    let mut client = server.connect().await;
+    let request = request(&server, &[("t", 0, 0)]);
+    let id = client.send(13, &request).await;
+    until_waiting(&server, 1).await;
+    let admin = UserChanges {
+        password: None,
+        is_admin: Some(true),
+    };
+    server.broker.add_user("root", admin).await.unwrap();
+    append(&server, ("t", 0), &[1], 1).await;
+    let row = rows(client.receive(13, id).await).remove(0);
+    let denied = ResponseError::TopicAuthorizationFailed.code();
+    assert_eq!((row.error_code, row.high_watermark), (denied, -1));
+    assert_eq!(batches(&row), []);
+}
