@@ -10,6 +10,7 @@ mod groups;
 mod publish;
 mod read;
 mod topics;
+mod writer;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,9 +23,11 @@ use tokio::time::Instant;
 pub use self::cluster::Monitor;
 pub use self::gate::{Client, Obstacle, Readiness};
 pub use self::publish::TopicProducer;
+pub use self::writer::TopicWriter;
 use crate::access::Principal;
 use crate::api::{ReadMode, ReadRequest};
 use crate::error::Denied;
+pub use crate::publish::chain::ChainAppend;
 
 /// The identity, origin and deadline of a request.
 #[derive(Debug, Clone, Default)]

@@ -6,12 +6,14 @@
 //! ```
 
 mod batches;
+pub(crate) mod chain;
 pub(crate) mod check;
 mod commit_checks;
 mod forward;
 mod gossiped;
 pub(crate) mod producer_ids;
 mod republish;
+mod retries;
 pub(crate) mod sources;
 mod successor;
 
@@ -19,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::{PartitionId, PartitionIndex, TopicId, TopicName};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::Batch;
 
@@ -164,7 +166,10 @@ impl PublishService {
         // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
         let is_held = topic.is_superseded() || topic.has_copies();
         let again = is_held.then(|| batch.clone());
-        match (self.append_in(&topic, index, batch, acks).await, again) {
+        match (
+            self.append_in(&topic, index, batch, acks, None).await,
+            again,
+        ) {
             (Err(PublishError::Superseded), Some(again)) => {
                 Box::pin(self.append_to_successors(topic, index, again, acks)).await
             }
@@ -172,16 +177,21 @@ impl PublishService {
         }
     }
 
+    /// Appends a batch to one topic. Notifies `placed` if a local replica assigns the batch's offsets.
     async fn append_in(
         &self,
         topic: &Arc<Topic>,
         index: PartitionIndex,
         batch: Batch,
         acks: Acks,
+        placed: Option<&Notify>,
     ) -> Result<Option<Receipt>, PublishError> {
         check_size(topic, &batch).inspect_err(|_| self.count_refusal())?;
         loop {
-            let checked = &self.check(topic, acks).await?;
+            let checked = &CheckedPublish {
+                placed,
+                ..self.check(topic, acks).await?
+            };
             return match &checked.route {
                 Route::Leaders => self.append_one(checked, index, batch).await,
                 Route::OwnLog { topic, .. } => {
@@ -209,6 +219,9 @@ impl PublishService {
         partition.sequencer.wait(&header).await;
         let accepted = self.accept(topic, partition, batch, options).await?;
         partition.sequencer.pass(&header);
+        if let (AcceptedBatch::Local(_), Some(placed)) = (&accepted, checked.placed) {
+            placed.notify_one();
+        }
         if options.acks == Acks::None {
             return Ok(None);
         }

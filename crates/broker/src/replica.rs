@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use seglog::{AppendError, Bounds, Store};
 use tokio::sync::{Notify, oneshot};
 use wire::Batch;
+use wire::batch::Producer;
 
 use self::first_sequences::FirstSequences;
 use self::origin::{GrownLogs, Origin};
@@ -346,6 +347,11 @@ impl Replica {
                 result => return result.map_err(|it| PublishError::from_append(it, self.id)),
             }
         }
+    }
+
+    /// Returns true if a batch directly follows its producer's last batch in this log.
+    pub(crate) fn is_next(&self, producer: Producer) -> bool {
+        self.log.lock().producers.is_next(producer)
     }
 
     /// Returns the encoded producer table up to the high watermark, and that offset. Uncommitted batches may still be

@@ -105,6 +105,19 @@ impl Client {
         Ok((&self.services, permit))
     }
 
+    /// Authorizes a caller who has `idempotent-write` on the cluster, or may write to some topic.
+    pub(super) fn authorize_producer(&self) -> Result<&Arc<Services>, Denied> {
+        match self.authorize(Operation::IdempotentWrite, Resource::Cluster) {
+            Err(denied) => {
+                self.has_all_rights()?;
+                let rules = self.services.access.rules(&self.services.node.catalog());
+                let writes = rules.allow_some_topic(self.caller.principal.user(), Operation::Write);
+                writes.then_some(&self.services).ok_or(denied)
+            }
+            authorized => authorized,
+        }
+    }
+
     /// Authorizes against an up-to-date catalog. Used for destructive changes that are not catalog commands.
     pub(super) async fn authorize_confirmed(
         &self,

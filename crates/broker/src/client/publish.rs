@@ -94,6 +94,13 @@ impl<'a> Client {
         })
     }
 
+    /// Allocates a producer id for a caller who may write to at least one topic. Works without a majority.
+    pub fn new_producer_for_any_topic(&'a self) -> Call<'a, ProducerGrant, PublishError> {
+        call(self.authorize_producer(), |services| {
+            services.publish.new_producer_promptly()
+        })
+    }
+
     /// Allocates a producer id for one topic, and creates the topic as a publish would. For a gossip topic this works
     /// without a majority.
     pub fn new_producer_for(
@@ -123,7 +130,7 @@ impl<'a> Client {
     }
 
     /// Logs a publish, and adds the caller to the topic's recent publishers.
-    fn record_publish(
+    pub(super) fn record_publish(
         &self,
         services: &Services,
         topic: &TopicName,

@@ -56,6 +56,11 @@ impl Sequencer {
         self.passed.notify_waiters();
     }
 
+    /// Returns true if a batch directly follows the last accepted batch of its producer.
+    pub(crate) fn is_next(&self, producer: Producer) -> bool {
+        self.next.lock().get(&producer.id) == Some(&(producer.epoch, producer.base_sequence))
+    }
+
     /// Returns true if an earlier batch is missing. Always false for an unknown producer.
     fn is_early(&self, producer: Producer) -> bool {
         let known = self.next.lock();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::{PartitionIndex, Record, Timestamp};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::{Batch, BatchError, Spread};
 
@@ -29,6 +30,8 @@ pub(super) struct CheckedPublish<'a> {
     pub(super) route: Route,
     pub(super) acks: Acks,
     pub(super) options: AppendOptions,
+    /// Notified when a local replica has assigned the offsets of a single batch.
+    pub(super) placed: Option<&'a Notify>,
 }
 
 #[derive(Debug)]
@@ -78,6 +81,7 @@ impl PublishService {
             route,
             acks,
             options: AppendOptions::new(of_log),
+            placed: None,
         })
     }
 

@@ -67,6 +67,12 @@ impl PublishService {
         Ok(Some(receipt))
     }
 
+    /// Returns the receipt of a batch that one of this node's copies of the origin logs has already committed.
+    pub(super) fn receipt_in_logs(&self, topic: &GossipTopic, batch: &Batch) -> Option<Receipt> {
+        let known = topic.replicas().find_map(|log| log.receipt_of(batch));
+        known.map(|receipt| self.with_origin(receipt))
+    }
+
     /// Adds the writer of the origin log to the receipt of a batch that was found on this node's disk.
     fn with_origin(&self, mut receipt: Receipt) -> Receipt {
         if let Some(origin) = origin_of(&self.node.catalog(), receipt.partition) {
@@ -125,8 +131,8 @@ impl PublishService {
         batch: Batch,
         acks: Acks,
     ) -> AppendOutcome {
-        if let Some(known) = topic.replicas().find_map(|log| log.receipt_of(&batch)) {
-            return Ok(self.with_origin(known));
+        if let Some(known) = self.receipt_in_logs(topic, &batch) {
+            return Ok(known);
         }
         // Upgrade `Acks::None`: without a response, this node cannot know that the other node took the batch.
         let acks = match acks {
@@ -196,12 +202,17 @@ impl PublishService {
     ) -> AppendOutcome {
         let unknown = || crate::error::TopicError::Unknown(TopicRef::Id(topic));
         let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
+        if let Some(closed) = topic.as_gossip().filter(|it| it.is_superseded())
+            && let Some(known) = self.receipt_in_logs(&closed, &batch)
+        {
+            return Ok(known);
+        }
         if self.gossip.forwards_publishes(topic.id) {
             return Err(drained());
         }
         let topic = topic.as_gossip().ok_or(PublishError::Superseded)?;
         let own = self.gossip.begin_own_log(&topic).await?;
-        let taken = Box::pin(self.append_in(&topic, own, batch, acks)).await?;
+        let taken = Box::pin(self.append_in(&topic, own, batch, acks, None)).await?;
         taken.ok_or_else(PublishError::stopping)
     }
 }

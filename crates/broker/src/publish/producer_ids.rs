@@ -8,7 +8,7 @@ use catalog::{Command, Outcome};
 use model::limits::PRODUCER_IDS_PER_BLOCK;
 use model::{ProducerEpoch, ProducerId};
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::PublishService;
 use crate::api::ProducerGrant;
@@ -19,6 +19,8 @@ use crate::revision::RevisionWatcher;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that the cluster has to reserve a block, where a random id would do too.
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The low-water mark at which the next block is reserved.
 const IDS_MIN: u64 = PRODUCER_IDS_PER_BLOCK as u64 / 2;
 
@@ -128,12 +130,25 @@ impl PublishService {
         if self.node.can_propose() {
             return self.producer_ids.grant().await;
         }
+        Ok(self.random_producer())
+    }
+
+    /// Like [`Self::new_gossip_producer`], but also draws an id if the cluster is slow or fails to reserve one.
+    pub(crate) async fn new_producer_promptly(&self) -> Result<ProducerGrant, PublishError> {
+        self.node.registration.check_not_replaced()?;
+        match timeout(RESERVE_TIMEOUT, self.new_gossip_producer()).await {
+            Ok(Ok(grant)) => Ok(grant),
+            Ok(Err(_)) | Err(_) => Ok(self.random_producer()),
+        }
+    }
+
+    fn random_producer(&self) -> ProducerGrant {
         let mut drawn = [0; 8];
         self.node.entropy.fill(&mut drawn);
-        Ok(ProducerGrant {
+        ProducerGrant {
             id: ProducerId::drawn(u64::from_be_bytes(drawn)),
             epoch: ProducerEpoch(0),
-        })
+        }
     }
 
     /// Returns true if ids should be reserved ahead of time. A single node need not, because it always has a majority.

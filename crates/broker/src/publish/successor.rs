@@ -70,7 +70,7 @@ impl PublishService {
         loop {
             topic = self.topics.successor_of(&topic).await?;
             let index = index_in(&topic, first.places_keys().then_some(from), &batch);
-            match Box::pin(self.append_in(&topic, index, batch.clone(), acks)).await {
+            match Box::pin(self.append_in(&topic, index, batch.clone(), acks, None)).await {
                 Err(PublishError::Superseded) => {}
                 appended => {
                     // Releases the producer's next batch, which has waited so as not to overtake this one.
@@ -133,7 +133,7 @@ impl PublishService {
 
 /// Derives a producer id per source partition. Sequence numbers count per partition, so they would collide where
 /// several partitions continue in one log.
-fn with_derived_producer(from: PartitionId, batch: Batch) -> Batch {
+pub(super) fn with_derived_producer(from: PartitionId, batch: Batch) -> Batch {
     let Some(producer) = batch.header().producer else {
         return batch;
     };

@@ -116,6 +116,12 @@ impl ProducerTable {
         }
     }
 
+    /// Returns true if a batch directly follows the last recorded batch of its producer.
+    pub(crate) fn is_next(&self, producer: Producer) -> bool {
+        let entry = self.producers.get(&producer.id);
+        entry.is_some_and(|it| (it.epoch, it.next) == (producer.epoch, producer.base_sequence))
+    }
+
     /// Records a batch whose offsets are assigned. `committed_end` is the high watermark, below which no rollback
     /// occurs.
     pub(crate) fn record(&mut self, header: &BatchHeader, committed_end: Offset) {

@@ -47,7 +47,7 @@ fn message(topic: &str) -> Publish {
 }
 
 /// Adds the user ann, as an administrator if `rules` is empty, and logs in with her token at `node`.
-async fn ann(owner: &Broker, node: &Broker, rules: &[&str]) -> Client {
+pub(crate) async fn ann(owner: &Broker, node: &Broker, rules: &[&str]) -> Client {
     owner.add_user("root", role(true)).await.unwrap();
     owner.add_user("ann", role(rules.is_empty())).await.unwrap();
     for text in rules {

@@ -11,6 +11,7 @@ mod ages;
 mod any_node;
 mod browse;
 mod by_time;
+mod chain_appends;
 mod chain_reads;
 mod chaos;
 mod clocks;
