@@ -6,6 +6,8 @@ mod describe_cluster;
 mod metadata;
 
 // Producing.
+mod init_producer_id;
+mod produce;
 
 // Fetching.
 mod fetch;
@@ -30,7 +32,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
-use kafka_protocol::messages::{self, ApiKey};
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::SegmentedBuf;
 
 pub(crate) use self::sasl_authenticate::start_raw_sasl;
@@ -39,6 +41,13 @@ use crate::codec::{self, Frame, Prefix};
 use crate::error::Close;
 use crate::limits::REQUEST_FIELDS_MAX;
 use crate::session::Session;
+
+/// The requests and responses that the table names.
+mod messages {
+    pub(super) use kafka_protocol::messages::*;
+
+    pub(super) use super::produce::{AnyProduceRequest, AnyProduceResponse};
+}
 
 /// A decoded request, which starts when it is first polled.
 pub(crate) type Job = BoxFuture<'static, Outcome>;
@@ -93,6 +102,8 @@ const SERVED: &[Api] = served! {
     DescribeCluster 0..=2 => describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse,
 
     // Producing.
+    Produce 0..=11 => produce(AnyProduceRequest) -> AnyProduceResponse,
+    InitProducerId 0..=4 => init_producer_id(InitProducerIdRequest) -> InitProducerIdResponse,
 
     // Fetching.
     Fetch 4..=17 => fetch(FetchRequest) -> FetchResponse,

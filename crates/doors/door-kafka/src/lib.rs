@@ -5,6 +5,7 @@
 
 mod acl;
 mod apis;
+mod append_order;
 mod brokers;
 mod codec;
 mod connection;

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use self::login::Login;
 pub(crate) use self::login::{Failure, Mechanism};
+use crate::append_order::AppendOrder;
 use crate::brokers::UsedAddress;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::redirects::Redirects;
@@ -23,6 +24,7 @@ pub(crate) struct Session {
     pub(crate) port: Port,
     pub(crate) used_address: UsedAddress,
     pub(crate) redirects: Redirects,
+    pub(crate) appends: AppendOrder,
     identity: Mutex<Identity>,
     login: Mutex<Login>,
 }
@@ -60,6 +62,7 @@ impl Session {
             port: service.port,
             used_address,
             redirects: Redirects::default(),
+            appends: AppendOrder::default(),
             identity: Mutex::new(Identity { door, client_id }),
             login: Mutex::default(),
         })

@@ -7,10 +7,11 @@
 )]
 
 mod acls;
-mod logins;
 mod fetch;
 mod list_offsets;
+mod logins;
 mod metadata;
+mod produce;
 mod sasl;
 mod scram_credentials;
 mod server;

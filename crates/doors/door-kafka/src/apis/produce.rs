@@ -1,0 +1,343 @@
+//! Produce, versions 3 to 11.
+//!
+//! Versions 0 to 2 are advertised, because older releases of librdkafka compress only if version 0 is. Each of their
+//! partitions gets `UNSUPPORTED_VERSION`.
+//!
+//! Differences from Kafka:
+//! - Every acknowledgement means that the batch is on disk. A partition below its minimum ISR size also refuses `acks=1`.
+//! - `timeout_ms` counts as at least one second, and the broker gives up after ten.
+//! - A node that does not lead a partition responds with `NOT_LEADER_OR_FOLLOWER` once per connection and leader epoch, and
+//!   then forwards. With `acks=0` it forwards at once. The response never names the leader (KIP-951).
+//! - A batch that was sent behind a refused one gets `NOT_LEADER_OR_FOLLOWER`, so that it cannot overtake the retry.
+//! - In a gossip topic, and for a partition that only a predecessor had, the batch may be stored in another partition than
+//!   the requested one, and has a derived producer id.
+//! - Transactional batches are refused. A batch without timestamps gets the time of its arrival.
+//! - If a request names a partition twice, both batches are appended. Kafka drops the first.
+
+mod any_version;
+mod batch;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use broker::{Acks, ChainAppend, Outage, PublishError, Receipt, TopicWriter};
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt as _};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_request::TopicProduceData;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+};
+use kafka_protocol::messages::{ProduceResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use model::{Offset, PartitionIndex};
+use tokio::time::Instant;
+use wire::Batch;
+use wire::batch::TimestampType;
+
+pub(super) use self::any_version::{AnyProduceRequest, AnyProduceResponse};
+use self::batch::{Rejection, Rules};
+use crate::append_order::Turn;
+use crate::convert::topic_name;
+use crate::error::{Close, KafkaError};
+use crate::session::Context;
+
+const OLDEST_SERVED: i16 = 3;
+const FIRST_WITH_STORAGE_ERROR: i16 = 4;
+const FIRST_WITH_ZSTD: i16 = 7;
+const FIRST_WITH_MESSAGES: i16 = 8;
+/// Batches of one request that are appended at the same time.
+const APPENDS_IN_FLIGHT_MAX: usize = 256;
+/// Error messages in one response, which would otherwise be many times as large as its request.
+const MESSAGES_MAX: usize = 2000;
+const KEYLESS: &str = "Compacted topic cannot accept message without key";
+
+type Writer<'a> = Result<TopicWriter<'a>, KafkaError>;
+
+/// The state that the batches of one request share.
+struct Appends<'a> {
+    cx: &'a Context,
+    acks: Result<Acks, KafkaError>,
+    replication_timeout: Duration,
+    /// Held while a batch is checked, so that a request takes one thread for decompression at most.
+    checking: tokio::sync::Mutex<()>,
+    messages_left: AtomicUsize,
+}
+
+/// One partition of a request.
+struct Entry<'a> {
+    index: i32,
+    records: Bytes,
+    /// `None` if the records are too short to be a batch.
+    turn: Option<Turn<'a>>,
+}
+
+pub(super) async fn handle(
+    cx: &Context,
+    AnyProduceRequest(request): AnyProduceRequest,
+) -> Result<Option<AnyProduceResponse>, Close> {
+    // The turns are taken before the first await, while requests are still in their order of arrival.
+    let topics = request.topic_data.into_iter();
+    let (names, entries): (Vec<_>, Vec<_>) = topics.map(|it| enqueue(cx, it)).unzip();
+    let appends = Appends {
+        cx,
+        acks: parse_acks(request.acks),
+        replication_timeout: Duration::from_millis(request.timeout_ms.try_into().unwrap_or(0)),
+        checking: tokio::sync::Mutex::default(),
+        messages_left: AtomicUsize::new(MESSAGES_MAX),
+    };
+    let parsed: Vec<_> = names.iter().map(|it| parse_name(cx, it)).collect();
+    let writers = writers(cx, &parsed).await;
+    let counts: Vec<_> = entries.iter().map(Vec::len).collect();
+    let mut rows = appends.run_all(&writers, entries).await.into_iter();
+    if request.acks == 0 {
+        // Closing the connection is the only way to make such a client refresh its metadata.
+        return match rows.find(|row| row.error_code != 0) {
+            Some(row) => Err(Close::Refused(unacknowledged(&row))),
+            None => Ok(None),
+        };
+    }
+    let topics = names.into_iter().zip(counts).map(|(name, count)| {
+        TopicProduceResponse::default()
+            .with_name(name)
+            .with_partition_responses(rows.by_ref().take(count).collect())
+    });
+    let response = ProduceResponse::default().with_responses(topics.collect());
+    Ok(Some(AnyProduceResponse(response)))
+}
+
+fn enqueue(cx: &Context, topic: TopicProduceData) -> (TopicName, Vec<Entry<'_>>) {
+    let entries = topic.partition_data.into_iter().map(|partition| {
+        let (index, records) = (partition.index, partition.records.unwrap_or_default());
+        let order = &cx.session.appends;
+        let turn = batch::mark(&records).map(|mark| order.enqueue(&topic.name, index, mark));
+        Entry {
+            index,
+            records,
+            turn,
+        }
+    });
+    let entries = entries.collect();
+    // Copied, because a slice would keep the request's frame alive until the response is sent.
+    (TopicName(topic.name.as_str().to_owned().into()), entries)
+}
+
+fn parse_acks(acks: i16) -> Result<Acks, KafkaError> {
+    match acks {
+        0 => Ok(Acks::None),
+        1 => Ok(Acks::Leader),
+        // `Acks::All` would wait for every node of a gossip topic.
+        -1 => Ok(Acks::Usual),
+        _ => Err(fixed(
+            ResponseError::InvalidRequiredAcks,
+            "acks must be 0, 1 or -1",
+        )),
+    }
+}
+
+fn parse_name(cx: &Context, name: &str) -> Result<model::TopicName, KafkaError> {
+    if cx.version < OLDEST_SERVED {
+        let message = "Produce needs version 3 or later; upgrade the client";
+        return Err(fixed(ResponseError::UnsupportedVersion, message));
+    }
+    topic_name(name).map_err(|error| match name.starts_with("__") {
+        true => error,
+        // Kafka only looks the name up.
+        false => KafkaError {
+            code: ResponseError::UnknownTopicOrPartition,
+            ..error
+        },
+    })
+}
+
+async fn writers<'a>(
+    cx: &'a Context,
+    names: &'a [Result<model::TopicName, KafkaError>],
+) -> Vec<Writer<'a>> {
+    let valid = names.iter().flatten().collect();
+    let mut found = cx.client().writers(valid).await.into_iter();
+    let writers = names.iter().filter_map(|name| match name {
+        Ok(_) => Some(found.next()?.map_err(KafkaError::from)),
+        Err(error) => Some(Err(error.clone())),
+    });
+    writers.collect()
+}
+
+impl Appends<'_> {
+    /// Returns one row for each entry, in order.
+    async fn run_all(
+        &self,
+        writers: &[Writer<'_>],
+        entries: Vec<Vec<Entry<'_>>>,
+    ) -> Vec<PartitionProduceResponse> {
+        let (mut rows, mut running) = (Vec::new(), stream::FuturesOrdered::new());
+        for (writer, entries) in writers.iter().zip(entries) {
+            for entry in entries {
+                if running.len() == APPENDS_IN_FLIGHT_MAX {
+                    rows.extend(running.next().await);
+                }
+                running.push_back(self.run(writer, entry));
+            }
+        }
+        while let Some(row) = running.next().await {
+            rows.push(row);
+        }
+        rows
+    }
+
+    async fn run(&self, writer: &Writer<'_>, entry: Entry<'_>) -> PartitionProduceResponse {
+        let row = PartitionProduceResponse::default().with_index(entry.index);
+        // No topic has the partition that a negative index becomes.
+        let partition = PartitionIndex(entry.index.cast_unsigned());
+        let checked = self.check(writer, partition, entry.records).await;
+        let Some(mut turn) = entry.turn else {
+            return self.refused(row, checked.err().unwrap_or_else(batch::missing));
+        };
+        turn.wait().await;
+        let (writer, batch, acks) = match checked {
+            Ok(checked) => checked,
+            Err(rejection) => {
+                turn.note_failure();
+                return self.refused(row, rejection);
+            }
+        };
+        let has_append_time = batch.header().timestamp_type == TimestampType::LogAppendTime;
+        match self.append(writer, partition, (batch, acks), &turn).await {
+            Ok(Some(receipt)) => {
+                let append_time = has_append_time.then(|| receipt.timestamp.as_millis());
+                row.with_base_offset(receipt.offset.to_wire())
+                    .with_log_append_time_ms(append_time.unwrap_or(-1))
+                    .with_log_start_offset(writer.log_start(partition).map_or(-1, Offset::to_wire))
+            }
+            Ok(None) => row,
+            Err(error) => self.refused(row, error.into()),
+        }
+    }
+
+    async fn check<'w, 'a>(
+        &self,
+        writer: &'w Writer<'a>,
+        partition: PartitionIndex,
+        records: Bytes,
+    ) -> Result<(&'w TopicWriter<'a>, Batch, Acks), Rejection> {
+        let writer = writer.as_ref().map_err(KafkaError::clone)?;
+        let acks = self.acks.clone()?;
+        writer
+            .check(partition, records.len())
+            .map_err(KafkaError::from)?;
+        let _checking = self.checking.lock().await;
+        let rules = Rules {
+            allows_zstd: self.cx.version >= FIRST_WITH_ZSTD,
+            needs_keys: writer.is_compacted(),
+            keyless_max: self.messages_left.load(Ordering::Relaxed),
+            now: self.cx.client().now(),
+        };
+        let batch = batch::check(records, rules, self.cx.door.budget()).await?;
+        Ok((writer, batch, acks))
+    }
+
+    async fn append(
+        &self,
+        writer: &TopicWriter<'_>,
+        partition: PartitionIndex,
+        (batch, acks): (Batch, Acks),
+        turn: &Turn<'_>,
+    ) -> Result<Option<Receipt>, KafkaError> {
+        // A client that gets no response retries nothing.
+        if acks != Acks::None {
+            self.admit(writer, partition, turn)?;
+        }
+        let appended = writer.append(ChainAppend {
+            partition,
+            batch,
+            acks,
+            replication_timeout: self.replication_timeout,
+            placed: turn.release(),
+        });
+        appended.await.map_err(|error| {
+            // With these errors the leader knows the producer, and keeps its order.
+            if !matches!(
+                error,
+                PublishError::OutOfOrder { .. } | PublishError::Fenced
+            ) {
+                turn.note_failure();
+            }
+            self.append_error(error)
+        })
+    }
+
+    fn admit(
+        &self,
+        writer: &TopicWriter<'_>,
+        partition: PartitionIndex,
+        turn: &Turn<'_>,
+    ) -> Result<(), KafkaError> {
+        let retry = |message| Err(fixed(ResponseError::NotLeaderOrFollower, message));
+        if turn.would_overtake(Instant::now()) {
+            return retry("the batch before this one was refused; send both again");
+        }
+        let (redirects, me) = (&self.cx.session.redirects, self.cx.client().node());
+        if let Some((id, route)) = writer.remote_route(partition)
+            && redirects.is_due(me, (id, partition), &route)
+        {
+            turn.note_redirect(Instant::now());
+            return retry("another node leads the partition; this node forwards if asked again");
+        }
+        Ok(())
+    }
+
+    fn append_error(&self, error: PublishError) -> KafkaError {
+        let lacks_replicas = matches!(
+            error,
+            PublishError::LeaderUnavailable(
+                Outage::BelowMinIsr { .. } | Outage::IsrCannotShrink(_)
+            )
+        );
+        let error = KafkaError::from(error);
+        let code = match error.code {
+            _ if lacks_replicas => ResponseError::NotEnoughReplicas,
+            ResponseError::KafkaStorageError if self.cx.version < FIRST_WITH_STORAGE_ERROR => {
+                ResponseError::NotLeaderOrFollower
+            }
+            code => code,
+        };
+        KafkaError { code, ..error }
+    }
+
+    fn refused(
+        &self,
+        row: PartitionProduceResponse,
+        Rejection { error, keyless }: Rejection,
+    ) -> PartitionProduceResponse {
+        let row = row.with_error_code(error.code.code()).with_base_offset(-1);
+        let left = self.messages_left.load(Ordering::Relaxed);
+        let is_logged = self.acks == Ok(Acks::None);
+        if left == 0 || (self.cx.version < FIRST_WITH_MESSAGES && !is_logged) {
+            return row;
+        }
+        let records = keyless.into_iter().take(left).map(|index| {
+            BatchIndexAndErrorMessage::default()
+                .with_batch_index(index)
+                .with_batch_index_error_message(Some(StrBytes::from_static_str(KEYLESS)))
+        });
+        let records: Vec<_> = records.collect();
+        let left = left.saturating_sub(records.len() + 1);
+        self.messages_left.store(left, Ordering::Relaxed);
+        row.with_error_message(Some(error.message))
+            .with_record_errors(records)
+    }
+}
+
+fn unacknowledged(row: &PartitionProduceResponse) -> KafkaError {
+    let code = ResponseError::try_from_code(row.error_code);
+    let why = row.error_message.as_deref().unwrap_or_default();
+    KafkaError::new(
+        code.unwrap_or(ResponseError::UnknownServerError),
+        format_args!("a batch with acks=0 was refused: {why}"),
+    )
+}
+
+fn fixed(code: ResponseError, message: &'static str) -> KafkaError {
+    let message = StrBytes::from_static_str(message);
+    KafkaError { code, message }
+}
