@@ -98,8 +98,13 @@ impl Commits {
         self.0.keys().map(|partition| partition.topic).insert_all()
     }
 
+    /// Returns true if the partition has a persisted or in-flight commit.
+    pub(crate) fn contains(&self, partition: PartitionId) -> bool {
+        self.0.contains_key(&partition)
+    }
+
     pub(crate) fn has_room_for(&self, partition: PartitionId, limit: usize) -> bool {
-        self.0.len() < limit || self.0.contains_key(&partition)
+        self.0.len() < limit || self.contains(partition)
     }
 
     pub(crate) fn is_vacant(&self) -> bool {

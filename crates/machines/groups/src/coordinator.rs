@@ -35,7 +35,7 @@ impl Coordinator {
         now: Instant,
         options: Options,
         seed: u64,
-        topics: impl IntoIterator<Item = (TopicId, TopicName, u32)>,
+        topics: Topics,
         is_lost: impl Fn(TopicId) -> bool,
         groups: impl Iterator<Item = (GroupName, StoredGroup)>,
     ) -> Self {
@@ -43,14 +43,11 @@ impl Coordinator {
             options,
             now,
             ids: MemberIds::new(seed),
-            topics: Topics::default(),
+            topics,
             groups: BTreeMap::new(),
             timers: BTreeSet::new(),
             out: Outbox::default(),
         };
-        for (topic, name, count) in topics {
-            this.topics.set(topic, &name, count);
-        }
         for (name, stored) in groups {
             let group = Group::restore(&this.context().1, name.clone(), stored);
             this.groups.insert(name.clone(), group);
@@ -72,6 +69,7 @@ impl Coordinator {
             Input::PartitionsChanged { topic, name, count } => {
                 self.on_partitions_changed(topic, &name, count);
             }
+            Input::Superseded { topic, next } => self.on_superseded(topic, next),
             Input::Persisted { ticket } => self.on_write_ended(ticket, true),
             Input::PersistFailed { ticket } => self.on_write_ended(ticket, false),
             Input::Tick => {}
@@ -130,6 +128,11 @@ impl Coordinator {
                 let name = commit.group.clone();
                 self.dispatch(token, &name, Error::GroupNotFound, |g, cx| {
                     g.store_commits(cx, token, None, commit.offsets);
+                });
+            }
+            Request::Amend { group, changes } => {
+                self.dispatch(token, &group, Error::GroupNotFound, |g, cx| {
+                    g.amend(cx, token, changes);
                 });
             }
             Request::FetchCommits(fetch) => {
@@ -204,6 +207,14 @@ impl Coordinator {
             }
             if changed {
                 self.with_group(group, Group::on_topics_changed);
+            }
+        }
+    }
+
+    fn on_superseded(&mut self, topic: TopicId, next: TopicId) {
+        if self.topics.supersede(topic, next) {
+            for group in self.groups.keys().cloned().collect::<Vec<_>>() {
+                self.with_group(&group, Group::on_topics_changed);
             }
         }
     }

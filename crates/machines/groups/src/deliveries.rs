@@ -152,6 +152,22 @@ impl Deliveries {
         }
     }
 
+    /// Hands partitions over to a member that does not read through the coordinator. Returns false while a live member
+    /// still holds any of them.
+    pub fn hand_over(
+        &mut self,
+        now: Instant,
+        partitions: &[PartitionId],
+        to: &InstanceId,
+        group: &impl GroupState,
+    ) -> bool {
+        let (mut reader, mut is_free) = (Consumer::default(), true);
+        for partition in partitions {
+            is_free &= self.acquire(now, *partition, to, &mut reader, group);
+        }
+        is_free
+    }
+
     /// Records a delivery. Returns false if it must not be sent, because another member has claimed a partition since.
     pub fn deliver(
         &mut self,

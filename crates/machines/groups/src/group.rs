@@ -4,6 +4,7 @@
 mod commit;
 mod expired;
 mod join;
+mod mixed;
 mod rebalance;
 mod session;
 mod storage;

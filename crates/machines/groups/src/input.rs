@@ -26,6 +26,8 @@ pub enum Input {
         name: TopicName,
         count: u32,
     },
+    /// A topic was replaced by `next`, after a change of its mode or partition count. Idempotent.
+    Superseded { topic: TopicId, next: TopicId },
     /// The records of the [`Output::Persist`](crate::Output::Persist) with this ticket are on disk.
     Persisted { ticket: Ticket },
     /// The write failed, and will never be reported as persisted.
@@ -56,6 +58,12 @@ pub enum Request {
     /// Commits offsets without checking membership, generation or partition ownership. The host guarantees that they
     /// only move forward. Returns [`Answer::Committed`](crate::Answer::Committed).
     LateCommit(CommitRequest),
+    /// Replaces commits, or deletes those given as `None`, without any check of membership. Returns
+    /// [`Answer::Committed`](crate::Answer::Committed) without rows.
+    Amend {
+        group: GroupName,
+        changes: Vec<(PartitionId, Option<Commit>)>,
+    },
     FetchCommits(FetchCommits),
     Describe(GroupName),
     List,
@@ -64,7 +72,7 @@ pub enum Request {
 }
 
 /// A request to join or rejoin a group (Kafka's `JoinGroup`).
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Join {
     /// The group is created if a new member joins it.
     pub group: GroupName,
@@ -103,7 +111,7 @@ pub enum MemberSubscription {
         protocol_type: Arc<str>,
         /// Protocol names in order of preference, each with opaque metadata for the leader. Not empty.
         protocols: Vec<(Arc<str>, Bytes)>,
-        /// The topics that the door parsed from the metadata. Used if the coordinator assigns.
+        /// The topics in the metadata that the member may read. Used if the coordinator assigns.
         topics: BTreeSet<TopicName>,
     },
     /// The coordinator assigns partitions.
@@ -170,13 +178,16 @@ impl MemberSubscription {
     }
 
     pub(crate) fn is_within_limits(&self) -> bool {
-        self.topics().len() <= GROUP_TOPICS_PER_MEMBER_MAX
-            && self.protocols().len() <= GROUP_PROTOCOLS_PER_MEMBER_MAX
+        match self {
+            // A client may subscribe by pattern, so only the size of its topic names is limited.
+            Self::ByClient { protocols, .. } => protocols.len() <= GROUP_PROTOCOLS_PER_MEMBER_MAX,
+            Self::ByServer { topics } => topics.len() <= GROUP_TOPICS_PER_MEMBER_MAX,
+        }
     }
 }
 
 /// A request's sender and generation, which the coordinator checks to reject stale members.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fence {
     pub member: MemberId,
     /// Set by static members, so that a replaced process gets `FencedInstance`.
@@ -186,7 +197,7 @@ pub struct Fence {
 }
 
 /// A request for the member's assignment after a join (Kafka's `SyncGroup`).
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sync {
     pub group: GroupName,
     pub fence: Fence,
@@ -197,7 +208,7 @@ pub struct Sync {
 }
 
 /// A request to remove members (Kafka's `LeaveGroup`).
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leave {
     pub group: GroupName,
     /// The response has one result per member, in this order.

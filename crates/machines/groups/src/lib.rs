@@ -26,7 +26,8 @@
 //!
 //! **Two kinds of member.** [`MemberSubscription::ByClient`] members use Kafka's classic protocol: the group leader
 //! computes an assignment that is opaque to the coordinator. If a group has any [`MemberSubscription::ByServer`] member,
-//! the coordinator assigns partitions to all members, with the sticky assignor ([`assign`]).
+//! the coordinator assigns partitions to all members, with the sticky assignor ([`assign`]). `ByClient` members of such
+//! a *mixed* group must use a standard assignor of the [`consumer_protocol`].
 //!
 //! **Fencing.** Every completed rebalance starts a new *generation*. Commits, syncs and heartbeats of another generation
 //! are refused, so a member that missed a rebalance cannot overwrite the new owner's commits. If the coordinator
@@ -53,6 +54,7 @@ extern crate alloc;
 
 pub mod assign;
 mod commits;
+pub mod consumer_protocol;
 mod coordinator;
 mod deliveries;
 mod error;

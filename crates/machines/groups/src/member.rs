@@ -6,9 +6,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use model::Instant;
 use model::limits::REBALANCE_TIMEOUT_MAX;
+use model::{Instant, PartitionId};
 
+use crate::consumer_protocol::is_standard_assignor;
 use crate::{
     Assignment, Error, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
     StoredMember, Ticket, Token,
@@ -24,6 +25,8 @@ pub(crate) struct Member {
     pub(crate) rebalance_timeout: Duration,
     pub(crate) subscription: MemberSubscription,
     pub(crate) assignment: Assignment,
+    /// The partitions that a cooperative member of a mixed group reads until it has seen its assignment. Sorted.
+    pub(crate) revoked: Arc<[PartitionId]>,
     pub(crate) waiting: Waiting,
     /// The session deadline. It does not apply while the member waits for a reply.
     pub(crate) expires: Instant,
@@ -64,6 +67,7 @@ impl Member {
             rebalance_timeout: join.rebalance_timeout.min(REBALANCE_TIMEOUT_MAX),
             subscription: join.subscription,
             assignment: Assignment::None,
+            revoked: Arc::default(),
             waiting: Waiting::No,
             expires: Instant::ZERO,
         }
@@ -79,6 +83,7 @@ impl Member {
             rebalance_timeout: stored.rebalance_timeout,
             subscription: stored.subscription.clone(),
             assignment: stored.assignment.clone(),
+            revoked: Arc::default(),
             waiting: Waiting::No,
             expires: now.after(stored.session_timeout),
         }
@@ -109,6 +114,11 @@ impl Member {
                 .unwrap_or_default(),
             assignment: self.assignment.clone(),
         }
+    }
+
+    pub(crate) fn is_assigned_any(&self, mut wanted: impl Iterator<Item = PartitionId>) -> bool {
+        let assigned = self.assignment.partitions();
+        assigned.is_some_and(|assigned| wanted.any(|it| assigned.binary_search(&it).is_ok()))
     }
 
     pub(crate) const fn is_joining(&self) -> bool {
@@ -178,14 +188,21 @@ impl Members {
         self.by_client < self.len()
     }
 
+    pub(crate) fn is_mixed(&self) -> bool {
+        self.by_client > 0 && self.needs_server_assignment()
+    }
+
+    /// Returns the protocols that all `ByClient` members support. In a mixed group, only standard assignors count.
     pub(crate) fn common_protocols(&self) -> impl Iterator<Item = &Arc<str>> {
         self.offers
             .iter()
             .filter(|(_, count)| **count == self.by_client)
             .map(|(name, _)| name)
+            .filter(|name| !self.is_mixed() || is_standard_assignor(name))
     }
 
-    /// Returns true if `subscription` shares a protocol with all members other than `except`.
+    /// Returns true if `subscription` shares a protocol with all members other than `except`. If the group would
+    /// be mixed, that protocol must be a standard assignor.
     pub(crate) fn is_compatible(
         &self,
         subscription: &MemberSubscription,
@@ -203,12 +220,16 @@ impl Members {
         let of_except = |name: &str| usize::from(mine.iter().any(|(own, _)| **own == *name));
         let needed = self.by_client - usize::from(!mine.is_empty());
         let offered = |name: &str| self.offers.get(name).copied().unwrap_or(0) - of_except(name);
-        subscription.is_by_server()
-            || needed == 0
-            || subscription
-                .protocols()
-                .iter()
-                .any(|(name, _)| offered(name) == needed)
+        let is_mixed =
+            subscription.is_by_server() || needed < self.len() - usize::from(except.is_some());
+        let is_usable =
+            |name: &Arc<str>| offered(name) == needed && (!is_mixed || is_standard_assignor(name));
+        if subscription.is_by_server() {
+            needed == 0 || self.offers.keys().any(is_usable)
+        } else {
+            let mut protocols = subscription.protocols().iter();
+            protocols.any(|(name, _)| is_usable(name))
+        }
     }
 
     /// Checks that the member exists, and that `instance`, if given, belongs to it.
@@ -260,6 +281,7 @@ impl Members {
             },
         );
         member.assignment = old.assignment;
+        member.revoked = old.revoked;
         member.waiting = old.waiting;
         member.expires = old.expires;
         self.insert(member);
@@ -268,6 +290,12 @@ impl Members {
     pub(crate) fn set_assignment(&mut self, id: &MemberId, assignment: Assignment) {
         if let Some(member) = self.by_id.get_mut(id) {
             member.assignment = assignment;
+        }
+    }
+
+    pub(crate) fn set_revoked(&mut self, id: &MemberId, revoked: Arc<[PartitionId]>) {
+        if let Some(member) = self.by_id.get_mut(id) {
+            member.revoked = revoked;
         }
     }
 

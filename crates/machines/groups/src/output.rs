@@ -83,7 +83,7 @@ pub enum Assignment {
     None,
     /// The bytes that a client leader sent.
     Opaque(Bytes),
-    /// The coordinator's assignment, sorted. A door encodes it for its client.
+    /// The coordinator's assignment, sorted. The host encodes it for a `ByClient` member.
     Partitions(Arc<[PartitionId]>),
 }
 

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use model::{Instant, PartitionId, TopicId, TopicName};
 
 use crate::insert::InsertAll;
+use crate::topics::Topics;
 use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord};
 
 /// Replays the stored records in log order, before the coordinator starts. It handles no requests, so no member gets
@@ -14,6 +15,7 @@ use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord};
 #[derive(Debug, Default)]
 pub struct CoordinatorLoader {
     groups: BTreeMap<GroupName, StoredGroup>,
+    topics: Topics,
 }
 
 #[derive(Debug, Default)]
@@ -55,6 +57,11 @@ impl CoordinatorLoader {
         }
     }
 
+    /// Notes that a topic was replaced, like [`Input::Superseded`](crate::Input::Superseded).
+    pub fn supersede(&mut self, topic: TopicId, next: TopicId) {
+        self.topics.supersede(topic, next);
+    }
+
     /// Starts the coordinator. Each member gets a full session timeout from `now` to reconnect. Groups rebalance if
     /// their `topics` (id, name, partition count) have changed. Commits in any other topic are deleted, because that
     /// topic is gone.
@@ -76,19 +83,22 @@ impl CoordinatorLoader {
     /// Starts the coordinator on a host that may not know every topic yet. Unlike [`Self::start`], it deletes commits
     /// only in topics for which `is_lost` returns true.
     pub fn start_keeping(
-        self,
+        mut self,
         now: Instant,
         options: Options,
         seed: u64,
         topics: impl IntoIterator<Item = (TopicId, TopicName, u32)>,
         is_lost: impl Fn(TopicId) -> bool,
     ) -> Coordinator {
+        for (topic, name, count) in topics {
+            self.topics.set(topic, &name, count);
+        }
         let something =
             |stored: &StoredGroup| stored.membership.is_some() || !stored.commits.is_empty();
         let groups = self
             .groups
             .into_iter()
             .filter(|(_, stored)| something(stored));
-        Coordinator::restored(now, options, seed, topics, is_lost, groups)
+        Coordinator::restored(now, options, seed, self.topics, is_lost, groups)
     }
 }

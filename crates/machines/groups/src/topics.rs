@@ -1,30 +1,74 @@
-//! Resolves subscribed topic names to ids and partition counts.
+//! Resolves subscribed topic names to ids and partition counts, and links each topic to its predecessors.
 
 use alloc::collections::BTreeMap;
+use core::iter::successors;
 
-use model::{TopicId, TopicName};
+use model::{PartitionId, TopicId, TopicName};
 
-/// The latest topic of each name, with its partition count.
 #[derive(Debug, Default)]
-pub(crate) struct Topics(BTreeMap<TopicName, (TopicId, u32)>);
+pub(crate) struct Topics {
+    /// The latest topic of each name, with its partition count.
+    by_name: BTreeMap<TopicName, (TopicId, u32)>,
+    counts: BTreeMap<TopicId, u32>,
+    successors: BTreeMap<TopicId, TopicId>,
+    predecessors: BTreeMap<TopicId, TopicId>,
+}
 
 impl Topics {
     pub(crate) fn get(&self, name: &TopicName) -> Option<(TopicId, u32)> {
-        self.0.get(name).copied()
+        self.by_name.get(name).copied()
     }
 
     /// Records a topic's partition count, where 0 means deleted. Returns true if the entry for `name` changed.
     pub(crate) fn set(&mut self, topic: TopicId, name: &TopicName, count: u32) -> bool {
         let known = self.get(name);
         if count > 0 {
-            self.0.insert(name.clone(), (topic, count));
-            known != Some((topic, count))
-        } else if known.is_some_and(|(id, _)| id == topic) {
-            self.0.remove(name);
-            true
-        } else {
-            // The topic was deleted, but its name is already unused or belongs to a newer topic.
-            false
+            self.counts.insert(topic, count);
+            self.by_name.insert(name.clone(), (topic, count));
+            return known != Some((topic, count));
         }
+        self.counts.remove(&topic);
+        if let Some(next) = self.successors.remove(&topic) {
+            self.predecessors.remove(&next);
+        }
+        // The name may already be unused, or belong to a newer topic.
+        let has_name = known.is_some_and(|(id, _)| id == topic);
+        if has_name {
+            self.by_name.remove(name);
+        }
+        has_name
+    }
+
+    /// Records that `next` has replaced `topic`. Returns true if that is new.
+    pub(crate) fn supersede(&mut self, topic: TopicId, next: TopicId) -> bool {
+        self.predecessors.insert(next, topic);
+        self.successors.insert(topic, next).is_none()
+    }
+
+    /// Returns the newest known topic in the chain of `topic`.
+    pub(crate) fn newest(&self, topic: TopicId) -> TopicId {
+        let next = |id: &TopicId| self.successors.get(id).copied();
+        let later = successors(Some(topic), next).skip(1);
+        let known = later.take_while(|id| self.counts.contains_key(id));
+        known.last().unwrap_or(topic)
+    }
+
+    /// Returns all topics in the chain of `topic` with their partition counts, newest first.
+    pub(crate) fn chain(&self, topic: TopicId) -> impl Iterator<Item = (TopicId, u32)> {
+        let previous = |id: &TopicId| self.predecessors.get(id).copied();
+        let ids = successors(Some(self.newest(topic)), previous);
+        ids.filter_map(|id| Some((id, *self.counts.get(&id)?)))
+    }
+
+    /// Returns the largest partition count in the chain of `topic`.
+    pub(crate) fn chain_partitions(&self, topic: TopicId) -> u32 {
+        self.chain(topic).map(|(_, count)| count).max().unwrap_or(0)
+    }
+
+    /// Returns the partitions of the same index in the chain of `partition`.
+    pub(crate) fn links(&self, partition: PartitionId) -> impl Iterator<Item = PartitionId> {
+        let PartitionId { topic, index } = partition;
+        let links = self.chain(topic).filter(move |(_, count)| index.0 < *count);
+        links.map(move |(topic, _)| PartitionId { topic, index })
     }
 }

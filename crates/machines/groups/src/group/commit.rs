@@ -30,7 +30,7 @@ impl Group {
         let mut results = Vec::with_capacity(offsets.len());
         let mut records = Vec::new();
         for (partition, commit) in offsets {
-            let result = self.check_commit(fence, partition, &commit);
+            let result = self.check_commit(cx, fence, partition, &commit);
             if result.is_ok() {
                 self.commits.propose(partition);
                 let group = self.name.clone();
@@ -68,6 +68,30 @@ impl Group {
             });
         }
         self.write_commits(cx, token, records, Answer::Committed(results));
+    }
+
+    pub(crate) fn amend(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: Token,
+        changes: Vec<(PartitionId, Option<Commit>)>,
+    ) {
+        let mut records = Vec::with_capacity(changes.len());
+        for (partition, value) in changes {
+            let is_due = match value {
+                Some(_) => self.commits.has_room_for(partition, GROUP_COMMITS_MAX),
+                None => self.commits.contains(partition),
+            };
+            if is_due {
+                self.commits.propose(partition);
+                records.push(StateRecord::Commit {
+                    group: self.name.clone(),
+                    partition,
+                    value,
+                });
+            }
+        }
+        self.write_commits(cx, token, records, Answer::Committed(Vec::new()));
     }
 
     fn write_commits(
@@ -113,11 +137,12 @@ impl Group {
 
     fn check_commit(
         &self,
+        cx: &Context<'_>,
         fence: Option<&Fence>,
         partition: PartitionId,
         commit: &Commit,
     ) -> Result<(), Error> {
-        if fence.is_some_and(|fence| !self.may_commit(fence, partition)) {
+        if fence.is_some_and(|fence| !self.may_commit(cx, fence, partition)) {
             Err(Error::NotOwner)
         } else if commit.metadata.len() > COMMIT_METADATA_BYTES_MAX {
             Err(Error::MetadataTooLarge)
@@ -129,11 +154,18 @@ impl Group {
     }
 
     /// Returns true if the member owns the partition, or if a client assigned partitions, so that owners are unknown.
-    fn may_commit(&self, fence: &Fence, partition: PartitionId) -> bool {
+    fn may_commit(&self, cx: &Context<'_>, fence: &Fence, partition: PartitionId) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
             return self.expired.held(fence, partition);
         };
         let owned = member.assignment.partitions();
-        owned.is_none_or(|owned| owned.binary_search(&partition).is_ok())
+        if owned.is_none_or(|owned| owned.binary_search(&partition).is_ok()) {
+            return true;
+        }
+        // A `ByClient` member reads on into a successor that is newer than its assignment.
+        let links = || cx.topics.links(partition);
+        let is_revoked = |link| member.revoked.binary_search(&link).is_ok();
+        !member.subscription.is_by_server()
+            && (member.is_assigned_any(links()) || links().any(is_revoked))
     }
 }

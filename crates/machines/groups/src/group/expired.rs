@@ -1,4 +1,4 @@
-//! Members whose session has expired, but whose partitions have not been reassigned.
+//! `ByServer` members whose session has expired, but whose partitions have not been reassigned.
 //!
 //! Such a member may merely be slow, and no other member has started on its records. So its commits are accepted until
 //! its partitions are reassigned or the group's offsets are reset.

@@ -122,7 +122,9 @@ impl Group {
         if self.leader.as_ref() == Some(old) {
             self.leader = Some(new.clone());
         }
-        if self.state == State::Stable && same_subscription && self.vote() == self.protocol {
+        // Only a rebalance assigns the partitions that the old process had yet to give up.
+        let keeps_assignment = same_subscription && before.revoked.is_empty();
+        if self.state == State::Stable && keeps_assignment && self.vote() == self.protocol {
             let answer = self.joined(&new, led);
             let ticket = self.store(cx, [(token, answer)].into());
             self.wait(cx, &new, Waiting::Write(ticket));
@@ -204,7 +206,9 @@ fn check_limits(cx: &Context<'_>, join: &Join) -> Result<(), Error> {
     if !allowed.contains(&join.session_timeout) {
         return Err(Error::InvalidSessionTimeout);
     }
-    if !join.subscription.is_by_server() && join.subscription.protocols().is_empty() {
+    let lacks_protocol =
+        join.subscription.protocols().is_empty() || join.subscription.protocol_type().is_empty();
+    if !join.subscription.is_by_server() && lacks_protocol {
         return Err(Error::InconsistentProtocol);
     }
     if join.subscription.is_within_limits() && join.size() <= GROUP_MEMBER_BYTES_MAX {

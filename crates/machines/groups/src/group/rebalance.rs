@@ -87,7 +87,11 @@ impl Group {
 
     /// Rebalances if created, deleted or enlarged topics make the assignment incomplete or stale.
     pub(crate) fn on_topics_changed(&mut self, cx: &mut Context<'_>) {
-        if self.is_assigned_by_server() && self.assigned() != self.assignable(cx.topics) {
+        let is_stale = || match self.members.is_mixed() {
+            true => self.is_mixed_assignment_stale(cx.topics),
+            false => self.assigned() != self.assignable(cx.topics),
+        };
+        if self.is_assigned_by_server() && is_stale() {
             self.prepare(cx);
             self.complete_if_joined(cx);
         }
@@ -168,9 +172,14 @@ impl Group {
             .iter()
             .find(|m| m.subscription.is_by_server())
             .map(|m| m.id.clone());
-        for (id, partitions) in self.compute_assignment(cx) {
-            self.members
-                .set_assignment(&id, Assignment::Partitions(partitions));
+        if self.members.is_mixed() {
+            self.assign_mixed(cx.topics);
+            self.note_revoked(cx.topics);
+        } else {
+            for (id, partitions) in self.compute_assignment(cx) {
+                self.members
+                    .set_assignment(&id, Assignment::Partitions(partitions));
+            }
         }
         self.reply_to_joins(cx);
     }
@@ -190,6 +199,7 @@ impl Group {
         }
         for id in self.members.ids_where(|_| true) {
             self.members.set_assignment(&id, Assignment::None);
+            self.members.set_revoked(&id, Arc::default());
         }
         self.reply_to_joins(cx);
     }

@@ -85,7 +85,9 @@ impl Group {
         let members_before = self.members.len();
         self.reserved.retain(|_, until| *until > cx.now);
         for id in self.members.ids_where(|member| member.is_expired(cx.now)) {
-            if let Some(member) = self.take_out(cx, &id) {
+            // Clients of the classic protocol learn from a refused commit that they have lost their partitions.
+            let member = self.take_out(cx, &id);
+            if let Some(member) = member.filter(|it| it.subscription.is_by_server()) {
                 self.expired.add(self.generation, member);
             }
         }

@@ -37,6 +37,9 @@ impl Group {
                 self.members.insert(Member::restore(stored, cx.now));
             }
         }
+        if self.members.is_mixed() {
+            self.note_revoked(cx.topics);
+        }
         self.state = match membership.assigner {
             _ if self.members.is_empty() => State::Empty { since: cx.now },
             Assigner::Nobody => State::Completing {

@@ -8,6 +8,7 @@
 )]
 
 mod assignor;
+mod consumer_protocol;
 mod deliveries;
 mod history;
 mod limits;

@@ -20,6 +20,7 @@ scenarios! {
     server_assigns
     client_leader_assigns
     mixed_members
+    mixed_handover
     sessions_and_laggards
     static_members
     slow_members

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! topic NAME COUNT                        a topic has COUNT partitions from now on
-//! join GROUP WHO [by=server|P,P…] [topics=T,T…] [instance=I] [session=S] [rebalance=S] [id-first]
+//! supersede OLD NEW                       the topic NEW replaces OLD
+//! join GROUP WHO [by=server|P,P…] [topics=T,T…] [owns=N,N…] [instance=I] [session=S] [rebalance=S] [id-first]
 //! sync GROUP WHO GENERATION [WHO=BYTES…]  beat GROUP WHO GENERATION
 //! leave GROUP WHO…                        WHO may be instance:I
 //! commit GROUP WHO@GENERATION|- T-P=OFFSET…
@@ -23,6 +24,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groups::consumer_protocol::{encode_assignment, encode_subscription};
 use groups::{
     Answer, Commit, CommitRequest, Coordinator, CoordinatorLoader, Departure, Error, Fence,
     FetchCommits, Input, Join, Leave, MemberId, MemberSubscription, Options, Output, Request,
@@ -59,6 +61,7 @@ struct Script {
     log: Vec<StateRecord>,
     held: VecDeque<(Ticket, Vec<StateRecord>)>,
     topics: BTreeMap<String, (TopicId, u32)>,
+    successions: Vec<(TopicId, TopicId)>,
     requests: Vec<String>,
     names: BTreeMap<MemberId, String>,
     ids: BTreeMap<String, MemberId>,
@@ -77,6 +80,7 @@ impl Script {
             log: Vec::new(),
             held: VecDeque::new(),
             topics: BTreeMap::new(),
+            successions: Vec::new(),
             requests: Vec::new(),
             names: BTreeMap::new(),
             ids: BTreeMap::new(),
@@ -89,6 +93,7 @@ impl Script {
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
             ["topic", name, count] => self.topic(name, count.parse().unwrap()),
+            ["supersede", old, new] => self.supersede(old, new),
             ["advance", seconds] => self.advance(self.now.after(duration(seconds))),
             ["disk", what] => self.set_disk(what),
             ["options", ref pairs @ ..] => self.set_options(pairs),
@@ -156,7 +161,10 @@ impl Script {
         };
         let topics: BTreeSet<TopicName> =
             list("topics").map(|name| name.parse().unwrap()).collect();
-        let metadata = Bytes::from(format!("{who} wants {topics:?}").replace("TopicName", ""));
+        let metadata = match options.contains_key("owns") {
+            true => owning(&topics, list("owns")),
+            false => Bytes::from(format!("{who} wants {topics:?}").replace("TopicName", "")),
+        };
         let subscription = match options.get("by") {
             None | Some(&"server") => MemberSubscription::ByServer { topics },
             Some(_) => MemberSubscription::ByClient {
@@ -258,6 +266,12 @@ impl Script {
         });
     }
 
+    fn supersede(&mut self, old: &str, new: &str) {
+        let (topic, next) = (self.topics[old].0, self.topics[new].0);
+        self.successions.push((topic, next));
+        self.handle(Input::Superseded { topic, next });
+    }
+
     fn advance(&mut self, until: Instant) {
         while let Some(deadline) = self.coordinator.deadline().filter(|at| *at <= until) {
             self.now = self.now.max(deadline);
@@ -310,6 +324,9 @@ impl Script {
         for record in &self.log {
             let (key, value) = (record.key(), record.value());
             loader.apply(StateRecord::decode(&key, value.as_deref()).unwrap());
+        }
+        for (topic, next) in &self.successions {
+            loader.supersede(*topic, *next);
         }
         let topics = self.topics.iter().filter(|(_, (_, count))| *count > 0);
         let topics = topics.map(|(name, (topic, count))| (*topic, name.parse().unwrap(), *count));
@@ -373,6 +390,17 @@ impl Script {
         self.names.insert(id.clone(), name.clone());
         self.ids.insert(name, id.clone());
     }
+}
+
+/// Encodes a subscription of version 1, whose member owns these partitions of each topic.
+fn owning<'a>(topics: &BTreeSet<TopicName>, indexes: impl Iterator<Item = &'a str>) -> Bytes {
+    let indexes = BTreeSet::from_iter(indexes.map(|it| PartitionIndex(it.parse().unwrap())));
+    let owned = topics.iter().map(|topic| (topic.clone(), indexes.clone()));
+    let (subscription, owned) = (
+        encode_subscription(topics),
+        encode_assignment(&owned.collect()),
+    );
+    [&[0, 1], &subscription[2..], &owned[2..]].concat().into()
 }
 
 fn duration(seconds: &str) -> Duration {
