@@ -3,6 +3,7 @@
 mod access;
 mod browse;
 mod chain;
+mod classic;
 mod diagnosis;
 mod groups;
 mod health;
@@ -32,6 +33,7 @@ pub use replica::Lag;
 pub use self::access::*;
 pub use self::browse::{Browse, Browsed, BrowsedRecord};
 pub use self::chain::*;
+pub use self::classic::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};

@@ -7,6 +7,7 @@ mod activity;
 mod admin;
 mod backlog;
 mod blocked;
+mod classic;
 mod commit;
 mod compat;
 mod coordinator;
@@ -39,6 +40,7 @@ mod tests;
 use std::sync::Arc;
 
 pub(crate) use self::activity::ConsumerActivity;
+pub(crate) use self::classic::unexpected_answer;
 pub(crate) use self::compat::{legacy_log, migrate_legacy_groups};
 pub(crate) use self::coordinators::Coordinators;
 pub(crate) use self::fallback::FALLBACK_PARTITION;

@@ -111,7 +111,7 @@ pub struct GroupMemberAnswer {
     /// The member's partitions, by topic.
     #[serde(deserialize_with = "assignment")]
     pub assignment: BTreeMap<String, Vec<u32>>,
-    /// The member's address and port. Omitted in lists, and if no node remembers it.
+    /// The member's address and port, and a Kafka member's client id. Omitted in lists, and if no node remembers it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
     /// The time of the member's last poll or commit. Present only with `client`.

@@ -119,7 +119,7 @@ pub struct GroupMember {
     pub member_id: String,
     pub consumer: Option<String>,
     pub partitions: Vec<(TopicName, Vec<PartitionIndex>)>,
-    /// The client's address, as remembered by the node that it connects to.
+    /// The client's address, as remembered by the node that it connects to. A classic member's client id follows it.
     pub client: Option<String>,
     /// The time of the client's last request to that node.
     pub heard: Option<Timestamp>,

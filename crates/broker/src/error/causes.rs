@@ -108,7 +108,9 @@ pub enum Limit {
     GroupCommits,
     #[error("the note of a commit has at most {COMMIT_METADATA_BYTES_MAX} bytes; shorten it")]
     CommitMetadata,
-    #[error("{}", ::groups::Error::InconsistentProtocol)]
+    #[error(
+        "the group's Kafka members use their own assignor, as Kafka Streams and Kafka Connect do; use another group"
+    )]
     AssignmentProtocols,
     /// A limit of the catalog, the store or another node, which is only available as text.
     #[error("{0}")]

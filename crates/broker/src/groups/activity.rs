@@ -161,6 +161,27 @@ impl Groups {
         Ok(())
     }
 
+    /// Records a successful request of a classic member.
+    pub(crate) fn note_classic_request(
+        &self,
+        group: &str,
+        member: &str,
+        (address, client_id): (Option<SocketAddr>, Option<&str>),
+        has_committed: bool,
+    ) {
+        let now = self.node.time();
+        self.visits.update(group, member, true, |known| {
+            let visit = &mut known.visit;
+            visit.heard = now;
+            visit.committed = has_committed.then_some(now).or(visit.committed);
+            let address = address.map(crate::address::describe);
+            visit.client = address.map(|address| match client_id {
+                None | Some("") => address,
+                Some(id) => format!("{address} ({id})"),
+            });
+        });
+    }
+
     pub(crate) async fn leave_for_client(
         &self,
         group: String,
@@ -207,10 +228,8 @@ impl Groups {
         for member in &mut group.members {
             let name = member.consumer.as_ref();
             member.is_shared = name.is_some_and(|name| shared.contains(name));
-            let visit = member
-                .consumer
-                .as_ref()
-                .and_then(|name| newest.remove(name));
+            let visit = newest.remove(&member.member_id);
+            let visit = visit.or_else(|| newest.remove(name?));
             if let Some(visit) = visit {
                 member.client = visit.client;
                 member.heard = Some(visit.heard);

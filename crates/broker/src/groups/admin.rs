@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ::groups::{Answer, GroupName, MemberDescription, Request, StateName};
+use ::groups::consumer_protocol::decode_assignment;
+use ::groups::{
+    Answer, Assignment, GroupName, MemberDescription, MemberSubscription, Request, StateName,
+};
 use model::{Mode, Offset, PartitionId, PartitionIndex, TopicName};
 
 use super::Groups;
@@ -113,12 +116,15 @@ impl Groups {
         });
         let mut commits: Vec<GroupCommit> = commits.collect();
         commits.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        let is_consumer = *description.protocol_type == *MemberSubscription::CONSUMER;
         let members = description.members.into_iter();
         Ok(GroupDescription {
             name: group.as_str().to_owned(),
             state: state(description.state),
             generation: description.generation,
-            members: members.map(|member| self.member(member)).collect(),
+            members: members
+                .map(|member| self.member(member, is_consumer))
+                .collect(),
             commits,
             uncommitted: Vec::new(),
             committed: None,
@@ -171,9 +177,16 @@ impl Groups {
         self.group(coordinator, group.as_str())
     }
 
-    fn member(&self, member: MemberDescription) -> GroupMember {
+    fn member(&self, member: MemberDescription, is_consumer: bool) -> GroupMember {
         let partitions = member.assignment.partitions();
         let mut held = partitions.map(|p| self.by_topic(p)).unwrap_or_default();
+        if let Assignment::Opaque(bytes) = &member.assignment
+            && is_consumer
+        {
+            let assigned = decode_assignment(bytes).into_iter().flatten();
+            held.extend(assigned.map(|(topic, indexes)| (topic, Vec::from_iter(indexes))));
+            held.retain(|(_, indexes)| !indexes.is_empty());
+        }
         // While the group still reads a predecessor, list the topic's name without partitions.
         let topics = partitions
             .into_iter()

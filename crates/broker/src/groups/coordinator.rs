@@ -119,6 +119,10 @@ impl Coordinator {
 
     /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
+        if let Some(succession) = self.node.catalog().succession(topic.id) {
+            let (topic, next) = (topic.id, succession.next);
+            self.feed(Input::Superseded { topic, next });
+        }
         self.feed(Input::PartitionsChanged {
             topic: topic.id,
             name: topic.agreed().name.clone(),

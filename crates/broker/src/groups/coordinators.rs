@@ -228,7 +228,7 @@ impl Groups {
 
     pub(super) fn restored(
         &self,
-        records: CoordinatorLoader,
+        mut records: CoordinatorLoader,
         inventory: &Inventory,
         epoch: LeaderEpoch,
         log: Log,
@@ -241,6 +241,9 @@ impl Groups {
             ..Options::default()
         };
         let catalog = self.node.catalog();
+        for (topic, succession) in catalog.successions() {
+            records.supersede(topic, succession.next);
+        }
         // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
         let coordinator = records.start_keeping(
             self.node.now(),

@@ -52,7 +52,8 @@ impl Groups {
             }
             GroupRequest::Describe { .. }
             | GroupRequest::Reset { .. }
-            | GroupRequest::Delete { .. } => false,
+            | GroupRequest::Delete { .. }
+            | GroupRequest::Classic(_) => false,
         }
     }
 

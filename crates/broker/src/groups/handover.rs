@@ -89,6 +89,23 @@ impl Coordinator {
         self.with_deliveries(slot, |deliveries, now| deliveries.claim(now, claim, &view))
     }
 
+    /// Makes a classic member the reader of partitions. Returns false while another member holds any of them.
+    pub(super) fn hand_over(
+        &self,
+        group: &GroupName,
+        partitions: &[PartitionId],
+        to: &InstanceId,
+    ) -> bool {
+        let view = View {
+            coordinator: self,
+            group,
+            members: OnceCell::new(),
+        };
+        let ledger = self.ledgers.of(group);
+        let mut deliveries = ledger.deliveries.lock();
+        deliveries.hand_over(self.node.now(), partitions, to, &view)
+    }
+
     /// Records a poll response. If `will_commit`, its records count as held by the member until it commits them.
     /// Returns false if the response must not be sent.
     ///

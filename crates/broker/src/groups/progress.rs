@@ -126,6 +126,24 @@ impl Progress {
         self.write_soon(group);
     }
 
+    /// Clears a group's offsets in some partitions.
+    pub(super) fn forget_partitions(&self, group: &GroupName, partitions: &[PartitionId]) {
+        let mut groups = self.groups.lock();
+        let mut is_changed = false;
+        for partition in partitions {
+            let progress = groups.get_mut(group).and_then(|it| it.get_mut(partition));
+            if let Some(progress) = progress.filter(|it| it.offset.is_some()) {
+                progress.resets += 1;
+                progress.offset = None;
+                is_changed = true;
+            }
+        }
+        drop(groups);
+        if is_changed {
+            self.write_soon(group);
+        }
+    }
+
     fn change(
         &self,
         group: &GroupName,

@@ -20,6 +20,7 @@ use crate::environment::ProposeError;
 use crate::error::{FetchError, GroupError, Outage};
 use crate::node::budget::ResponseMemory;
 use crate::remote::message::{GroupRequest, GroupResponse, PartitionEpoch, RequestKind, Response};
+use crate::remote::version::VERSION_OF_KAFKA;
 use crate::remote::{Remote, RpcError, no_leader, unexpected_response};
 use crate::topics::change::creation;
 use crate::topics::internal::GROUPS_ID;
@@ -120,6 +121,26 @@ impl Groups {
         }
     }
 
+    /// Creates `__groups` unless it exists, so that `group` and all other groups have a coordinator.
+    pub(crate) async fn prepare_coordinators(&self, group: &str) -> Result<(), GroupError> {
+        if self.remote.coordinator(group).is_none() {
+            Box::pin(self.first_coordinator(group, true)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the node that coordinates a group, if it serves classic members.
+    pub(crate) fn coordinator_node(&self, group: &str) -> Result<NodeId, GroupError> {
+        let location = self.remote.coordinator(group).unwrap_or(Err(no_leader()));
+        match location.map_err(unavailable)? {
+            Location::Local(_) => Ok(self.node.id()),
+            Location::Remote { node, .. } => {
+                self.remote.check_classic(node).map_err(unavailable)?;
+                Ok(node)
+            }
+        }
+    }
+
     /// Returns the nodes that may hold a group's state: its coordinator, and the fallback coordinator if it needs one.
     pub(super) fn coordinator_nodes(&self, group: &str) -> BTreeSet<NodeId> {
         let regular = match self.remote.coordinator(group) {
@@ -204,6 +225,10 @@ impl Groups {
             GroupRequest::Delete { group } => {
                 Box::pin(self.delete_group(&groups, &group)).await?;
                 GroupResponse::Done
+            }
+            GroupRequest::Classic(request) => {
+                let response = Box::pin(self.serve_classic(&groups, *request)).await?;
+                GroupResponse::Classic(Box::new(response))
             }
         })
     }
@@ -293,21 +318,24 @@ impl Groups {
         }
         match self.remote.coordinator(request.group()) {
             Some(known) => known.map(Some).map_err(unavailable),
-            None => Box::pin(self.first_coordinator(request)).await,
+            None => {
+                let first = self.first_coordinator(request.group(), request.may_create_group());
+                Box::pin(first).await
+            }
         }
     }
 
-    /// Locates the coordinator when the local catalog lacks `__groups`, and creates the topic if the request needs it.
+    /// Locates the coordinator when the local catalog lacks `__groups`, and creates the topic if `may_create`.
     async fn first_coordinator(
         &self,
-        request: &GroupRequest,
+        group: &str,
+        may_create: bool,
     ) -> Result<Option<Location>, GroupError> {
-        let group = request.group();
         self.topics.refresh().await.map_err(FetchError::from)?;
         if let Some(known) = self.remote.coordinator(group) {
             return known.map(Some).map_err(unavailable);
         }
-        if !request.may_create_group() {
+        if !may_create {
             return Ok(None);
         }
         let created = timeout(CREATE_TIMEOUT, self.create_groups_topic()).await;
@@ -354,6 +382,17 @@ impl Remote {
         })
     }
 
+    fn check_classic(&self, node: NodeId) -> Result<(), RpcError> {
+        let version = VERSION_OF_KAFKA;
+        match self.has_announced(node, version) {
+            true => Ok(()),
+            false => Err(RpcError::Unavailable(Outage::UnknownVersion {
+                node,
+                version,
+            })),
+        }
+    }
+
     async fn call_coordinator(
         &self,
         location: Location,
@@ -367,6 +406,9 @@ impl Remote {
         else {
             return Err(no_leader());
         };
+        if matches!(request, GroupRequest::Classic(_)) {
+            self.check_classic(node)?;
+        }
         let max_wait = request.wait() + COORDINATOR_TIMEOUT.min(self.request_timeout(node) * 2);
         // Earlier releases do not understand the newer poll requests. Retry with an older one, which may redeliver
         // records.

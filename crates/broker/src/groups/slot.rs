@@ -103,6 +103,13 @@ impl ConsumerSlots {
         Arc::clone(slot)
     }
 
+    /// Wakes the waiting polls of a group, so that they notice a rebalance at once.
+    pub(super) fn notify(&self, group: &GroupName) {
+        if let Some(slots) = self.0.lock().get(group) {
+            slots.changed.notify_waiters();
+        }
+    }
+
     pub(super) fn notify_all(&self) {
         let groups = self.0.lock();
         groups

@@ -15,6 +15,7 @@
 //! to the caller's catalog revision, so that it finds a topic that was just created. A caller whose catalog is stale
 //! gets `NotLeader`, and retries with the right node.
 
+pub(crate) mod classic;
 pub(crate) mod groups;
 pub(crate) mod monitoring;
 pub(crate) mod origin;

@@ -1,5 +1,6 @@
 //! Messages between brokers round-trip, and malformed ones are rejected.
 
+mod classic;
 mod errors;
 mod strategies;
 mod survey;

@@ -62,6 +62,15 @@ impl Client {
         })
     }
 
+    /// Returns the groups that this node coordinates.
+    pub fn local_groups(&self) -> Call<'_, Vec<groups::Summary>, GroupError> {
+        Box::pin(async {
+            let mut groups = self.services.groups.local_summaries().await?;
+            groups.retain(|it| self.may(Describe, Group(it.group.as_str())));
+            Ok(groups)
+        })
+    }
+
     /// Describes a group like [`group`](Self::group), and diagnoses it.
     pub fn group_report(&self, name: &str) -> Call<'_, GroupReport, GroupError> {
         let granted = self.authorize(Describe, Group(name));

@@ -6,6 +6,7 @@ use model::limits::{POLL_TIMEOUT_MAX, SESSION_TIMEOUT_MAX};
 use model::{Timestamp, TopicName};
 use wire::cursor::Cursor;
 
+use super::classic::{ClassicRequest, ClassicResponse};
 use crate::api::{
     Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
     Start,
@@ -16,7 +17,7 @@ use crate::remote::codec::Rpc;
 /// The recent activity of one consumer on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Visit {
-    /// Empty for commits to a group without members.
+    /// The member id of a classic member. Empty for commits to a group without members.
     pub(crate) consumer: String,
     pub(crate) client: Option<String>,
     /// The time of the last request.
@@ -50,6 +51,8 @@ pub(crate) enum GroupRequest {
     PollAfter(GroupPoll, Cursor),
     /// A poll with options that the other two forms cannot carry. Supported from version 10 on.
     PollWith(GroupPoll, MemberOptions),
+    /// Supported from version 13 on.
+    Classic(Box<ClassicRequest>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -58,6 +61,7 @@ pub(crate) enum GroupResponse {
     Assigned(Assignment),
     Polled(GroupPolled),
     Described(GroupDescription),
+    Classic(Box<ClassicResponse>),
 }
 
 impl GroupRequest {
@@ -82,6 +86,7 @@ impl GroupRequest {
             Self::Subscribe(subscribe) => &subscribe.group,
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => &poll.group,
             Self::Commit(commit) => &commit.group,
+            Self::Classic(request) => request.group().as_str(),
             Self::Unsubscribe { group, .. }
             | Self::Describe { group }
             | Self::Reset { group, .. }
@@ -92,6 +97,8 @@ impl GroupRequest {
     pub(crate) const fn may_create_group(&self) -> bool {
         match self {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
+            // Only a coordinator gives these requests their precise errors.
+            Self::Classic(_) => true,
             // A member's commit implies that the group exists.
             Self::Commit(commit) => commit.consumer.is_none(),
             _ => false,
@@ -128,6 +135,7 @@ impl GroupRequest {
             }
             // The other members have this long to rejoin.
             Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
+            Self::Classic(request) => request.wait(),
             _ => Duration::ZERO,
         }
     }
@@ -178,11 +186,13 @@ wire::coded! { Rpc:
         7 => Delete { group },
         8 => PollAfter(poll, after),
         9 => PollWith(poll, options),
+        98 => Classic(request),
     }
     enum GroupResponse {
         1 => Done,
         2 => Assigned(assignment),
         3 => Polled(polled),
         4 => Described(description),
+        98 => Classic(response),
     }
 }

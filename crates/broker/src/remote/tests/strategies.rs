@@ -276,6 +276,7 @@ fn group_request() -> impl Strategy<Value = GroupRequest> {
             start
         }),
         text().prop_map(|group| GroupRequest::Delete { group }),
+        super::classic::request().prop_map(|it| GroupRequest::Classic(Box::new(it))),
     ]
 }
 
@@ -303,6 +304,7 @@ fn group_response() -> impl Strategy<Value = GroupResponse> {
             GroupPolled { polled, assignment }
         )),
         group_description().prop_map(GroupResponse::Described),
+        super::classic::response().prop_map(|it| GroupResponse::Classic(Box::new(it))),
     ]
 }
 
@@ -517,7 +519,7 @@ pub(super) fn text() -> impl Strategy<Value = String> {
     ".{0,12}"
 }
 
-fn bytes() -> impl Strategy<Value = Bytes> {
+pub(super) fn bytes() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..12).prop_map(Bytes::from)
 }
 
