@@ -15,6 +15,17 @@ mod list_offsets;
 mod offset_for_leader_epoch;
 
 // Groups.
+mod delete_groups;
+mod describe_groups;
+mod find_coordinator;
+mod heartbeat;
+mod join_group;
+mod leave_group;
+mod list_groups;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod sync_group;
 
 // Topics and settings.
 
@@ -111,6 +122,17 @@ const SERVED: &[Api] = served! {
     OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch(OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse,
 
     // Groups.
+    FindCoordinator 0..=5 => find_coordinator(FindCoordinatorRequest) -> FindCoordinatorResponse,
+    JoinGroup 0..=9 => join_group(JoinGroupRequest) -> JoinGroupResponse,
+    SyncGroup 0..=5 => sync_group(SyncGroupRequest) -> SyncGroupResponse,
+    Heartbeat 0..=4 => heartbeat(HeartbeatRequest) -> HeartbeatResponse,
+    LeaveGroup 0..=5 => leave_group(LeaveGroupRequest) -> LeaveGroupResponse,
+    OffsetCommit 2..=9 => offset_commit(OffsetCommitRequest) -> OffsetCommitResponse,
+    OffsetFetch 1..=9 => offset_fetch(OffsetFetchRequest) -> OffsetFetchResponse,
+    OffsetDelete 0..=0 => offset_delete(OffsetDeleteRequest) -> OffsetDeleteResponse,
+    DescribeGroups 0..=6 => describe_groups(DescribeGroupsRequest) -> DescribeGroupsResponse,
+    ListGroups 0..=5 => list_groups(ListGroupsRequest) -> ListGroupsResponse,
+    DeleteGroups 0..=2 => delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse,
 
     // Topics and settings.
 

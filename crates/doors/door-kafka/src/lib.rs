@@ -12,6 +12,7 @@ mod connection;
 mod convert;
 mod error;
 mod limits;
+mod membership;
 mod redirects;
 mod service;
 mod session;

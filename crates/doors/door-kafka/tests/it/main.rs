@@ -8,6 +8,7 @@
 
 mod acls;
 mod fetch;
+mod groups;
 mod list_offsets;
 mod logins;
 mod metadata;

@@ -1,0 +1,47 @@
+//! ListGroups, versions 0 to 5.
+//!
+//! As in Kafka, a node lists only the groups that it coordinates. Every group has the type `classic`. The client needs
+//! the right to describe each group; the right to describe the cluster does not replace it.
+
+use groups::Summary;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::membership::text;
+use crate::session::Context;
+
+const GROUP_TYPE: &str = "classic";
+
+pub(super) async fn handle(cx: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
+    let response = ListGroupsResponse::default();
+    if !passes(&request.types_filter, GROUP_TYPE) {
+        return response;
+    }
+    let Ok(mut groups) = cx.client().local_groups().await else {
+        return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
+    };
+    // The filter may be long, so it is searched once for each state and not for each group.
+    let mut states = Vec::from_iter(groups.iter().map(|group| group.state));
+    states.sort_unstable();
+    states.dedup();
+    states.retain(|state| passes(&request.states_filter, state.as_str()));
+    groups.retain(|group| states.contains(&group.state));
+    response.with_groups(groups.iter().map(listed).collect())
+}
+
+fn passes(filter: &[StrBytes], value: &str) -> bool {
+    filter.is_empty()
+        || filter
+            .iter()
+            .any(|it| it.trim().eq_ignore_ascii_case(value))
+}
+
+fn listed(group: &Summary) -> ListedGroup {
+    ListedGroup::default()
+        .with_group_id(GroupId(text(group.group.as_str())))
+        .with_protocol_type(text(&group.protocol_type))
+        .with_group_state(text(group.state.as_str()))
+        .with_group_type(text(GROUP_TYPE))
+}

@@ -1,0 +1,129 @@
+//! OffsetFetch, versions 1 to 9.
+//!
+//! The leader epoch is always −1. A group, or a partition of a group, that a request repeats is answered once.
+
+use std::collections::BTreeSet;
+
+use broker::{CommittedOffset, OffsetError, PartitionMap};
+use futures_util::{StreamExt as _, stream};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
+
+use crate::convert::kafka_name;
+use crate::membership::{
+    GROUPS_IN_FLIGHT_MAX, classic_code, distinct, group_name, offset_code, partition_index,
+    partition_set, text,
+};
+use crate::session::Context;
+
+const FIRST_VERSION_WITH_GROUP_ERROR: i16 = 2;
+const FIRST_BATCHED_VERSION: i16 = 8;
+const NO_OFFSET: i64 = -1;
+
+type Wanted = Vec<(TopicName, Vec<i32>)>;
+type Found = PartitionMap<Result<CommittedOffset, OffsetError>>;
+
+pub(super) async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    let response = OffsetFetchResponse::default();
+    if cx.version >= FIRST_BATCHED_VERSION {
+        let groups = stream::iter(distinct(request.groups, |it| &it.group_id));
+        let groups = groups.map(|group| fetch_batched(cx, group));
+        return response.with_groups(groups.buffered(GROUPS_IN_FLIGHT_MAX).collect().await);
+    }
+    let wanted = request.topics.map(|topics| {
+        let topics = topics.into_iter();
+        topics.map(|it| (it.name, it.partition_indexes)).collect()
+    });
+    let topics = match fetch(cx, &request.group_id, wanted.as_ref()).await {
+        Ok(found) => rows(wanted, &found, 0),
+        Err(code) if cx.version < FIRST_VERSION_WITH_GROUP_ERROR => {
+            rows(wanted, &Found::default(), code.code())
+        }
+        Err(code) => return response.with_error_code(code.code()),
+    };
+    response.with_topics(topics.into_iter().map(unbatched).collect())
+}
+
+async fn fetch_batched(cx: &Context, group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+    let wanted = group.topics.map(|topics| {
+        let topics = topics.into_iter();
+        topics.map(|it| (it.name, it.partition_indexes)).collect()
+    });
+    let response = OffsetFetchResponseGroup::default();
+    let response = response.with_group_id(GroupId(text(&group.group_id)));
+    match fetch(cx, &group.group_id, wanted.as_ref()).await {
+        Ok(found) => response.with_topics(rows(wanted, &found, 0)),
+        Err(code) => response.with_error_code(code.code()),
+    }
+}
+
+async fn fetch(
+    cx: &Context,
+    group: &GroupId,
+    wanted: Option<&Wanted>,
+) -> Result<Found, ResponseError> {
+    // No group has an invalid name, and an unknown group has no commits.
+    let Ok(group) = group_name(group) else {
+        return Ok(Found::default());
+    };
+    let partitions = wanted.map(|topics| {
+        let topics = topics.iter();
+        partition_set(topics.map(|(name, indexes)| (name.as_str(), indexes.iter().copied())))
+    });
+    let found = cx.client().committed_offsets(group, partitions).await;
+    found.map_err(classic_code)
+}
+
+/// Lists the wanted partitions in request order, or all that were found. The others get `missing_code`.
+fn rows(
+    wanted: Option<Wanted>,
+    found: &Found,
+    missing_code: i16,
+) -> Vec<OffsetFetchResponseTopics> {
+    let wanted = wanted.unwrap_or_else(|| {
+        let topics = found.0.iter().map(|(name, partitions)| {
+            let indexes = partitions.keys().map(|index| index.0.cast_signed());
+            (kafka_name(name), indexes.collect())
+        });
+        topics.collect()
+    });
+    let mut seen = BTreeSet::new();
+    let topics = wanted.iter().map(|(name, indexes)| {
+        let known = name.parse().ok().and_then(|it| found.0.get(&it));
+        let indexes = indexes.iter().filter(|index| seen.insert((name, **index)));
+        let partitions = indexes.map(|&index| {
+            let row = OffsetFetchResponsePartitions::default()
+                .with_partition_index(index)
+                .with_committed_offset(NO_OFFSET);
+            match partition_index(index).and_then(|index| known?.get(&index)) {
+                Some(Ok(commit)) => row
+                    .with_committed_offset(commit.offset.to_wire())
+                    .with_metadata(Some(text(&commit.metadata))),
+                Some(Err(error)) => row.with_error_code(offset_code(error)),
+                None => row.with_error_code(missing_code),
+            }
+        });
+        OffsetFetchResponseTopics::default()
+            .with_name(TopicName(text(name)))
+            .with_partitions(partitions.collect())
+    });
+    topics.collect()
+}
+
+fn unbatched(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+    let partitions = topic.partitions.into_iter().map(|it| {
+        OffsetFetchResponsePartition::default()
+            .with_partition_index(it.partition_index)
+            .with_committed_offset(it.committed_offset)
+            .with_metadata(it.metadata)
+            .with_error_code(it.error_code)
+    });
+    OffsetFetchResponseTopic::default()
+        .with_name(topic.name)
+        .with_partitions(partitions.collect())
+}

@@ -1,0 +1,156 @@
+//! The conversions that the group and offset APIs share.
+
+use std::collections::BTreeSet;
+
+use broker::{ClassicError, GroupError, OffsetError, PartitionMap, PartitionSet};
+use bytes::Bytes;
+use groups::{Assignment, Error, Fence, GroupName, InstanceId, MemberId};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::GroupId;
+use kafka_protocol::protocol::StrBytes;
+use model::{ErrorCode, PartitionIndex, TopicName};
+
+use crate::session::Context;
+
+/// Requests about different groups of one batch that run at the same time.
+pub(crate) const GROUPS_IN_FLIGHT_MAX: usize = 16;
+/// Stands for an id that no member can have, so that the coordinator still decides which error applies.
+const NO_SUCH_ID: &str = "\0";
+
+pub(crate) fn group_name(id: &GroupId) -> Result<GroupName, ResponseError> {
+    id.parse().map_err(|_| ResponseError::InvalidGroupId)
+}
+
+/// Parses a member id. An empty one means none.
+pub(crate) fn member_id(id: &str) -> Option<MemberId> {
+    (!id.is_empty()).then(|| id.parse().or_else(|_| NO_SUCH_ID.parse()).ok())?
+}
+
+/// Parses an instance id. An empty one means none.
+pub(crate) fn instance_id(id: Option<&StrBytes>) -> Option<InstanceId> {
+    let id = id.filter(|id| !id.is_empty())?;
+    id.parse().or_else(|_| NO_SUCH_ID.parse()).ok()
+}
+
+pub(crate) fn fence(
+    member: &str,
+    instance: Option<&StrBytes>,
+    generation: i32,
+) -> Result<Fence, ResponseError> {
+    let member = member_id(member).or_else(|| member_id(NO_SUCH_ID));
+    Ok(Fence {
+        member: member.ok_or(ResponseError::UnknownMemberId)?,
+        instance: instance_id(instance),
+        // A negative generation becomes one that no group reaches.
+        generation: generation.cast_unsigned(),
+    })
+}
+
+/// Removes repeated names, each of which could otherwise add a large entry to a response.
+pub(crate) fn distinct<T>(mut all: Vec<T>, name: fn(&T) -> &GroupId) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    all.retain(|it| seen.insert(name(it).clone()));
+    all
+}
+
+/// Collects partitions, except those whose name or number no partition can have.
+pub(crate) fn partition_set<'a, P: Iterator<Item = i32>>(
+    topics: impl Iterator<Item = (&'a str, P)>,
+) -> PartitionSet {
+    let mut set = PartitionSet::default();
+    for (name, partitions) in topics {
+        if let Ok(name) = name.parse() {
+            let partitions = partitions.filter_map(partition_index);
+            partitions.for_each(|index| set.insert(&name, index, ()));
+        }
+    }
+    set
+}
+
+pub(crate) fn partition_index(index: i32) -> Option<PartitionIndex> {
+    u32::try_from(index).ok().map(PartitionIndex)
+}
+
+/// Returns a partition's error code in the outcome of a commit or deletion.
+pub(crate) fn partition_code(
+    failures: &PartitionMap<OffsetError>,
+    topic: Option<&TopicName>,
+    index: i32,
+) -> i16 {
+    match topic.zip(partition_index(index)) {
+        Some((topic, index)) => failures.get(topic, index).map_or(0, offset_code),
+        None => ResponseError::UnknownTopicOrPartition.code(),
+    }
+}
+
+pub(crate) fn offset_code(error: &OffsetError) -> i16 {
+    match error {
+        OffsetError::Denied => ResponseError::TopicAuthorizationFailed.code(),
+        OffsetError::UnknownPartition => ResponseError::UnknownTopicOrPartition.code(),
+        OffsetError::Subscribed => ResponseError::GroupSubscribedToTopic.code(),
+        // The protocol has no error for this. The partition's owner reads and commits those records.
+        OffsetError::Refused(Error::NotOwner) => 0,
+        OffsetError::Refused(error) => refusal_code(error).code(),
+    }
+}
+
+/// Runs a request that may wait for a rebalance. At shutdown, sends the client to look for the coordinator again.
+pub(crate) async fn unless_closing<T>(
+    cx: &Context,
+    request: impl Future<Output = Result<T, ClassicError>>,
+) -> Result<Result<T, ClassicError>, ResponseError> {
+    let finished = cx.door.unless_closing(request).await;
+    finished.map_err(|_| ResponseError::NotCoordinator)
+}
+
+pub(crate) fn classic_code(error: ClassicError) -> ResponseError {
+    match error {
+        ClassicError::Failed(error) => group_code(&error),
+        ClassicError::Refused(error) => refusal_code(&error),
+    }
+}
+
+/// Every outage is `COORDINATOR_NOT_AVAILABLE`, because clients retry few other errors of these APIs.
+pub(crate) const fn group_code(error: &GroupError) -> ResponseError {
+    match error.code() {
+        ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {
+            ResponseError::GroupAuthorizationFailed
+        }
+        ErrorCode::InvalidGroupName => ResponseError::InvalidGroupId,
+        ErrorCode::UnknownGroup => ResponseError::GroupIdNotFound,
+        ErrorCode::GroupNotEmpty => ResponseError::NonEmptyGroup,
+        _ => ResponseError::CoordinatorNotAvailable,
+    }
+}
+
+pub(crate) const fn refusal_code(error: &Error) -> ResponseError {
+    match error {
+        Error::InvalidName(_) => ResponseError::InvalidGroupId,
+        Error::UnknownMember => ResponseError::UnknownMemberId,
+        Error::IllegalGeneration | Error::NotOwner => ResponseError::IllegalGeneration,
+        Error::RebalanceInProgress => ResponseError::RebalanceInProgress,
+        Error::FencedInstance => ResponseError::FencedInstanceId,
+        Error::InconsistentProtocol => ResponseError::InconsistentGroupProtocol,
+        Error::InvalidSessionTimeout => ResponseError::InvalidSessionTimeout,
+        Error::GroupFull => ResponseError::GroupMaxSizeReached,
+        Error::TooManyGroups => ResponseError::PolicyViolation,
+        Error::TooLarge => ResponseError::MessageTooLarge,
+        Error::MemberIdRequired(_) => ResponseError::MemberIdRequired,
+        Error::GroupNotEmpty => ResponseError::NonEmptyGroup,
+        Error::GroupNotFound => ResponseError::GroupIdNotFound,
+        Error::MetadataTooLarge => ResponseError::OffsetMetadataTooLarge,
+        Error::TooManyCommits => ResponseError::InvalidCommitOffsetSize,
+        Error::NotPersisted => ResponseError::CoordinatorNotAvailable,
+    }
+}
+
+pub(crate) fn assignment_bytes(assignment: Assignment) -> Bytes {
+    match assignment {
+        Assignment::Opaque(bytes) => bytes,
+        Assignment::None | Assignment::Partitions(_) => Bytes::new(),
+    }
+}
+
+pub(crate) fn text(text: &str) -> StrBytes {
+    text.to_owned().into()
+}
