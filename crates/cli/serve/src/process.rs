@@ -1,6 +1,6 @@
 //! The ports of a running node, read from Linux's `/proc`. They may differ from those in its settings file.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -11,7 +11,8 @@ const UNCONNECTED: &str = "07";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProcessPorts {
-    /// The client port's addresses. Empty early during startup.
+    /// The addresses for clients, in the order of their file descriptors: usually the client port, then the Kafka ports.
+    /// Empty early during startup.
     pub clients: Vec<SocketAddr>,
     pub peer: SocketAddr,
 }
@@ -21,10 +22,11 @@ impl ProcessPorts {
     /// or has no peer port.
     pub fn of(pid: u32) -> io::Result<Self> {
         let files = fs::read_dir(format!("/proc/{pid}/fd"))?;
-        let targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
-        let inodes = BTreeSet::from_iter(targets.filter_map(|target| {
+        let descriptors = BTreeMap::from_iter(files.flatten().filter_map(|file| {
+            let target = fs::read_link(file.path()).ok()?;
             let inode = target.to_str()?.strip_prefix("socket:[")?;
-            inode.strip_suffix(']')?.parse::<u64>().ok()
+            let inode = inode.strip_suffix(']')?.parse::<u64>().ok()?;
+            Some((inode, file.file_name().to_str()?.parse::<u32>().ok()?))
         }));
         let sockets = |tables: [&str; 2], state| {
             // A kernel without IPv6 has no table for it.
@@ -32,8 +34,9 @@ impl ProcessPorts {
             let lines = tables.into_iter().flatten();
             let lines = lines.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
             let rows = lines.filter_map(|line| parse_row(&line, state));
-            let own = rows.filter(|(_, inode)| inodes.contains(inode));
-            Vec::from_iter(own.map(|(address, _)| address))
+            let own =
+                rows.filter_map(|(address, inode)| Some((*descriptors.get(&inode)?, address)));
+            Vec::from_iter(BTreeMap::from_iter(own).into_values())
         };
         // Only the peer port is open for both TCP and UDP.
         let udp = sockets(["udp", "udp6"], UNCONNECTED);

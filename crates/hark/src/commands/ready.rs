@@ -110,15 +110,19 @@ async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, 
         let why = format!("cannot find the ports of process {pid}: {error}");
         Failure::new(Exit::NotFound, why)
     })?;
-    let Some(&address) = ports.clients.first() else {
+    let mut first_error = None;
+    for address in ports.clients {
+        let urls = [false, true].map(|it| node::local_url(address, it));
+        match probe_local(&urls, in_sync).await? {
+            // A Kafka port closes the connection without a response.
+            Err(error) if error.code().is_none() => first_error = first_error.or(Some(error)),
+            answer => return Ok(answer),
+        }
+    }
+    Ok(Err(first_error.unwrap_or_else(|| {
         let why = format!("process {pid} does not listen for clients yet");
-        return Ok(Err(CallError::Unreachable(why.into())));
-    };
-    probe_local(
-        &[false, true].map(|it| node::local_url(address, it)),
-        in_sync,
-    )
-    .await
+        CallError::Unreachable(why.into())
+    })))
 }
 
 /// Probes the local node in plaintext, then over TLS if the node requires it.

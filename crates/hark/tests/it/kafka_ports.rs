@@ -109,6 +109,24 @@ fn a_node_starts_without_a_port_that_is_taken() {
     assert!(node.complaint().1.contains(&warning));
 }
 
+/// `hark fleet` checks nodes in this way. The kernel lists the IPv4 port first.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_check_by_process_id_finds_the_client_port() {
+    let data = tempfile::tempdir().unwrap();
+    let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
+    let http = if has_ipv6 { "[::1]:0" } else { "127.0.0.1:0" };
+    let node = Node::start_at(http, data.path(), &["--kafka=127.0.0.1:0"]);
+    run(&mut hark(&[
+        "ready",
+        "-t",
+        "30s",
+        "--pid",
+        &node.pid().to_string(),
+    ]))
+    .exits(0);
+}
+
 #[test]
 fn the_settings_file_takes_one_port_or_a_list() {
     let cases = [
