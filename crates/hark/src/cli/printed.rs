@@ -119,14 +119,14 @@ fn is_name(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 
-/// Recursively collects the files with the given suffixes, skipping test and build directories.
+/// Recursively collects the files with the given suffixes, skipping test, build and package directories.
 pub(super) fn files(dir: &Path, endings: &[&str], to: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
         if path.is_dir() {
-            let is_other = ["target", "tests", "fuzz", "benches"].contains(&name.as_str());
-            if !is_other && !name.starts_with('.') {
+            let others = ["target", "node_modules", "tests", "fuzz", "benches"];
+            if !others.contains(&name.as_str()) && !name.starts_with('.') {
                 files(&path, endings, to);
             }
         } else if endings.iter().any(|ending| name.ends_with(ending)) {

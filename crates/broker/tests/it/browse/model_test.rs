@@ -1,10 +1,12 @@
 //! Builds random topics, and compares all pages of each with the records that were published.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use broker::{Acks, Browse, Delivered, Search, SearchFields, Share};
 use model::{Mode, NodeId, PartitionIndex, Record, StartAt, TopicName};
 use proptest::prelude::*;
+use tokio::time::{sleep, timeout};
 use wire::cursor::{BrowseCursor, BrowseKind};
 use wire::{BatchBuilder, Compression};
 
@@ -156,8 +158,22 @@ fn by_partition(records: &[Delivered]) -> BTreeMap<PartitionIndex, Vec<&Delivere
     logs
 }
 
+/// Waits until a node can read `count` records: in gossip mode, they reach other nodes after their receipt.
+async fn until_readable(node: &ClusterNode, name: &TopicName, count: usize) {
+    let all = || pages(&node.broker, first_page(name, BrowseKind::Oldest, 500));
+    let arrived = async {
+        while records(&all().await).len() < count {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(Duration::from_secs(30), arrived).await.unwrap();
+}
+
 async fn check(case: Case) {
     let (nodes, name, published) = build(&case).await;
+    for node in &nodes {
+        until_readable(node, &name, published.len()).await;
+    }
     let kinds = [BrowseKind::Newest, BrowseKind::Oldest];
     for (kind, search) in kinds
         .map(|it| [(it, None), (it, Some("NUMBER 2"))])

@@ -4,6 +4,7 @@ use broker::ReplicationChanges;
 use model::NodeId;
 
 use super::Replicas;
+use crate::cluster::ClusterNode;
 use crate::node::{eventually, options};
 
 impl Replicas {
@@ -32,7 +33,11 @@ impl Replicas {
     async fn has(&self, copies: usize) {
         eventually("all replicas exist and are in sync", || {
             let state = self.state();
-            state.replicas.len() == copies && state.isr.len() == copies
+            // The leader counts a receipt's copies by the state that it has applied.
+            let is_applied = |node: &ClusterNode| self.known_in_sync(node.id) == copies;
+            state.replicas.len() == copies
+                && state.isr.len() == copies
+                && self.nodes.iter().all(is_applied)
         })
         .await;
     }
