@@ -177,7 +177,12 @@ pub(crate) async fn start(
     (api.start)(arrival).await
 }
 
-/// Returns true if a frame holds a request that the door serves. For the fuzz target.
+/// Returns true if a frame names an API and version that the door serves. For the fuzz target.
+pub fn is_served(frame: &[u8]) -> bool {
+    Prefix::parse(frame).is_ok_and(|prefix| find(prefix).is_some())
+}
+
+/// Returns true if a frame holds a valid request. For the fuzz target.
 pub fn decode_request(frame: &Bytes) -> bool {
     let Ok(prefix) = Prefix::parse(frame) else {
         return false;

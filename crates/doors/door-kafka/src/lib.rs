@@ -18,6 +18,6 @@ mod service;
 mod session;
 
 #[doc(hidden)]
-pub use apis::decode_request;
+pub use apis::{decode_request, is_served};
 pub use brokers::OwnHost;
 pub use service::{KafkaDoor, KafkaService, Port};

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use test_support::allow_open_files;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use wire::{BatchBuilder, Compression};
 
@@ -26,7 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(180);
 const WEBSOCKET: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                          sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
-/// Slow readers, writers and WebSockets, large listings and compression bombs: without budgets, each kind alone would
+/// Slow readers, writers, WebSockets and Kafka clients, large listings and compression bombs: without budgets, each kind alone would
 /// exhaust the memory. The node must survive, and must not delay a light client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_survives_all_memory_heavy_clients_at_once() {
@@ -65,10 +66,11 @@ async fn a_node_survives_all_memory_heavy_clients_at_once() {
         let frame = [0x81, 0xff, 0, 0, 0, 0, 0x01, 0xc9, 0xc3, 0x80, 0, 0, 0, 0];
         socket.write_all(&frame).await.unwrap();
         slow.push(tokio::spawn(send_slowly(socket)));
+        slow.extend(slow_kafka_clients(&node).await);
     }
     let (receipts, disk) = tokio::join!(publish_quietly(&node), write_beside());
     eprintln!("receipt p99 {receipts:?}, disk beside it {disk:?}");
-    slow.iter().for_each(tokio::task::JoinHandle::abort);
+    slow.iter().for_each(JoinHandle::abort);
     assert!(node.exit_status().is_none(), "{}", node.printed());
     assert!(
         receipts < RECEIPT_WITHIN + disk,
@@ -194,6 +196,31 @@ async fn connect(node: &Node, head: &str) -> TcpStream {
     let mut stream = stream.unwrap_or_else(|error| panic!("{error}: {}", node.printed()));
     stream.write_all(head.as_bytes()).await.unwrap();
     stream
+}
+
+/// Starts a consumer that sends fetches but hardly reads, a producer that trickles, and a client with many fields.
+async fn slow_kafka_clients(node: &Node) -> [JoinHandle<()>; 3] {
+    let request = |key: u8, version: u8, body: &[u8]| {
+        let length = u32::try_from(10 + body.len()).unwrap().to_be_bytes();
+        [&length[..], &[0, key, 0, version, 0, 0, 0, 1, 0, 0], body].concat()
+    };
+    let (one, most) = (1_u32.to_be_bytes(), i32::MAX.to_be_bytes());
+    // The replica id, the wait, the least and most bytes, the isolation level; then partition 0 of one topic at offset 0.
+    let limits = [&[0xff; 4][..], &one, &one, &most, &[0]].concat();
+    let partition = [&one[..], b"\0\x05large", &one, &[0; 12], &most].concat();
+    let fetches = request(1, 4, &[limits, partition].concat()).repeat(20);
+    let names = [&50_000_u32.to_be_bytes()[..], &b"\0\x04wide".repeat(50_000)].concat();
+    let started = async |bytes: &[u8]| {
+        let mut stream = connect(node, "").await;
+        // The node may already have cut the client off.
+        let _ = stream.write_all(bytes).await;
+        stream
+    };
+    [
+        tokio::spawn(take_slowly(started(&fetches).await)),
+        tokio::spawn(send_slowly(started(&30_000_000_u32.to_be_bytes()).await)),
+        tokio::spawn(take_slowly(started(&request(3, 1, &names)).await)),
+    ]
 }
 
 async fn take_slowly(mut stream: TcpStream) {

@@ -7,6 +7,7 @@
 )]
 
 mod acls;
+mod connection;
 mod fetch;
 mod groups;
 mod list_offsets;
