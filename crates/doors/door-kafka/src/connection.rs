@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
-use listener::{Connection, Stream};
+use listener::{Connection, LimitError, Stream};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -76,6 +76,7 @@ fn log(session: &Session, why: &Close) {
             tracing::debug!(%client, %why, "a Kafka connection broke");
         }
         Close::LoginRejected(_) => tracing::debug!(%client, %why, "closing a Kafka connection"),
+        Close::Limit(LimitError::Closing) => {}
         _ => tracing::warn!(%client, %why, "closing a Kafka connection"),
     }
 }
