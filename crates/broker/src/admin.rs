@@ -3,6 +3,7 @@
 mod describe;
 mod health;
 mod list;
+mod logs;
 pub(crate) mod nodes;
 mod progress;
 mod stats;

@@ -4,6 +4,7 @@ mod access;
 mod browse;
 mod chain;
 mod classic;
+mod configuration;
 mod diagnosis;
 mod groups;
 mod health;
@@ -34,6 +35,7 @@ pub use self::access::*;
 pub use self::browse::{Browse, Browsed, BrowsedRecord};
 pub use self::chain::*;
 pub use self::classic::*;
+pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
@@ -65,7 +67,7 @@ pub struct BrokerOptions {
     /// The time that the first rebalance of a group waits for more members.
     pub initial_rebalance_delay: Duration,
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
-    /// out of a default retention, a topic sets a very long one.
+    /// out of a default retention, a topic sets [`UNLIMITED`].
     pub topic_defaults: TopicSettings,
     pub memory: Plan,
 }

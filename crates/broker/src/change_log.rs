@@ -75,7 +75,15 @@ fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
     let mut partitions = PartitionChanges::new(after, me);
     for id in touched {
         match (before.topic_by_id(id), after.topic_by_id(id)) {
-            (Some(old), Some(new)) => partitions.add(old, new),
+            (Some(old), Some(new)) => {
+                partitions.add(old, new);
+                if new.partitions.len() > old.partitions.len() {
+                    let (name, count) = (after.public_name(new), new.partitions.len());
+                    created.push(Line::Info(format!(
+                        "topic {name} has grown to {count} partitions"
+                    )));
+                }
+            }
             (Some(old), None) if !old.name.is_internal() => {
                 deleted.push(Line::Info(format!("topic {} was deleted", old.name)));
             }

@@ -6,6 +6,7 @@
 mod access;
 mod classic;
 mod cluster;
+mod configuration;
 mod gate;
 mod groups;
 mod publish;

@@ -20,14 +20,18 @@ mod causes;
 mod denied;
 mod node;
 mod outage;
+mod trim;
 
 pub use self::access::AccessError;
-pub use self::causes::{InvalidSetting, Limit, NotRegistered, StoreFailure, TopicRef};
+pub use self::causes::{
+    InvalidGrowth, InvalidSetting, Limit, NotRegistered, StoreFailure, TopicRef,
+};
 pub use self::denied::{
     Denied, LoginError, MissingRight, OwnedResource, PermissionError, RequiredRight,
 };
 pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
 pub use self::outage::Outage;
+pub use self::trim::TrimError;
 
 macro_rules! from_shared_causes {
     ($($name:ident as $base:ident),*) => {$(
@@ -101,7 +105,7 @@ codes!(TopicError {
     Self::Exists(_) => TopicExists;
     Self::Replaced(_) => TopicReplaced;
     Self::Reserved => ReservedName;
-    Self::Partitions(_) => InvalidPartitions;
+    Self::Partitions(_) | Self::Setting(InvalidSetting::Growth(_)) => InvalidPartitions;
     Self::Replication(_) => InvalidReplicationFactor;
     Self::Mode => ModeNotAvailable;
     Self::Setting(_) => InvalidSetting;

@@ -338,11 +338,15 @@ impl PublishService {
         }
     }
 
-    /// Waits while this node is a new leader that has not yet committed the log it inherited.
+    /// Waits while this node is a new leader that has not yet opened its replica, or committed the log it inherited.
     async fn until_serving(&self, partition: &Partition, until: Instant) {
         let begins = || {
             let is_mine = partition.agreed().leader == Some(self.node.id());
-            is_mine && partition.replica().is_some_and(|replica| !replica.serves())
+            let is_opening = || self.topics.applied.revision() < self.node.catalog().revision();
+            is_mine
+                && partition
+                    .replica()
+                    .map_or_else(is_opening, |replica| !replica.serves())
         };
         while begins() && Instant::now() < until && !self.node.is_closed() {
             sleep(SERVING_INTERVAL).await;

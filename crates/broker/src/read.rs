@@ -264,7 +264,7 @@ impl ReadService {
                 .topics
                 .next_after(&scan.topic, &scan.positions)
                 .is_some();
-        if self.node.is_closed() || now >= until || is_finished {
+        if self.node.is_closed() || now >= until || is_finished || read.lacks_partitions() {
             return Ok(None);
         }
         let held = scan.output.held();

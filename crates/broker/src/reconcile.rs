@@ -268,6 +268,7 @@ impl Reconciler {
         // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
         let copies = self.node.catalog().replication_of(agreed.id);
         let (me, now) = (self.node.id(), self.node.now());
+        let has_grown = agreed.partitions.len() > topic.partitions.len();
         topic.agree(Arc::clone(agreed), copies, me, now);
         if known.is_some() {
             self.topics.index_replicas(&topic);
@@ -302,8 +303,8 @@ impl Reconciler {
         } else {
             // Waiting readers may now find a local replica.
             topic.waiters.notify_all();
-            if agreed.name.is_predecessor() {
-                // Groups that are still reading the predecessor need its new internal name.
+            if has_grown || agreed.name.is_predecessor() {
+                // Groups assign the added partitions. Those still reading a predecessor need its new internal name.
                 let partitions = self.topics.partitions_of(agreed);
                 self.groups
                     .coordinators

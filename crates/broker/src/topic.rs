@@ -150,8 +150,23 @@ impl Topic {
         for (partition, state) in self.partitions.iter().zip(&agreed.partitions) {
             partition.agree(state, me, now);
         }
+        self.add_partitions(&agreed, now);
         *self.config.agreed.write() = agreed;
         self.waiters.notify_all();
+    }
+
+    /// Adds the partitions that the catalog has appended to a topic in leader mode.
+    fn add_partitions(&self, agreed: &catalog::Topic, now: Instant) {
+        let Some(placeholder) = agreed.partitions.get(self.partitions.len()) else {
+            return;
+        };
+        let make = |index| Partition::new(index, placeholder);
+        self.partitions
+            .extend_to(agreed.partitions.len(), &make, |partition| {
+                if let Some(state) = agreed.partition(partition.index) {
+                    partition.agree(state, self.me, now);
+                }
+            });
     }
 
     pub(crate) fn copies(&self) -> ReplicationSettings {

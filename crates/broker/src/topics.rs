@@ -3,6 +3,7 @@
 pub(crate) mod applied;
 pub(crate) mod chain;
 pub(crate) mod change;
+mod configuration;
 mod expected;
 pub(crate) mod internal;
 pub(crate) mod last_known;

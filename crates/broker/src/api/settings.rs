@@ -7,7 +7,9 @@ use model::limits::{
 };
 use seglog::PartitionSettings;
 
-use super::{EffectiveSettings, NewTopic, ReplicationSettings, TopicChanges, TopicSettings};
+use super::{
+    EffectiveSettings, NewTopic, ReplicationSettings, TopicChanges, TopicSettings, UNLIMITED,
+};
 use crate::error::{InvalidSetting, TopicError};
 
 /// Validates a new topic, except that its name is free. Returns its partition count.
@@ -83,11 +85,13 @@ pub fn check_settings(settings: &TopicSettings) -> Result<(), TopicError> {
 }
 
 pub(crate) fn effective(own: &TopicSettings, defaults: &TopicSettings) -> EffectiveSettings {
+    let retention = own.retention.or(defaults.retention);
+    let retention_bytes = own.retention_bytes.or(defaults.retention_bytes);
     let segment_bytes = own.segment_bytes.or(defaults.segment_bytes);
     let max_message_bytes = own.max_message_bytes.or(defaults.max_message_bytes);
     EffectiveSettings {
-        retention: own.retention.or(defaults.retention),
-        retention_bytes: own.retention_bytes.or(defaults.retention_bytes),
+        retention: retention.filter(|time| time.as_millis() != u128::from(UNLIMITED)),
+        retention_bytes: retention_bytes.filter(|bytes| *bytes != UNLIMITED),
         segment_bytes: segment_bytes.unwrap_or(SEGMENT_BYTES_DEFAULT),
         max_message_bytes: max_message_bytes.unwrap_or(BATCH_BYTES_DEFAULT),
     }

@@ -22,7 +22,9 @@ use crate::api::{
 };
 use crate::directory::{NodeNames, NodeSyntax};
 use crate::environment::ClusterError;
-use crate::error::{AccessError, Denied, FetchError, NodeError, Outage, PermissionError};
+use crate::error::{
+    AccessError, Denied, FetchError, NodeError, Outage, PermissionError, TopicError,
+};
 use crate::services::Services;
 
 /// A handle to the broker that acts with one caller's rights. Cheap to clone.
@@ -367,6 +369,15 @@ impl Client {
     pub fn resolve_node(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
         self.has_all_rights()?;
         self.node_names().resolve(text, syntax)
+    }
+
+    /// Waits until this node has applied every change of a topic that was acknowledged before this call. Needs a valid
+    /// login where one is required.
+    pub fn refresh_topics(&self) -> Call<'_, (), TopicError> {
+        Box::pin(async {
+            self.has_all_rights()?;
+            self.services.topics.refresh().await
+        })
     }
 
     pub fn readiness(&self) -> Readiness {

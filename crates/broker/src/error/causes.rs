@@ -60,6 +60,8 @@ pub enum InvalidSetting {
         "a gossip topic has one log for each publishing node: leave out the number of partitions"
     )]
     PartitionsWithGossip,
+    #[error("{0}")]
+    Growth(InvalidGrowth),
     #[error("only gossip topics can be signed")]
     SignedWithoutGossip,
     #[error("a topic cannot be both signed and compacted: a compacted batch has no signature")]
@@ -82,6 +84,15 @@ pub enum InvalidSetting {
     /// A refusal by the catalog or by another node, which is only available as text.
     #[error("{0}")]
     Reported(Box<str>),
+}
+
+/// A partition count that a topic cannot reach by adding partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum InvalidGrowth {
+    #[error("the topic already has {present} partitions, and their number can only be increased")]
+    NoIncrease { present: u32 },
+    #[error("a gossip topic has one partition for each node that has joined the cluster: {logs}")]
+    Gossip { logs: u32 },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

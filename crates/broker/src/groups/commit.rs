@@ -226,7 +226,7 @@ impl Groups {
 
     /// Returns the topic of a cursor, and validates the cursor against it.
     pub(super) async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
-        self.topics.refresh_if_unknown(cursor.topic()).await?;
+        self.topics.refresh_for(cursor).await?;
         let topic = self
             .topics
             .by_id(cursor.topic())

@@ -35,7 +35,11 @@ impl Groups {
             // The leaders of these partitions were unreachable when the group started.
             (false, false) => {
                 let unknown = mine.iter().filter(|id| !known.contains_key(id));
-                unknown.map(|id| id.index).collect()
+                let unknown = unknown.map(|id| id.index);
+                // A partition that was added in place is read from its beginning too.
+                unknown
+                    .filter(|index| !self.topics.is_added(topic, *index))
+                    .collect()
             }
         };
         if !partitions.is_empty() {

@@ -2,56 +2,105 @@
 
 use std::iter::successors;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use model::PartitionIndex;
 
 use super::Partition;
 
-/// The minimum length after growing, so that readers of a gossip topic rarely miss the log of a new node.
+/// The minimum capacity after growing, so that readers of a gossip topic rarely miss the log of a new node.
 const GROWN_MIN: usize = 8;
 
-/// A linked list of chunks, indexed by partition number.
+/// The partitions of a topic, indexed by number.
 #[derive(Debug)]
 pub(crate) struct Partitions {
-    first: Box<[Partition]>,
-    more: OnceLock<Box<Self>>,
+    chunks: Chunk,
+    /// The number of partitions in use. The chunks may hold spare ones.
+    len: AtomicUsize,
+}
+
+/// A linked list in which each chunk at least doubles the capacity.
+#[derive(Debug)]
+struct Chunk {
+    partitions: Box<[Partition]>,
+    next: OnceLock<Box<Self>>,
 }
 
 impl FromIterator<Partition> for Partitions {
     fn from_iter<I: IntoIterator<Item = Partition>>(partitions: I) -> Self {
-        Self {
-            first: partitions.into_iter().collect(),
-            more: OnceLock::new(),
-        }
+        let chunks = Chunk::new(partitions.into_iter().collect());
+        let len = AtomicUsize::new(chunks.partitions.len());
+        Self { chunks, len }
     }
 }
 
 impl Partitions {
     pub(crate) fn get(&self, index: usize) -> Option<&Partition> {
-        match index.checked_sub(self.first.len()) {
-            None => self.first.get(index),
-            Some(rest) => self.more.get()?.get(rest),
-        }
+        (index < self.len()).then(|| self.chunks.get(index))?
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Partition> {
-        let parts = successors(Some(self), |part| part.more.get().map(|more| &**more));
-        parts.flat_map(|part| &part.first)
+        self.allocated().take(self.len())
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.iter().count()
+        self.len.load(Ordering::Acquire)
     }
 
+    /// Grows to at least `count` partitions.
     pub(crate) fn grow(&self, count: usize, make: &dyn Fn(PartitionIndex) -> Partition) {
-        let (mut part, mut len) = (self, self.first.len());
-        while len < count {
-            part = part.more.get_or_init(|| {
-                let end = count.max(2 * len).max(GROWN_MIN);
-                let numbers = (len..end).filter_map(|number| u32::try_from(number).ok());
-                Box::new(numbers.map(PartitionIndex).map(make).collect())
+        let capacity = self.reserve(count, make);
+        self.len.fetch_max(capacity, Ordering::AcqRel);
+    }
+
+    /// Grows to exactly `count` partitions. Each new one passes through `prepare` before readers can see it. Calls must
+    /// not overlap.
+    pub(crate) fn extend_to(
+        &self,
+        count: usize,
+        make: &dyn Fn(PartitionIndex) -> Partition,
+        prepare: impl Fn(&Partition),
+    ) {
+        self.reserve(count, make);
+        self.allocated()
+            .take(count)
+            .skip(self.len())
+            .for_each(prepare);
+        self.len.fetch_max(count, Ordering::AcqRel);
+    }
+
+    /// Allocates at least `count` partitions, and returns how many the chunks up to there hold.
+    fn reserve(&self, count: usize, make: &dyn Fn(PartitionIndex) -> Partition) -> usize {
+        let (mut chunk, mut capacity) = (&self.chunks, self.chunks.partitions.len());
+        while capacity < count {
+            chunk = chunk.next.get_or_init(|| {
+                let end = count.max(2 * capacity).max(GROWN_MIN);
+                let numbers = (capacity..end).filter_map(|number| u32::try_from(number).ok());
+                Box::new(Chunk::new(numbers.map(PartitionIndex).map(make).collect()))
             });
-            len += part.first.len();
+            capacity += chunk.partitions.len();
+        }
+        capacity
+    }
+
+    fn allocated(&self) -> impl Iterator<Item = &Partition> {
+        let chunks = successors(Some(&self.chunks), |it| it.next.get().map(|next| &**next));
+        chunks.flat_map(|chunk| &chunk.partitions)
+    }
+}
+
+impl Chunk {
+    const fn new(partitions: Box<[Partition]>) -> Self {
+        Self {
+            partitions,
+            next: OnceLock::new(),
+        }
+    }
+
+    fn get(&self, index: usize) -> Option<&Partition> {
+        match index.checked_sub(self.partitions.len()) {
+            None => self.partitions.get(index),
+            Some(rest) => self.next.get()?.get(rest),
         }
     }
 }

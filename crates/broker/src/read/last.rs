@@ -74,7 +74,7 @@ impl ReadService {
         key: &Bytes,
     ) -> Result<Option<Delivered>, FetchError> {
         let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
-        if topic.places_keys() {
+        if self.topics.keeps_keys_together(topic) {
             let keyed = partition_for_key(key, topic.partition_count());
             let newest = self.seek(topic, keyed, key).await?;
             if newest.is_some() {

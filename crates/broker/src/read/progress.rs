@@ -10,7 +10,7 @@ use model::PartitionIndex;
 use tokio::time::{Instant, timeout_at};
 
 use super::output::Output;
-use super::scan::Scan;
+use super::scan::{Purpose, Scan};
 use crate::api::FetchedPartition;
 use crate::error::Outage;
 use crate::remote::{Fetches, Remote};
@@ -29,6 +29,8 @@ pub(crate) struct Read<O> {
     pub(super) deadline: Instant,
     /// True if another node has read the records and counted them as delivered.
     pub(crate) is_forwarded: bool,
+    /// The topic's partition count when the read began.
+    partitions: u32,
     pub(super) fetches: Option<Box<Fetches>>,
     /// Set once a scan has found too little.
     pub(super) waiter: Option<Waiter>,
@@ -37,6 +39,7 @@ pub(crate) struct Read<O> {
 impl<O: Output> Read<O> {
     pub(crate) fn new(scan: Scan<O>, deadline: Instant) -> Box<Self> {
         Box::new(Self {
+            partitions: scan.topic.partition_count(),
             scan,
             first_response_wait: match deadline > Instant::now() + FIRST_RESPONSE_WAIT {
                 true => FIRST_RESPONSE_WAIT,
@@ -47,6 +50,14 @@ impl<O: Output> Read<O> {
             fetches: None,
             waiter: None,
         })
+    }
+
+    /// Returns true if partitions were added in place since a cursor's read began. The next read includes them.
+    pub(super) fn lacks_partitions(&self) -> bool {
+        let Scan { topic, purpose, .. } = &self.scan;
+        *purpose == Purpose::Cursor
+            && topic.needs_leaders()
+            && topic.partition_count() > self.partitions
     }
 
     /// Cancels the fetches and the waiter. Returns the partitions whose fetches failed, with the causes.

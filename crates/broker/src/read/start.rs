@@ -143,7 +143,7 @@ impl ReadService {
         mode: ReadMode,
     ) -> Result<Arc<Topic>, FetchError> {
         if let Start::Cursor(cursor) = start {
-            self.topics.refresh_if_unknown(cursor.topic()).await?;
+            self.topics.refresh_for(cursor).await?;
         }
         let topic = self.topic_to_read(name, mode).await?;
         Ok(match self.topics.predecessor_at(&topic, start) {

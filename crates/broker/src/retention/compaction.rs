@@ -18,12 +18,13 @@ use seglog::{FinishedPart, Health, Store, StoreError};
 use self::offset_map::OffsetMap;
 use self::survivors::{ExpiryOffsets, Survivors};
 use super::Retention;
+use crate::api::{COMPACTION_LAG, TOMBSTONE_RETENTION, duration_property};
 use crate::replica::Replica;
 use crate::revision::{RevisionWatcher, every};
 use crate::topic::Topic;
 
-/// The retention of tombstones. A replica that is down for longer may miss the deletion.
-const TOMBSTONE_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The retention of tombstones, unless the topic asks for more. A replica that is down for longer may miss the deletion.
+const TOMBSTONE_RETENTION_MIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug, Default)]
 struct CompactionState {
@@ -68,9 +69,14 @@ impl Retention {
         log: &Arc<Replica>,
         state: &mut CompactionState,
     ) -> Result<(), String> {
-        let parts = self.finished_parts(log, Offset::MAX).await?;
+        // Records within the lag are neither removed, nor do they supersede older ones.
+        let lag = self
+            .duration_of(topic, COMPACTION_LAG)
+            .filter(|lag| !lag.is_zero());
+        let aged = lag.map_or(Offset::MAX, |lag| self.older_than(log, lag));
+        let parts = self.finished_parts(log, aged).await?;
         let finished = parts.last().map_or(Offset::ZERO, |part| part.offsets.end);
-        let finished = std::mem::replace(&mut state.finished, finished);
+        let finished = std::mem::replace(&mut state.finished, finished).min(finished);
         let bytes = |is_wanted: &dyn Fn(&FinishedPart) -> bool| -> u64 {
             let wanted = parts.iter().filter(|part| is_wanted(part));
             wanted.map(|part| part.bytes).sum()
@@ -88,7 +94,7 @@ impl Retention {
         }
         let before = log.bytes();
         while state.clean < finished {
-            let (from, committed) = (state.clean.max(log.start()), log.end());
+            let (from, committed) = (state.clean.max(log.start()), log.end().min(aged));
             let newest = self.reading(log, move |store, id| {
                 OffsetMap::find(store, id, from..committed)
             });
@@ -114,6 +120,10 @@ impl Retention {
         measured.map_err(|error| error.to_string())?;
         tracing::info!(topic = %topic.name, partition = %log.id.index, before, after = log.bytes(), "compacted");
         Ok(())
+    }
+
+    fn duration_of(&self, topic: &Topic, property: &str) -> Option<Duration> {
+        duration_property(self.node.catalog().properties_of(topic.id), property)
     }
 
     /// Returns the finished parts that are fully committed and end at or before `end`.
@@ -194,12 +204,16 @@ impl Retention {
         let (topic, newest) = (Arc::clone(&pass.topic), Arc::clone(&pass.newest));
         let start = pass.log.start();
         // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
-        let holds_all_keys =
-            !pass.is_full && topic.places_keys() && self.topics.predecessors_of(&topic).is_empty();
+        let holds_all_keys = !pass.is_full
+            && self.topics.keeps_keys_together(&topic)
+            && self.topics.predecessors_of(&topic).is_empty();
         let retention = topic.effective().retention;
         // On a full disk, keep expired records: an older record of the key may survive, and would become the newest.
         let retention = retention.filter(|_| !pass.is_full);
-        let tombstone_retention = holds_all_keys.then_some(TOMBSTONE_RETENTION);
+        let asked = self
+            .duration_of(&topic, TOMBSTONE_RETENTION)
+            .unwrap_or_default();
+        let tombstone_retention = holds_all_keys.then(|| asked.max(TOMBSTONE_RETENTION_MIN));
         let older_than =
             |age: Option<Duration>| age.map_or(Offset::ZERO, |age| self.older_than(&pass.log, age));
         let limits = ExpiryOffsets {

@@ -48,7 +48,7 @@ impl Topic {
         matches!(self.kind, Kind::Led)
     }
 
-    /// Returns true if partitions can be added to this topic. Readers read an added partition from its start.
+    /// Returns true if partitions appear as nodes join. Readers read such a partition from its start.
     pub(crate) const fn gains_partitions(&self) -> bool {
         matches!(self.kind, Kind::Gossip(_))
     }

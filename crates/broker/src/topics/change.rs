@@ -5,17 +5,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Command, Outcome, Refusal, ReplicationChanges};
+use catalog::{
+    Command, Outcome, Refusal, ReplicationChanges, ReplicationSettings, TopicDefinition,
+};
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 
 use super::Topics;
 use crate::access::Permit;
-use crate::api::{NewTopic, TopicChanges, TopicDescription, settings};
+use crate::api::{NewTopic, Properties, TopicChanges, TopicDescription, TopicKind, settings};
 use crate::environment::ProposeError;
 use crate::error::{InvalidSetting, Limit, Outage, StoreFailure, TopicError, TopicRef};
 use crate::remote::version::{
-    VERSION_OF_COMPACTION, VERSION_OF_GOSSIP, VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING,
+    VERSION_OF_COMPACTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS,
+    VERSION_OF_SIGNING,
 };
 use crate::topic::Topic;
 
@@ -74,7 +77,22 @@ impl Topics {
         new: NewTopic,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
+        self.create_with(id, new, None, permit).await
+    }
+
+    /// Creates a topic. With `properties`, even if empty, one command sets its whole configuration, which includes
+    /// compaction.
+    pub(super) async fn create_with(
+        &self,
+        id: TopicId,
+        new: NewTopic,
+        properties: Option<Properties>,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
+        if properties.is_some() {
+            self.remote.require_version(VERSION_OF_KAFKA).await?;
+        }
         let name = new.name.clone();
         let copies = new.replication_factor;
         let in_sync_min = new.in_sync_min;
@@ -94,10 +112,20 @@ impl Topics {
             }
             Mode::Leader => self.places(id, partitions, copies).await?,
         };
-        let command = creation(id, new, (partitions, places), created, None);
+        let lacks_in_sync_min = in_sync_min.is_some() && properties.is_none();
+        let command = match properties {
+            Some(properties) => definition(
+                id,
+                new,
+                places.ok_or(TopicError::NoPlace)?,
+                created,
+                properties,
+            ),
+            None => creation(id, new, (partitions, places), created, None),
+        };
         self.agree(&name, command, permit).await?;
         let mut failure = None;
-        if in_sync_min.is_some() {
+        if lacks_in_sync_min {
             let changes = ReplicationChanges {
                 copies: None,
                 in_sync_min: Some(in_sync_min),
@@ -128,6 +156,21 @@ impl Topics {
         self.agree(name, Command::DeleteTopic { id }, permit)
             .await?;
         Ok(())
+    }
+
+    /// Deletes a topic if its chain has this id.
+    pub(crate) async fn delete_chain(
+        &self,
+        name: &TopicName,
+        chain: TopicId,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
+        let topic = self.find_topic(name).await?;
+        if self.chain(&topic).id() != chain {
+            return Err(TopicError::Replaced(name.into()));
+        }
+        let command = Command::DeleteTopic { id: topic.id };
+        self.agree(name, command, permit).await.map(drop)
     }
 
     pub(crate) async fn configure_topic(
@@ -203,6 +246,10 @@ impl Topics {
         new: NewTopic,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
+        if self.node.catalog().version() >= VERSION_OF_KAFKA {
+            let (id, properties) = (self.new_topic_id(), Some(Properties::new()));
+            return self.create_with(id, new, properties, permit).await;
+        }
         self.remote.require_version(VERSION_OF_COMPACTION).await?;
         let name = self.create_topic(new, permit).await?.name;
         let compacted = self.set_compaction(&name, true, permit).await;
@@ -255,7 +302,7 @@ impl Topics {
     }
 }
 
-fn refused(error: ProposeError, name: &TopicName) -> TopicError {
+pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
         ProposeError::Refused(refusal) if refusal.is_topic_limit() => {
             return TopicError::TooManyTopics(Limit::Reported(refusal.to_string().into()));
@@ -306,6 +353,29 @@ pub(crate) fn creation(
             preferred_leader,
         },
     }
+}
+
+fn definition(
+    id: TopicId,
+    new: NewTopic,
+    places: Vec<Vec<NodeId>>,
+    created: Timestamp,
+    properties: Properties,
+) -> Command {
+    Command::DefineTopic(Box::new(TopicDefinition {
+        id,
+        name: new.name,
+        places,
+        mode: new.mode,
+        created,
+        settings: new.settings,
+        replication: ReplicationSettings {
+            copies: new.replication_factor,
+            in_sync_min: new.in_sync_min,
+        },
+        is_compacted: new.kind == TopicKind::Compacted,
+        properties,
+    }))
 }
 
 #[cfg(test)]

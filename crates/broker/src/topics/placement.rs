@@ -125,6 +125,16 @@ impl Topics {
         })
     }
 
+    /// Returns the number of replicas that a new partition gets now: `copies` or the node's default, capped by the
+    /// available nodes.
+    pub(crate) fn placeable(&self, copies: Option<u16>) -> u16 {
+        let available = u16::try_from(available_nodes(&self.node.catalog())).unwrap_or(u16::MAX);
+        copies
+            .unwrap_or(self.node.options.default_copies)
+            .min(available)
+            .max(1)
+    }
+
     pub(crate) fn check_replication_factor(&self, copies: u16) -> Result<(), TopicError> {
         let there = available_nodes(&self.node.catalog());
         match usize::from(copies) > there.max(1) {

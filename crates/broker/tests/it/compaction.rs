@@ -17,6 +17,7 @@ use wire::cursor::BrowseKind;
 use wire::{Batch, BatchBuilder};
 
 use crate::browse::{first_page, pages, records};
+use crate::growth::definition;
 use crate::node::{AppendAcked, Engine, Node, on_both_engines, options, poll, record, time};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,6 +26,7 @@ const KEYS: u32 = 40;
 on_both_engines!(
     the_newest_record_of_each_key_stays,
     tombstones_expire,
+    compaction_and_tombstones_wait_as_long_as_the_topic_asks,
     pages_cross_the_holes,
     producer_state_survives_compaction_and_a_restart,
     compaction_drops_expired_records_among_newer_ones,
@@ -197,6 +199,46 @@ async fn tombstones_expire(engine: Engine) {
         found(None).await,
         [Some(Bytes::from_static(b"without a key"))]
     );
+}
+
+async fn compaction_and_tombstones_wait_as_long_as_the_topic_asks(engine: Engine) {
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    let (node, witness) = compacted(engine).await;
+    let mut configuration = node
+        .broker
+        .topic_configuration(&witness)
+        .unwrap()
+        .configuration;
+    for (name, time) in [
+        (broker::COMPACTION_LAG, DAY),
+        (broker::TOMBSTONE_RETENTION, 30 * DAY),
+    ] {
+        configuration
+            .properties
+            .insert(name.to_owned(), time.as_millis().to_string());
+    }
+    let defining = node
+        .broker
+        .define_topic(definition("patient", configuration), broker::Intent::Apply);
+    defining.await.unwrap();
+    let name: TopicName = "patient".parse().unwrap();
+    let tombstone = Record {
+        key: Some("gone".into()),
+        ..Record::default()
+    };
+    node.broker
+        .publish(Publish::new(&name, vec![tombstone]), Acks::Usual)
+        .await
+        .unwrap();
+    write(&node, &name, 1..500).await;
+    // The other topic shows that compaction has had its turn.
+    write(&node, &witness, 0..500).await;
+    until_small(&node, &witness).await;
+    assert_eq!(read(&node, &name).await.len(), 500);
+    node.clock.pass(8 * DAY);
+    let all = until_small(&node, &name).await;
+    assert_eq!(all[0].record.value, None);
+    check(&all[1..], 500);
 }
 
 async fn producer_state_survives_compaction_and_a_restart(engine: Engine) {

@@ -24,6 +24,7 @@ mod fetch;
 mod gossip;
 mod groups;
 mod groups_log;
+mod growth;
 mod idempotence;
 mod importing;
 mod interest;

@@ -49,8 +49,11 @@ impl Groups {
         }
 
         let unknown = granted.iter().map(|id| id.index);
-        let unknown: Vec<_> = unknown.filter(|it| !positions.contains_key(it)).collect();
+        let unknown = unknown.filter(|it| !positions.contains_key(it));
         let is_first_read = never_commits && after.is_none();
+        let (added, unknown): (Vec<_>, Vec<_>) =
+            unknown.partition(|index| !is_first_read && self.topics.is_added(topic, *index));
+        positions.extend(self.read.positions(topic, &added, &Start::Earliest).await?);
         let start = match &poll.start {
             start if is_first_read => start,
             start if *start == Start::Earliest || topic.gains_partitions() => &Start::Earliest,

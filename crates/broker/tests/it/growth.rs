@@ -1,0 +1,204 @@
+//! Partitions that are added in place, and topics that are defined with properties.
+
+use std::time::Duration;
+
+use broker::{
+    Broker, GroupPoll, Intent, Poll, Properties, Start, TopicConfiguration, TopicDefinition,
+    TopicSettings,
+};
+use model::{NodeId, PartitionId, PartitionIndex, TopicName};
+use seglog::Store as _;
+use tokio::time::timeout;
+
+use crate::any_node::send;
+use crate::cluster::Hub;
+use crate::groups::{group_poll, poll_until};
+use crate::node::{
+    Engine, Node, after, eventually, offset, on_both_engines, options, poll, texts, topic,
+    until_waiting,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+on_both_engines!(
+    cursors_read_added_partitions_from_their_start_even_after_a_restart,
+    a_group_that_began_at_the_end_reads_added_partitions_from_their_start,
+);
+
+pub(crate) fn definition(name: &str, configuration: TopicConfiguration) -> TopicDefinition {
+    TopicDefinition {
+        name: topic(name),
+        partitions: Some(1),
+        replication_factor: None,
+        configuration,
+    }
+}
+
+async fn grow(broker: &Broker, name: &TopicName, count: u32) {
+    broker
+        .add_partitions(name, count, Intent::Apply)
+        .await
+        .unwrap();
+}
+
+async fn cursors_read_added_partitions_from_their_start_even_after_a_restart(engine: Engine) {
+    let node = Node::new(engine).await;
+    let name = node.topic("t", 1).await;
+    node.send(&name, &["old"]).await;
+    let start = after(&node.peek(&name, Start::Latest).await.unwrap());
+    let waiting = node.broker.poll(Poll {
+        wait: 2 * TIMEOUT,
+        ..poll(&name, start)
+    });
+    let growing = async {
+        until_waiting(&node.broker, 1).await;
+        grow(&node.broker, &name, 2).await;
+    };
+    let (polled, ()) = timeout(TIMEOUT, async { tokio::join!(waiting, growing) })
+        .await
+        .unwrap();
+    for count in [3, 20] {
+        grow(&node.broker, &name, count).await;
+    }
+    assert_eq!(send(&node.broker, &name, 19, "new").await.offset, offset(0));
+    let node = node.reopen(engine).await;
+    assert_eq!(node.broker.topic(&name).unwrap().partitions.len(), 20);
+    let polled = node.poll(&name, after(&polled.unwrap())).await.unwrap();
+    assert_eq!(texts(&polled.records), ["new"]);
+}
+
+async fn a_group_that_began_at_the_end_reads_added_partitions_from_their_start(engine: Engine) {
+    let node = Node::new(engine).await;
+    let name = node.topic("t", 1).await;
+    node.send(&name, &["old"]).await;
+    let polling = GroupPoll {
+        start: Start::Latest,
+        ..group_poll(&name, "one")
+    };
+    poll_until(&node.broker, polling.clone(), 1).await;
+    grow(&node.broker, &name, 2).await;
+    send(&node.broker, &name, 1, "new").await;
+    let polled = poll_until(&node.broker, polling, 2).await;
+    assert_eq!(texts(&polled.polled.records), ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn added_partitions_are_replicated_and_served_by_every_node() {
+    let (hub, nodes) = Hub::of(3).await;
+    let new = TopicDefinition {
+        replication_factor: Some(3),
+        ..definition("t", TopicConfiguration::default())
+    };
+    let (broker, name) = (&nodes[0].broker, topic("t"));
+    let id = broker
+        .define_topic(new, Intent::Apply)
+        .await
+        .unwrap()
+        .id
+        .unwrap();
+    grow(broker, &name, 4).await;
+    for index in 1..4 {
+        assert_eq!(send(broker, &name, index, "new").await.offset, offset(0));
+        let partition = PartitionId {
+            topic: id,
+            index: PartitionIndex(index),
+        };
+        for node in &nodes {
+            let has_it = || {
+                node.store
+                    .bounds(partition)
+                    .is_ok_and(|it| it.end == offset(1))
+            };
+            eventually("each replica has the record", has_it).await;
+        }
+    }
+    assert_eq!(hub.catalog().topic_by_id(id).unwrap().leaders().len(), 3);
+    let start = after(
+        &nodes[1]
+            .broker
+            .poll(poll(&name, Start::Earliest))
+            .await
+            .unwrap(),
+    );
+    nodes[2]
+        .broker
+        .poll(Poll {
+            wait: Duration::ZERO,
+            ..poll(&name, start)
+        })
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_new_formats_need_all_nodes_to_be_upgraded() {
+    let hub = Hub::new(1);
+    hub.register(NodeId(0));
+    hub.register_older(NodeId(1));
+    hub.fence(NodeId(1), true);
+    let node = hub.start(NodeId(0), options()).await;
+    let (broker, name, plain) = (&node.broker, topic("t"), TopicConfiguration::default());
+    broker
+        .define_topic(definition("t", plain.clone()), Intent::Apply)
+        .await
+        .unwrap();
+    let update = async |configuration: TopicConfiguration| {
+        let edit = Box::new(move |_: &broker::ConfiguredTopic| Ok(configuration));
+        broker
+            .update_configuration(&name, edit, Intent::Apply)
+            .await
+    };
+    let settings = TopicSettings {
+        retention_bytes: Some(broker::UNLIMITED),
+        ..TopicSettings::default()
+    };
+    update(TopicConfiguration {
+        settings,
+        ..plain.clone()
+    })
+    .await
+    .unwrap();
+    let properties = Properties::from([("a".to_owned(), "1".to_owned())]);
+    let further = TopicConfiguration {
+        properties,
+        ..plain
+    };
+    let errors = [
+        update(further.clone()).await.unwrap_err(),
+        broker
+            .define_topic(definition("u", further), Intent::Apply)
+            .await
+            .unwrap_err(),
+        broker
+            .add_partitions(&name, 2, Intent::Apply)
+            .await
+            .unwrap_err(),
+    ];
+    for error in errors {
+        assert!(error.to_string().contains("an older release"), "{error}");
+    }
+    assert_eq!(hub.catalog().version(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_is_compacted_from_its_first_revision() {
+    let (hub, nodes) = Hub::of(1).await;
+    let configuration = TopicConfiguration {
+        is_compacted: true,
+        in_sync_min: Some(1),
+        ..TopicConfiguration::default()
+    };
+    let mut changes = hub.member(NodeId(0)).changes();
+    let watching = async {
+        let first = changes
+            .wait_for(|it| it.topic(&topic("t")).is_some())
+            .await
+            .unwrap();
+        first.is_compacted(first.topic(&topic("t")).unwrap().id)
+    };
+    let defining = nodes[0]
+        .broker
+        .define_topic(definition("t", configuration), Intent::Apply);
+    let (is_compacted, defined) = tokio::join!(watching, defining);
+    assert!(is_compacted && defined.is_ok());
+}
