@@ -28,6 +28,14 @@ mod offset_fetch;
 mod sync_group;
 
 // Topics and settings.
+mod alter_configs;
+mod create_partitions;
+mod create_topics;
+mod delete_records;
+mod delete_topics;
+mod describe_configs;
+mod describe_log_dirs;
+mod incremental_alter_configs;
 
 // Logins and rights.
 mod alter_user_scram_credentials;
@@ -135,6 +143,14 @@ const SERVED: &[Api] = served! {
     DeleteGroups 0..=2 => delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse,
 
     // Topics and settings.
+    AlterConfigs 0..=2 => alter_configs(AlterConfigsRequest) -> AlterConfigsResponse,
+    CreatePartitions 0..=3 => create_partitions(CreatePartitionsRequest) -> CreatePartitionsResponse,
+    CreateTopics 2..=7 => create_topics(CreateTopicsRequest) -> CreateTopicsResponse,
+    DeleteRecords 0..=2 => delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse,
+    DeleteTopics 1..=6 => delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse,
+    DescribeConfigs 1..=4 => describe_configs(DescribeConfigsRequest) -> DescribeConfigsResponse,
+    DescribeLogDirs 1..=4 => describe_log_dirs(DescribeLogDirsRequest) -> DescribeLogDirsResponse,
+    IncrementalAlterConfigs 0..=1 => incremental_alter_configs(IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse,
 
     // Logins and rights.
     SaslHandshake 0..=1 => sasl_handshake(SaslHandshakeRequest) -> SaslHandshakeResponse,

@@ -4,10 +4,12 @@
 //! file for each API. The door translates and decides nothing.
 
 mod acl;
+mod admin;
 mod apis;
 mod append_order;
 mod brokers;
 mod codec;
+mod configs;
 mod connection;
 mod convert;
 mod error;

@@ -7,6 +7,7 @@
 )]
 
 mod acls;
+mod admin;
 mod connection;
 mod fetch;
 mod groups;

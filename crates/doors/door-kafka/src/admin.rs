@@ -1,0 +1,90 @@
+//! The common parts of requests that administer many topics at once.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use broker::{Intent, TopicError};
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use model::TopicName;
+
+use crate::convert::topic_name;
+use crate::error::KafkaError;
+
+/// Runs the items of a request in turn. Once the cluster is unavailable, the remaining items fail at once, because each
+/// would wait for the same timeout.
+#[derive(Debug, Default)]
+pub(crate) struct Sequence {
+    outage: Option<KafkaError>,
+}
+
+impl Sequence {
+    pub(crate) async fn run<T>(
+        &mut self,
+        item: impl Future<Output = Result<T, KafkaError>>,
+    ) -> Result<T, KafkaError> {
+        if let Some(outage) = &self.outage {
+            return Err(outage.clone());
+        }
+        item.await.inspect_err(|error| {
+            if error.code == ResponseError::LeaderNotAvailable {
+                self.outage = Some(error.clone());
+            }
+        })
+    }
+}
+
+/// Keeps the first item of each key, in order. As in Kafka, an item whose key is repeated comes with an error.
+pub(crate) fn distinct<T, K: Ord>(
+    items: Vec<T>,
+    key: impl Fn(&T) -> K,
+) -> Vec<(T, Result<(), KafkaError>)> {
+    let repeated = invalid_request("the request names this more than once");
+    let (mut kept, mut places) = (Vec::new(), BTreeMap::new());
+    for item in items {
+        match places.entry(key(&item)) {
+            Entry::Vacant(place) => {
+                place.insert(kept.len());
+                kept.push((item, Ok(())));
+            }
+            Entry::Occupied(place) => {
+                if let Some((_, unique)) = kept.get_mut(*place.get()) {
+                    *unique = Err(repeated.clone());
+                }
+            }
+        }
+    }
+    kept
+}
+
+/// Parses the name of a topic that must exist. Kafka reports an invalid name as unknown there.
+pub(crate) fn existing_name(name: &str) -> Result<TopicName, KafkaError> {
+    match name.parse::<TopicName>() {
+        Ok(_) => topic_name(name),
+        Err(_) => Err(TopicError::Unknown(name.into()).into()),
+    }
+}
+
+pub(crate) const fn intent(validate_only: bool) -> Intent {
+    match validate_only {
+        true => Intent::Validate,
+        false => Intent::Apply,
+    }
+}
+
+/// Returns the error code and message of a response row.
+pub(crate) fn status<T>(result: &Result<T, KafkaError>) -> (i16, Option<StrBytes>) {
+    match result {
+        Ok(_) => (0, None),
+        Err(error) => (error.code.code(), Some(error.message.clone())),
+    }
+}
+
+pub(crate) fn invalid_request(why: impl ToString) -> KafkaError {
+    KafkaError::new(ResponseError::InvalidRequest, why)
+}
+
+pub(crate) fn manual_placement() -> KafkaError {
+    let why = "Hark places replicas itself; leave out the replica assignment";
+    KafkaError::new(ResponseError::InvalidReplicaAssignment, why)
+}

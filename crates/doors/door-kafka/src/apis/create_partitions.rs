@@ -1,0 +1,51 @@
+//! CreatePartitions, versions 0 to 3.
+//!
+//! - A manual replica assignment is refused.
+//! - A gossip topic cannot grow: it has one partition for each node.
+//! - The response follows once this node has the partitions, whatever the request's timeout.
+
+use broker::Intent;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+
+use crate::admin::{Sequence, distinct, existing_name, intent, manual_placement, status};
+use crate::error::KafkaError;
+use crate::session::Context;
+
+pub(super) async fn handle(
+    cx: &Context,
+    request: CreatePartitionsRequest,
+) -> CreatePartitionsResponse {
+    let (intent, mut sequence) = (intent(request.validate_only), Sequence::default());
+    let mut rows = Vec::new();
+    for (topic, unique) in distinct(request.topics, |topic| topic.name.clone()) {
+        let outcome = match unique {
+            Ok(()) => sequence.run(grow(cx, &topic, intent)).await,
+            repeated => repeated,
+        };
+        let mut row = CreatePartitionsTopicResult::default().with_name(topic.name);
+        (row.error_code, row.error_message) = status(&outcome);
+        rows.push(row);
+    }
+    CreatePartitionsResponse::default().with_results(rows)
+}
+
+async fn grow(
+    cx: &Context,
+    topic: &CreatePartitionsTopic,
+    intent: Intent,
+) -> Result<(), KafkaError> {
+    let (name, count) = (
+        existing_name(&topic.name)?,
+        u32::try_from(topic.count).unwrap_or(0),
+    );
+    if topic.assignments.as_ref().is_some_and(|it| !it.is_empty()) {
+        // As in Kafka, the other errors take precedence.
+        cx.client()
+            .add_partitions(&name, count, Intent::Validate)
+            .await?;
+        return Err(manual_placement());
+    }
+    Ok(cx.client().add_partitions(&name, count, intent).await?)
+}
