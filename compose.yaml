@@ -41,22 +41,22 @@ services:
     volumes: ["keys:/var/lib/hark-keys"]
   a:
     <<: *node
-    command: serve --id 0 --node-name A --advertise a --kafka 0.0.0.0:9092=a:9092 --advertise-http localhost:${HARK_PORT_A:-8000}
+    command: serve --id 0 --node-name A --advertise a --kafka 0.0.0.0:9092=a:9092 --advertise-http 127.0.0.1:${HARK_PORT_A:-8000}
     ports: ["127.0.0.1:${HARK_PORT_A:-8000}:7070"]
     volumes: ["data-a:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
   b:
     <<: *node
-    command: serve --id 1 --node-name B --advertise b --kafka 0.0.0.0:9092=b:9092 --advertise-http localhost:${HARK_PORT_B:-8001}
+    command: serve --id 1 --node-name B --advertise b --kafka 0.0.0.0:9092=b:9092 --advertise-http 127.0.0.1:${HARK_PORT_B:-8001}
     ports: ["127.0.0.1:${HARK_PORT_B:-8001}:7070"]
     volumes: ["data-b:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
   c:
     <<: *node
-    command: serve --id 2 --node-name C --advertise c --kafka 0.0.0.0:9092=c:9092 --advertise-http localhost:${HARK_PORT_C:-8002}
+    command: serve --id 2 --node-name C --advertise c --kafka 0.0.0.0:9092=c:9092 --advertise-http 127.0.0.1:${HARK_PORT_C:-8002}
     ports: ["127.0.0.1:${HARK_PORT_C:-8002}:7070"]
     volumes: ["data-c:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
   d:
     <<: *node
-    command: serve --id 3 --node-name D --advertise d --kafka 0.0.0.0:9092=d:9092 --advertise-http localhost:${HARK_PORT_D:-8003}
+    command: serve --id 3 --node-name D --advertise d --kafka 0.0.0.0:9092=d:9092 --advertise-http 127.0.0.1:${HARK_PORT_D:-8003}
     ports: ["127.0.0.1:${HARK_PORT_D:-8003}:7070"]
     volumes: ["data-d:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
 

@@ -101,12 +101,12 @@ fn kafka_clients_are_given_addresses_that_they_can_reach(shell: &Shell) {
     // Sends a `Metadata` request, and prints the hosts in the response. Each is followed by the zero bytes of its port.
     let hosts = |host: &str, port: &str| {
         format!(
-            r#"exec 3<>/dev/tcp/{host}/{port}; printf "\0\0\0\016\0\3\0\1\0\0\0\0\377\377\0\0\0\0" >&3; (timeout 1 cat <&3 || true) | tr "\0\1\11" "_::" | LC_ALL=C grep -aoE ":(localhost|[a-d])__" | tr -d :_ | xargs"#
+            r#"exec 3<>/dev/tcp/{host}/{port}; printf "\0\0\0\016\0\3\0\1\0\0\0\0\377\377\0\0\0\0" >&3; (timeout 1 cat <&3 || true) | tr "\0\1\11" "_::" | LC_ALL=C grep -aoE ":(127.0.0.1|[a-d])__" | tr -d :_ | xargs"#
         )
     };
     let on_host = hosts("127.0.0.1", "$HARK_PORT_A");
     shell.until(&format!(
-        "({on_host}) | grep -x 'localhost localhost localhost localhost'"
+        "({on_host}) | grep -x '127.0.0.1 127.0.0.1 127.0.0.1 127.0.0.1'"
     ));
     let inside = hosts("a", "9092");
     shell.until(&format!(
