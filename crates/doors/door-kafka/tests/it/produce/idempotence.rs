@@ -47,17 +47,17 @@ async fn sequences_and_epochs_follow_the_rules_of_kafka() {
     let (_server, mut connection) = start(1).await;
     // An unknown producer may start anywhere, and the sequence wraps.
     let first = i32::MAX - 2;
-    let sequences = [first, i32::MAX, 1, 3, 5, 7];
+    let sequences = [first, i32::MAX, 1, 3, 5, 7, 9];
     let appended = sequences.into_iter().zip((0..).step_by(2));
     let appended = appended.map(|(sequence, offset)| (0, sequence, Ok(offset)));
     // Each of the last five batches gets its original offset again.
-    let steps = appended.clone().chain(appended.skip(1)).chain([
+    let steps = appended.clone().chain(appended.skip(2)).chain([
         (0, first, Err(OutOfOrderSequenceNumber)),
-        (0, 11, Err(OutOfOrderSequenceNumber)),
-        (1, 9, Err(OutOfOrderSequenceNumber)),
-        (1, 0, Ok(12)),
-        (0, 9, Err(InvalidProducerEpoch)),
-        (1, 2, Ok(14)),
+        (0, 13, Err(OutOfOrderSequenceNumber)),
+        (1, 11, Err(OutOfOrderSequenceNumber)),
+        (1, 0, Ok(14)),
+        (0, 11, Err(InvalidProducerEpoch)),
+        (1, 2, Ok(16)),
     ]);
     for (epoch, sequence, expected) in steps {
         let outcome = produce(&mut connection, numbered(7, epoch, sequence, &["a", "b"])).await;
