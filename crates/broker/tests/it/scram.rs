@@ -65,14 +65,14 @@ async fn guesses_are_throttled_without_delaying_passwords() {
     let (node, address) = (&nodes[0].broker, Some(IpAddr::from([192, 0, 2, 1])));
     add_root(node).await;
     let client = node.client(LoginOptions::default());
-    let guess = async || {
+    let guess = async |number: u8| {
         let exchange = start(node, "root").await;
         let nonce = exchange.challenge().split(',').next().unwrap();
-        let last = format!("c=biws,{nonce},p={}=", "A".repeat(43));
+        let last = format!("c=biws,{nonce},p={number:042}A=");
         let proof = Proof::Scram(Box::new(exchange.proof(last.as_bytes()).unwrap()));
         client.log_in(&proof, address).await.unwrap_err()
     };
-    let errors = join_all((0..40).map(|_| guess())).await;
+    let errors = join_all((0..40).map(&guess)).await;
     assert!(errors.contains(&AccessError::TooManyLogins));
     let password = Proof::of_password("root", "secret");
     assert!(client.log_in(&password, address).await.is_ok());
@@ -92,7 +92,12 @@ async fn imported_credentials_wait_for_every_node() {
     assert!(why.to_string().contains("an older release"), "{why}");
     assert_eq!(node.users().len(), 1);
 
-    hub.register(NodeId(1));
+    let (hub, nodes) = Hub::of(2).await;
+    let node = &nodes[1].broker;
+    add_root(node).await;
     node.change_scram("ann", &change).await.unwrap();
     assert_eq!(hub.catalog().version(), 13);
+    let (client, basic) = (node.client(LoginOptions::default()), b"Basic YW5uOmE=");
+    let principal = client.log_in(&Proof::of_header(basic), None).await;
+    assert_eq!(principal.unwrap().user(), Some("ann"));
 }

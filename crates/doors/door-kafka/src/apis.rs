@@ -42,6 +42,7 @@ mod alter_user_scram_credentials;
 mod create_acls;
 mod delete_acls;
 mod describe_acls;
+mod describe_client_quotas;
 mod describe_user_scram_credentials;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -104,7 +105,6 @@ macro_rules! served {
                 let job: Job = Box::pin(async move {
                     let reply = Reply::<messages::$response>::from($module::handle(&cx, request).await);
                     drop(memory);
-                    cx.session.admit_response(prefix.key)?;
                     reply.0?.map(|it| codec::encode(&it, prefix.version, prefix.correlation_id)).transpose()
                 });
                 Ok(job)
@@ -158,6 +158,7 @@ const SERVED: &[Api] = served! {
     DescribeAcls 1..=3 => describe_acls(DescribeAclsRequest) -> DescribeAclsResponse,
     CreateAcls 1..=3 => create_acls(CreateAclsRequest) -> CreateAclsResponse,
     DeleteAcls 1..=3 => delete_acls(DeleteAclsRequest) -> DeleteAclsResponse,
+    DescribeClientQuotas 0..=1 => describe_client_quotas(DescribeClientQuotasRequest) -> DescribeClientQuotasResponse,
     DescribeUserScramCredentials 0..=0 => describe_user_scram_credentials(DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse,
     AlterUserScramCredentials 0..=0 => alter_user_scram_credentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse,
 };
@@ -190,7 +191,8 @@ pub(crate) async fn start(
         prefix,
         frame,
     };
-    (api.start)(arrival).await
+    let job = (api.start)(arrival).await?;
+    Ok(session.while_logged_in(key, job))
 }
 
 /// Returns true if a frame names an API and version that the door serves. For the fuzz target.

@@ -5,10 +5,12 @@
 
 use std::future::pending;
 use std::iter::empty;
+use std::sync::Arc;
 
 use broker::{AccessError, Denied, LoginError};
 use bytes::Bytes;
 use door::{Door, Visitor};
+use futures_util::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use login::{Proof, ScramExchange, ScramMechanism, ScramStart};
@@ -101,12 +103,24 @@ impl Session {
         self.check_login().map_err(Close::LoginEnded)
     }
 
-    /// Withholds the response to a request during which the login has ended.
-    pub(crate) fn admit_response(&self, key: i16) -> Result<(), Close> {
-        match is_one_of(key, &LOGIN_APIS) || is_one_of(key, &ACCESS_APIS) {
-            true => Ok(()),
-            false => self.check_login().map_err(Close::LoginEnded),
+    /// Aborts a request, and withholds its response, if the login ends while it runs.
+    pub(crate) fn while_logged_in<T: Send + 'static>(
+        self: &Arc<Self>,
+        key: i16,
+        request: BoxFuture<'static, Result<T, Close>>,
+    ) -> BoxFuture<'static, Result<T, Close>> {
+        if is_one_of(key, &LOGIN_APIS) || is_one_of(key, &ACCESS_APIS) {
+            return request;
         }
+        let (session, door) = (Arc::clone(self), self.door());
+        Box::pin(async move {
+            let check = || session.check_login();
+            tokio::select! {
+                biased;
+                outcome = request => check().map_err(Close::LoginEnded).and(outcome),
+                denied = door.client().until_denied(check) => Err(Close::LoginEnded(denied)),
+            }
+        })
     }
 
     /// Waits until an idle connection must close, because its login has failed or ended.

@@ -5,7 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest};
 use listener::Tls;
 use login::ScramMechanism;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -16,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 
 use crate::sasl::{FAILED, PASSWORD, PLAIN, SHA_256, SHA_512, password, respond};
-use crate::server::{Connection, Server, Setup};
+use crate::server::{Connection, Server, Setup, TIMEOUT, topic};
 
 const ILLEGAL_STATE: i16 = 34;
 
@@ -169,6 +170,27 @@ async fn a_connection_is_closed_when_its_credential_ends() {
     let mut deleted = server.connect_as("root").await;
     owner.delete_user("root", false).await.unwrap();
     assert_eq!(deleted.receive_frame().await, None);
+}
+
+#[tokio::test]
+async fn a_waiting_fetch_ends_without_a_response_when_its_user_is_deleted() {
+    let server = secured(Setup::default()).await;
+    let mut ann = server.connect_as("ann").await;
+    let partition = FetchPartition::default().with_partition_max_bytes(1024);
+    let open = FetchTopic::default().with_topic(topic("open"));
+    let request = FetchRequest::default()
+        .with_max_wait_ms(600_000)
+        .with_min_bytes(1)
+        .with_topics(vec![open.with_partitions(vec![partition])]);
+    ann.send(11, &request).await;
+    let is_waiting = async {
+        while server.broker.monitor().counters().polls_waiting == 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, is_waiting).await.unwrap();
+    server.broker.delete_user("ann", false).await.unwrap();
+    assert_eq!(ann.receive_frame().await, None);
 }
 
 #[tokio::test]

@@ -5,7 +5,8 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 };
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest, DescribeClientQuotasRequest,
+    DescribeUserScramCredentialsRequest,
 };
 use login::ScramMechanism;
 
@@ -133,7 +134,12 @@ async fn credentials_are_shown_and_changed_only_with_the_right() {
     let server = Server::start().await.with_users().await;
     let ann = &mut server.connect_as("ann").await;
     assert_eq!(describe(ann, &[]).await, (DENIED, vec![]));
+    let quotas = DescribeClientQuotasRequest::default();
+    assert_eq!(ann.call(1, &quotas).await.error_code, DENIED);
     server.add_rule("allow ann describe cluster").await;
+    for version in 0..=1 {
+        assert_eq!(ann.call(version, &quotas).await.entries, Some(vec![]));
+    }
     assert_eq!(describe(ann, &[]).await.1, ["ann 0 [(1, 8192), (2, 8192)]"]);
     assert_eq!(
         describe(ann, &["root", "eve"]).await.1,
