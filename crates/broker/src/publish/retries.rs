@@ -17,7 +17,7 @@ use super::chain::place;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
 use crate::api::{Acks, Receipt};
-use crate::error::PublishError;
+use crate::error::{Outage, PublishError};
 use crate::replica::AppendOutcome;
 use crate::topic::gossiped::origin_of;
 use crate::topic::{GossipTopic, Topic};
@@ -61,8 +61,8 @@ impl PublishService {
     ) -> Lookup {
         self.topics.until_open(topic).await;
         let (catalog, now) = (self.node.catalog(), self.node.time());
-        for link in self.topics.predecessors_of(topic) {
-            let succession = catalog.succession(link.id);
+        for id in catalog.before(topic.id).into_iter().rev() {
+            let succession = catalog.succession(id);
             let Some(succession) = succession.filter(|it| now < it.since.after(LOOKUP_PERIOD))
             else {
                 break;
@@ -70,6 +70,13 @@ impl PublishService {
             let is_recent = now < succession.since.after(RETRY_PERIOD);
             // A gossip topic accepts records whichever nodes are unreachable.
             let is_required = is_recent && topic.needs_leaders();
+            let link = match self.topics.by_id(id) {
+                Some(link) => link,
+                None if is_required => {
+                    return Err(PublishError::LeaderUnavailable(Outage::TopicNotOpen));
+                }
+                None => continue,
+            };
             let (index, batch) = place(&link, partition, batch);
             let found = match link.as_gossip() {
                 Some(link) => match self.receipt_in_logs(&link, &batch) {
