@@ -11,7 +11,7 @@ use model::{PartitionId, PartitionIndex, TopicName};
 use super::links::{ChainCommits, Commits, commit_at, links_with, partition_for};
 use super::unexpected_answer;
 use crate::api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
-use crate::error::FetchError;
+use crate::error::{FetchError, GroupError, Outage};
 use crate::groups::Groups;
 use crate::groups::coordinator::Coordinator;
 use crate::groups::error::stopping;
@@ -77,31 +77,36 @@ impl Groups {
         group: &GroupName,
         partitions: Option<PartitionSet>,
     ) -> Result<PartitionMap<CommittedOffset>, ClassicError> {
-        let commits = coordinator.commits_with_metadata(group)?;
-        let names: BTreeSet<TopicName> = match &partitions {
-            Some(partitions) => partitions.0.keys().cloned().collect(),
+        let is_all = partitions.is_none();
+        let wanted = match partitions {
+            Some(partitions) => partitions.0,
             None => {
+                let commits = coordinator.commits(group, None);
                 let ids: BTreeSet<_> = commits.keys().map(|id| id.topic).collect();
                 let topics = ids.into_iter().filter_map(|id| self.topics.by_id(id));
-                topics.map(|topic| topic.name.clone()).collect()
+                let names = topics.map(|topic| (topic.name.clone(), BTreeMap::new()));
+                names.collect()
             }
         };
-        // A commit in a topic that this node has not opened yet must not look like no commit.
-        let catalog = self.node.catalog();
-        let mut offsets = PartitionMap::default();
-        for name in names {
+        let (catalog, mut offsets) = (self.node.catalog(), PartitionMap::default());
+        for (name, indexes) in wanted {
             let Some(chain) = self.chain_named(&name) else {
-                let id = catalog.topic(&name).map(|topic| topic.id);
-                let mut ids = id.iter().flat_map(|id| catalog.before(*id)).chain(id);
-                if !name.is_internal() && ids.any(|id| commits.keys().any(|it| it.topic == id)) {
-                    return Err(stopping().into());
+                // A commit in a topic that this node has not opened yet must not look like no commit.
+                if !name.is_internal() && catalog.topic(&name).is_some() {
+                    return Err(GroupError::CoordinatorUnavailable(Outage::CatalogBehind).into());
                 }
                 continue;
             };
-            let indexes: Vec<_> = match partitions.as_ref().and_then(|it| it.0.get(&name)) {
-                Some(wanted) => wanted.keys().copied().collect(),
-                None => (0..chain.partitions()).map(PartitionIndex).collect(),
+            let indexes: Vec<_> = match is_all {
+                true => (0..chain.partitions()).map(PartitionIndex).collect(),
+                false => indexes.into_keys().collect(),
             };
+            let needed = match chain.links() {
+                [only] => indexes.iter().map(|it| only.partition_id(*it)).collect(),
+                // The position in one partition depends on the link in which the group began.
+                _ => all_partitions(&chain),
+            };
+            let commits = coordinator.commits_with_metadata(group, needed)?;
             let commits = ChainCommits::new(&chain, &commits);
             for index in indexes {
                 if let Some(offset) = commits.offset(index) {
@@ -253,11 +258,9 @@ impl CommitPlan {
         group: &GroupName,
     ) -> Result<Changes, ClassicError> {
         let mut changes = Changes::new();
-        self.chains
-            .retain(|(chain, committed)| chain.links().len() > 1 && !committed.is_empty());
-        if !self.chains.is_empty() {
-            let commits = coordinator.commits_with_metadata(group)?;
-            for (chain, committed) in &self.chains {
+        for (chain, committed) in &self.chains {
+            if chain.links().len() > 1 && !committed.is_empty() {
+                let commits = coordinator.commits_with_metadata(group, all_partitions(chain))?;
                 changes.extend(ChainCommits::new(chain, &commits).implied_by(committed));
             }
         }
@@ -288,18 +291,23 @@ impl Coordinator {
         Ok(results.into_iter().filter_map(refused).collect())
     }
 
-    /// Returns all commits of a group. A gossiped offset that is higher replaces the commit and its metadata.
-    fn commits_with_metadata(&self, group: &GroupName) -> Result<Commits, ClassicError> {
+    /// Returns a group's commits in these partitions. A gossiped offset that is higher replaces the commit and its metadata.
+    fn commits_with_metadata(
+        &self,
+        group: &GroupName,
+        partitions: Vec<PartitionId>,
+    ) -> Result<Commits, ClassicError> {
+        let mut gossiped = BTreeMap::new();
+        self.progress.merge(group, Some(&partitions), &mut gossiped);
         let fetch = FetchCommits {
             group: group.clone(),
-            partitions: None,
+            partitions: Some(partitions),
         };
         let Answer::Commits(stored) = self.ask_now(Request::FetchCommits(fetch))? else {
             return Err(unexpected_answer());
         };
         let stored = stored.into_iter().filter_map(|(id, it)| Some((id, it?)));
-        let (mut commits, mut gossiped): (Commits, _) = (stored.collect(), BTreeMap::new());
-        self.progress.merge(group, None, &mut gossiped);
+        let mut commits: Commits = stored.collect();
         for (id, offset) in gossiped {
             if commits.get(&id).is_none_or(|known| known.offset < offset) {
                 commits.insert(id, commit_at(offset));
@@ -307,6 +315,15 @@ impl Coordinator {
         }
         Ok(commits)
     }
+}
+
+fn all_partitions(chain: &Chain) -> Vec<PartitionId> {
+    let mut all = Vec::new();
+    for link in chain.links() {
+        let indexes = (0..chain.partitions_in(link)).map(PartitionIndex);
+        all.extend(indexes.map(|index| link.partition_id(index)));
+    }
+    all
 }
 
 /// Returns the deletion of a partition's commit in each link. Empty if there is no such partition.
