@@ -8,7 +8,11 @@
 //!
 //! A request does not say which address the client used. It is inferred from the socket, the TLS handshake and the node's
 //! settings, so a port that is forwarded to another port number needs an advertised address.
+//!
+//! Nodes that share an address, behind a tunnel or a load balancer, are presented as one broker. librdkafka 2.0 identifies a
+//! broker by its address, and would read the partitions of only one of them.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use broker::{Denied, NodeRoute};
@@ -21,6 +25,8 @@ use crate::session::Context;
 #[derive(Debug, Clone)]
 pub(crate) struct Broker {
     pub(crate) id: NodeId,
+    /// The node that clients are sent to instead, because it has the same address. Usually `id`.
+    pub(crate) listed_as: NodeId,
     pub(crate) host: StrBytes,
     pub(crate) port: i32,
     pub(crate) rack: Option<StrBytes>,
@@ -93,13 +99,35 @@ pub(crate) fn brokers(cx: &Context) -> Result<Vec<Broker>, Denied> {
         let (host, port) = address.and_then(split).unwrap_or((&used.host, used.port));
         Broker {
             id: node.id,
+            listed_as: node.id,
             host: host.to_owned().into(),
             port: port.into(),
             rack: node.rack.map(StrBytes::from),
             is_fenced: node.is_fenced,
         }
     };
-    Ok(nodes.into_iter().map(broker).collect())
+    let mut brokers = Vec::from_iter(nodes.into_iter().map(broker));
+    let is_guessed = |id| listeners.as_ref().is_some_and(|all| !all.contains_key(&id));
+    merge_shared_addresses(&mut brokers, is_guessed);
+    Ok(brokers)
+}
+
+/// Lets the live node with the lowest id stand for all nodes at its address, so that every node gives the same answer.
+fn merge_shared_addresses(brokers: &mut [Broker], is_guessed: impl Fn(NodeId) -> bool) {
+    let mut preferred = Vec::from_iter(brokers);
+    preferred.sort_by_key(|it| (it.is_fenced, is_guessed(it.id), it.id));
+    let mut by_address = BTreeMap::new();
+    for broker in preferred {
+        let address = (broker.host.clone(), broker.port);
+        broker.listed_as = *by_address.entry(address).or_insert(broker.id);
+    }
+}
+
+/// Returns the id under which clients know this node.
+pub(crate) fn own_id(cx: &Context, brokers: &[Broker]) -> NodeId {
+    let me = cx.client().node();
+    let own = brokers.iter().find(|it| it.id == me);
+    own.map_or(me, |it| it.listed_as)
 }
 
 /// Splits `host:port`. Kafka writes an IPv6 address without brackets.

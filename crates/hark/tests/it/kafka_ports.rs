@@ -152,12 +152,12 @@ fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
     let data = tempfile::tempdir().unwrap();
     let a = start(
         &data.path().join("a"),
-        "--kafka 127.0.0.1:0 --kafka 127.0.0.1:0=a:1",
+        "--kafka 127.0.0.1:0 --kafka 127.0.0.1:0=a:1 --kafka 127.0.0.1:0=tunnel:4",
     );
     let peers = format!("--peers {}", a.banner["peer"].as_str().unwrap());
     let b = start(
         &data.path().join("b"),
-        &format!("{peers} --kafka 127.0.0.1:0,127.0.0.1:0=b:2"),
+        &format!("{peers} --kafka 127.0.0.1:0,127.0.0.1:0=b:2,127.0.0.1:0=tunnel:4"),
     );
     let c = start(&data.path().join("c"), &peers);
     let main = [&a, &b, &c].map(|node| shown(main_port(node)));
@@ -166,6 +166,7 @@ fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
             brokers(extra_port(node, 1)) == ["a 1", "b 2", &main[2]]
         });
         assert_eq!(brokers(extra_port(node, 0)), main);
+        assert_eq!(brokers(extra_port(node, 2)), ["tunnel 4", &main[2]]);
         assert_eq!(brokers(main_port(node)), main);
     }
 

@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::brokers::{Broker, brokers};
+use crate::brokers::{Broker, brokers, own_id};
 use crate::convert::{authorized_operations, broker_id, cluster_id};
 use crate::error::KafkaError;
 use crate::session::Context;
@@ -43,10 +43,12 @@ fn describe(
         return Err(KafkaError::new(code, why));
     }
     let (client, mut brokers) = (cx.client(), brokers(cx)?);
+    let controller = own_id(cx, &brokers);
+    brokers.retain(|broker| broker.listed_as == broker.id);
     brokers.retain(|broker| request.include_fenced_brokers || !broker.is_fenced);
     let mut response = DescribeClusterResponse::default()
         .with_cluster_id(client.cluster().map(cluster_id).unwrap_or_default())
-        .with_controller_id(broker_id(client.node()))
+        .with_controller_id(broker_id(controller))
         .with_brokers(brokers.into_iter().map(described).collect());
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = authorized_operations(client, Resource::Cluster);

@@ -60,7 +60,7 @@ async fn find_groups(cx: &Context, keys: &[StrBytes]) -> Vec<Coordinator> {
     let coordinator = |node: Result<NodeId, GroupError>| match node.map(|id| brokers.get(&id)) {
         Ok(Some(broker)) if !broker.is_fenced => Coordinator::default()
             .with_error_message(None)
-            .with_node_id(broker_id(broker.id))
+            .with_node_id(broker_id(broker.listed_as))
             .with_host(broker.host.clone())
             .with_port(broker.port),
         Ok(_) => {

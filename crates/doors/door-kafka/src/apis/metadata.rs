@@ -4,7 +4,7 @@
 //! - The node that responds names itself as the controller, because every node accepts administrative requests.
 //! - A topic that the request creates is returned at once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker::{PartitionRoute, Resource, TopicRoute};
 use kafka_protocol::ResponseError;
@@ -16,7 +16,7 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use model::NodeId;
 use uuid::Uuid;
 
-use crate::brokers::{Broker, brokers};
+use crate::brokers::{Broker, brokers, own_id};
 use crate::convert::{
     authorized_operations, broker_id, cluster_id, kafka_name, topic_id, topic_name, uuid,
 };
@@ -24,6 +24,9 @@ use crate::error::{Close, KafkaError};
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_IDS: i16 = 12;
+
+/// The live nodes, each with the id under which it is listed.
+type Online = BTreeMap<NodeId, NodeId>;
 
 /// A topic's route, or its row with an error.
 type Found = Result<TopicRoute, MetadataResponseTopic>;
@@ -42,7 +45,9 @@ pub(super) async fn handle(
     };
     let mut brokers = brokers(cx).map_err(|denied| Close::Refused(denied.into()))?;
     brokers.retain(|broker| !broker.is_fenced);
-    let online: BTreeSet<NodeId> = brokers.iter().map(|broker| broker.id).collect();
+    let online: Online = brokers.iter().map(|it| (it.id, it.listed_as)).collect();
+    let controller = own_id(cx, &brokers);
+    brokers.retain(|broker| broker.listed_as == broker.id);
     let row = |route: TopicRoute| {
         let mut row = topic_row(&route, &online);
         if request.include_topic_authorized_operations {
@@ -58,7 +63,7 @@ pub(super) async fn handle(
         .with_topics(topics.collect())
         .with_brokers(brokers.into_iter().map(broker_row).collect())
         .with_cluster_id(client.cluster().map(cluster_id))
-        .with_controller_id(broker_id(client.node()));
+        .with_controller_id(broker_id(controller));
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = authorized_operations(client, Resource::Cluster);
     }
@@ -111,7 +116,7 @@ fn failed(name: TopicName, code: ResponseError) -> MetadataResponseTopic {
         .with_error_code(code.code())
 }
 
-fn topic_row(route: &TopicRoute, online: &BTreeSet<NodeId>) -> MetadataResponseTopic {
+fn topic_row(route: &TopicRoute, online: &Online) -> MetadataResponseTopic {
     let partitions = (0..).zip(&route.partitions);
     let partitions =
         partitions.map(|(index, it)| partition_row(it, online).with_partition_index(index));
@@ -121,14 +126,17 @@ fn topic_row(route: &TopicRoute, online: &BTreeSet<NodeId>) -> MetadataResponseT
         .with_partitions(partitions.collect())
 }
 
-fn partition_row(route: &PartitionRoute, online: &BTreeSet<NodeId>) -> MetadataResponsePartition {
+fn partition_row(route: &PartitionRoute, online: &Online) -> MetadataResponsePartition {
     let ids = |nodes: &[NodeId]| nodes.iter().copied().map(broker_id).collect();
-    let offline = route.replicas.iter().filter(|node| !online.contains(node));
+    let offline = route
+        .replicas
+        .iter()
+        .filter(|node| !online.contains_key(node));
     let row = MetadataResponsePartition::default()
         .with_replica_nodes(ids(&route.replicas))
         .with_isr_nodes(ids(&route.isr))
         .with_offline_replicas(offline.copied().map(broker_id).collect());
-    match route.leader.filter(|leader| online.contains(leader)) {
+    match route.leader.and_then(|leader| online.get(&leader).copied()) {
         Some(leader) => row.with_leader_id(broker_id(leader)),
         None => row
             .with_leader_id(BrokerId(-1))
