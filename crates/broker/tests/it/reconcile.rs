@@ -296,31 +296,26 @@ async fn nodes_converge_after_concurrent_changes() {
     for worker in working.collect::<Vec<_>>() {
         worker.await.unwrap();
     }
-    let catalog = hub.catalog();
-    for node in &nodes {
-        let mut expected = Vec::new();
-        for topic in catalog.topics() {
-            let states = (0..).map(PartitionIndex).zip(&topic.partitions);
-            let mine = states.filter(|(_, state)| state.leader == Some(node.id));
-            let topic = topic.id;
-            expected.extend(mine.map(|(index, _)| PartitionId { topic, index }));
-        }
+    // The catalog is read again for each check, because the balancer may still move partitions.
+    let has_converged = |node: &ClusterNode| {
+        let catalog = hub.catalog();
+        let led = catalog.partitions().filter(|it| it.2.is_led_by(node.id));
+        let led = led.map(|(topic, index, _)| PartitionId {
+            topic: topic.id,
+            index,
+        });
+        let mut expected = Vec::from_iter(led);
         expected.sort_unstable();
-        let names: Vec<_> = catalog.topics().map(|topic| topic.name.clone()).collect();
-        let found = || {
-            let mut held = node.store.partitions();
-            held.retain(|id| held_by_topics(*id));
-            held.sort_unstable();
-            held
-        };
-        eventually("the store holds its part", || found() == expected).await;
-        let known = || Vec::from_iter(node.broker.topics().into_iter().map(|t| t.name));
-        eventually("the topics are known", || known() == names).await;
-        assert_eq!(
-            node.broker.monitor().status().partitions.led,
-            expected.len()
-        );
-    }
+        let mut held = node.store.partitions();
+        held.retain(|id| held_by_topics(*id));
+        held.sort_unstable();
+        let known = node.broker.topics().into_iter().map(|topic| topic.name);
+        held == expected
+            && known.eq(catalog.topics().map(|topic| topic.name.clone()))
+            && node.broker.monitor().status().partitions.led == expected.len()
+    };
+    let all = || nodes.iter().all(has_converged);
+    eventually("each node has its topics and partitions", all).await;
 }
 
 fn held_by_topics(id: PartitionId) -> bool {

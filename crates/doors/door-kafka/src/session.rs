@@ -39,7 +39,6 @@ struct Identity {
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) version: i16,
-    pub(crate) client_id: StrBytes,
     /// The node, with the client's rights.
     pub(crate) door: Door,
     pub(crate) session: Arc<Session>,
@@ -87,7 +86,6 @@ impl Session {
         }
         Context {
             version,
-            client_id: identity.client_id.clone(),
             door: identity.door.clone(),
             session: Arc::clone(self),
         }
