@@ -287,11 +287,10 @@ impl Appends<'_> {
     }
 
     fn append_error(&self, error: PublishError) -> KafkaError {
+        // A leader without a majority may have been replaced, and clients refresh their metadata only for other codes.
         let lacks_replicas = matches!(
             error,
-            PublishError::LeaderUnavailable(
-                Outage::BelowMinIsr { .. } | Outage::IsrCannotShrink(_)
-            )
+            PublishError::LeaderUnavailable(Outage::BelowMinIsr { .. })
         );
         let error = KafkaError::from(error);
         let code = match error.code {
