@@ -1,6 +1,7 @@
 //! Development tasks: `cargo xtask TASK`.
 
 mod ci;
+mod kafka;
 mod mutants;
 mod tidy;
 
@@ -16,6 +17,7 @@ cargo xtask TASK
   ci              check formatting, tidy and lints, also of bench/ and fuzz/
   tidy            check the layers, links between docs, file sizes and forgotten files
   mutants [NAME…] plant bugs in a copy of the code; the simulator must find each
+  kafka [ARGS…]   run the slow tests with Kafka clients; see tests/kafka/README.md
   sim ARGS…       run the simulator; a failure prints the command that replays it
 ";
 
@@ -36,6 +38,7 @@ fn run(task: &str, rest: &[String]) -> Result<()> {
     match task {
         "test" => test(&root(), rest),
         "ci" => ci::run(&root()),
+        "kafka" => kafka::run(&root(), rest),
         "mutants" => mutants::run(&root(), rest),
         "tidy" => tidy::run(&root()),
         "sim" => cargo(&root(), &["run", "--quiet", "--package", "sim", "--"], rest),

@@ -16,6 +16,7 @@ mod examples;
 mod fixtures;
 mod full_disk;
 mod grpc;
+mod kafka_clients;
 mod library;
 mod login;
 mod memory;

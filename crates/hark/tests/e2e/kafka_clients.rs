@@ -1,0 +1,23 @@
+//! Runs real Kafka clients against a cluster. The scenarios are in `tests/kafka`.
+
+use std::path::Path;
+use std::process::Command;
+
+#[test]
+fn real_clients_pass_all_scenarios() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    if !root.join("target/kafka/go-driver").exists() {
+        return test_support::skip("the Kafka clients of tests/kafka/install");
+    }
+    if Command::new("kcat").arg("-V").output().is_err() {
+        return test_support::skip("kcat");
+    }
+    let checker = Command::new(root.join("target/python/bin/python"))
+        .arg(root.join("tests/kafka/checker"))
+        .arg(env!("CARGO_BIN_EXE_hark"))
+        .output()
+        .unwrap();
+    let report = [checker.stdout, checker.stderr].concat();
+    eprintln!("{}", String::from_utf8_lossy(&report));
+    assert!(checker.status.success(), "the checker's report is above");
+}

@@ -1,0 +1,122 @@
+"""Runs real Kafka clients against clusters of a Hark program. See ../README.md."""
+
+import argparse
+import shutil
+import signal
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from concurrent.futures import Future
+from fnmatch import fnmatch
+from functools import partial
+from pathlib import Path
+
+import apache
+import each_client
+import faults
+import one_model
+import processes
+from clients import CLIENTS
+from world import World, in_background
+
+# Each failure may take a whole deadline.
+FAILURES_MAX = 5
+
+Scenarios = dict[str, Callable[[World], None]]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="the hark program under test")
+    parser.add_argument("patterns", nargs="*", default=["*"], help="run only matching scenarios, as in 'java/*' or '*/codecs'")
+    parser.add_argument("--slow", action="store_true", help="run the slow scenarios instead of the quick ones")
+    parser.add_argument("--upgrade-from", type=Path, metavar="PROGRAM", help="add a rolling upgrade from this older hark")
+    arguments = parser.parse_intermixed_args()
+
+    scenarios = slow_scenarios() if arguments.slow else quick_scenarios()
+    if arguments.upgrade_from:
+        scenarios["faults/upgrade"] = partial(faults.upgrade, older=arguments.upgrade_from.resolve())
+    scenarios = {name: it for name, it in scenarios.items() if any(fnmatch(name, pattern) for pattern in arguments.patterns)}
+    if not scenarios:
+        parser.error("no scenario matches")
+
+    world = World(arguments.program.resolve(), Path(tempfile.mkdtemp(prefix="hark-kafka-")))
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        failed = run_all(world, scenarios, at_once=2 if arguments.slow else 10)
+    finally:
+        processes.kill_all()
+    if failed:
+        print_logs(world.directory)
+        print(f"{len(failed)} of {len(scenarios)} scenarios failed: {' '.join(failed)}\nlogs and data: {world.directory}")
+        return 1
+    shutil.rmtree(world.directory)
+    print(f"{len(scenarios)} scenarios passed")
+    return 0
+
+
+def quick_scenarios() -> Scenarios:
+    """Returns the scenarios of every test run, the longest first."""
+    scenarios: Scenarios = {"faults/kill-pause-restart": faults.kill_pause_restart}
+    for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, one_model.refusals:
+        scenarios[f"hark/{name_of(scenario)}"] = scenario
+    for client in CLIENTS:
+        for membership in client.memberships:
+            group = each_client.static if membership == "static" else partial(each_client.rebalance, assignor=membership)
+            scenarios[f"{client.name}/{membership}"] = partial(group, client=client.name)
+    checks = [each_client.login, each_client.codecs, each_client.resume, each_client.history, each_client.seek]
+    for check in *checks, each_client.admin:
+        for client in CLIENTS:
+            scenarios[f"{client.name}/{name_of(check)}"] = partial(check, client=client.name)
+    del scenarios["kcat/admin"]
+    return scenarios
+
+
+def slow_scenarios() -> Scenarios:
+    tools = [apache.topics_and_configs, apache.console_and_groups, apache.users_and_acls]
+    programs = [apache.mirror_maker, apache.connect, apache.streams, *tools]
+    return {"faults/partition": faults.partition} | {f"apache/{name_of(it)}": it for it in programs}
+
+
+def name_of(function: Callable[..., None]) -> str:
+    return function.__name__.replace("_", "-")
+
+
+def run_all(world: World, scenarios: Scenarios, at_once: int) -> list[str]:
+    """Returns the names of the scenarios that failed."""
+    slots = threading.Semaphore(at_once)
+    failed: list[str] = []
+
+    def run_one(name: str) -> None:
+        started = time.monotonic()
+        try:
+            scenarios[name](world)
+            verdict, details = "ok", ""
+        except Exception:  # noqa: BLE001 - the other scenarios continue
+            failed.append(name)
+            verdict, details = "FAILED", traceback.format_exc()
+        print(f"{verdict:6} {name:32} {time.monotonic() - started:5.1f} s\n{details}", end="", flush=True)
+        slots.release()
+
+    running: list[Future[None]] = []
+    for name in scenarios:
+        slots.acquire()
+        if len(failed) >= FAILURES_MAX:
+            print(f"{len(scenarios) - len(running)} scenarios were not started")
+            break
+        running.append(in_background(partial(run_one, name)))
+    for future in running:
+        future.result()
+    return failed
+
+
+def print_logs(directory: Path) -> None:
+    for log in sorted(directory.glob("*.log")):
+        if lines := log.read_text(errors="replace").splitlines()[-15:]:
+            print(f"--- the end of {log.name}", *(line[:300] for line in lines), sep="\n")
+
+
+sys.exit(main())

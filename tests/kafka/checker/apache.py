@@ -1,0 +1,227 @@
+"""Programs from Apache Kafka's own jars. They take too much processor time for every run of the tests."""
+
+import json
+import re
+import shutil
+import subprocess
+from collections import Counter
+from pathlib import Path
+
+import processes
+from clients import wait_for_values
+from cluster import request
+from load import messages, values_of
+from processes import NICE, Command, free_address, java, run
+from waiting import NotYet, eventually, expect, until
+from world import World
+
+TOOLS = "org.apache.kafka.tools"
+
+
+def program(*arguments: str | Path) -> Command:
+    return [*NICE, *java("apache", *arguments)]
+
+
+def tool(world: World, name: str, arguments: str, text: str = "") -> str:
+    main = name if name.startswith("kafka.") else f"{TOOLS}.{name}"
+    return run(program(main, "--bootstrap-server", world.cluster.servers, *arguments.split()), text)
+
+
+def shows(world: World, name: str, arguments: str, *patterns: str) -> None:
+    """Waits until the tool's output matches all patterns. The node that the tool asks may lag behind a change."""
+
+    def check() -> None:
+        output = tool(world, name, arguments)
+        for pattern in patterns:
+            if not re.search(pattern, output):
+                raise NotYet(f"{name} {arguments} does not show {pattern}:\n{output}")
+
+    eventually(check)
+
+
+def properties(world: World, name: str, settings: dict[str, object]) -> Path:
+    path = world.directory / f"{name}.properties"
+    path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+    return path
+
+
+def topics_and_configs(world: World) -> None:
+    topics, configs = "TopicCommand", "kafka.admin.ConfigCommand"
+    tool(world, topics, "--create --topic tools --partitions 2 --replication-factor 3 --config retention.ms=3600000")
+    world.cluster.wait_for_topic("tools")
+    tool(world, topics, "--alter --topic tools --partitions 3")
+    shows(
+        world,
+        topics,
+        "--describe --topic tools",
+        r"PartitionCount: 3\s+ReplicationFactor: 3",
+        "retention.ms=3600000",
+        r"Isr: \d,\d,\d",
+    )
+    tool(world, configs, "--alter --topic tools --add-config cleanup.policy=compact --delete-config retention.ms")
+    shows(world, configs, "--describe --topic tools", "cleanup.policy=compact", r"\A(?![\s\S]*retention.ms=3600000)")
+    shows(world, configs, "--describe --broker 0 --all", "num.partitions=1")
+    shows(world, topics, "--list", r"(?m)^tools$")
+    tool(world, topics, "--delete --topic tools")
+    until("the topic is gone", lambda: "tools" not in world.cluster.nodes[0].topics())
+
+
+def console_and_groups(world: World) -> None:
+    consumer, groups = "consumer.ConsoleConsumer", "consumer.group.ConsumerGroupCommand"
+    topic = world.cluster.create_topic("console", 1)
+    tool(world, "ConsoleProducer", f"--topic {topic}", "one\ntwo\nthree\n")
+    expect(tool(world, consumer, f"--topic {topic} --group console --from-beginning --max-messages 2"), "one\ntwo\n", "console")
+    shows(world, groups, "--list", r"(?m)^console$")
+    shows(world, groups, "--describe --group console", r"console\s+console\s+0\s+2\s+3\s+1\s")
+    tool(world, groups, f"--reset-offsets --group console --topic {topic} --to-offset 1 --execute")
+    expect(tool(world, consumer, f"--topic {topic} --group console --max-messages 2"), "two\nthree\n", "console after a reset")
+    tool(world, groups, "--delete --group console")
+    expect("console" in [it["name"] for it in world.cluster.nodes[0].get("/admin/groups")["groups"]], False, "the group exists")
+
+    subscriber = processes.start(
+        world.cluster.command("sub", topic, "--group=http", "--consumer=one"), world.directory / "http.log"
+    )
+    world.cluster.wait_for_members("http", 1, 1)
+    shows(world, groups, "--describe --group http --members --verbose", r"\sconsole:0\s")
+    processes.stop(subscriber)
+
+
+def users_and_acls(world: World) -> None:
+    """A user and a rule that Kafka's tools create let a client in."""
+    topic = world.cluster.create_topic("private.bob", 1)
+    rule = "--allow-principal User:bob --operation Write --topic private.b --resource-pattern-type prefixed"
+    tool(world, "kafka.admin.ConfigCommand", "--alter --user bob --add-config SCRAM-SHA-512=[password=battery-staple]")
+    tool(world, "AclCommand", f"--add {rule}")
+    shows(world, "AclCommand", "--list --principal User:bob", r"name=private.b, patternType=PREFIXED", "operation=WRITE")
+    login = {"mechanism": "SCRAM-SHA-512", "user": "bob", "password": "battery-staple"}
+    world.start("java", "produce", topic, **login).send(messages("bob", 1)).stop()
+    expect([it["message"] for it in world.cluster.records(topic)], ["bob-0"], "stored messages")
+    tool(world, "AclCommand", f"--remove --force {rule}")
+    until("the rule is gone", lambda: "bob" not in world.cluster.hark("acl", "list"))
+
+
+def streams(world: World) -> None:
+    """A word count continues after a restart, first with its local state and then from the changelog alone."""
+    cluster = world.cluster
+    cluster.create_topic("text", 3)
+    cluster.create_topic("counts", 3)
+    state = world.directory / "streams-state"
+    expected: Counter[str] = Counter()
+    for number, text in enumerate(["to be or\nnot to be", "to see or\nnot", "to be\nseen"]):
+        if number == 2:
+            shutil.rmtree(state)
+        application = processes.start(program("WordCount", cluster.servers, state), world.directory / "streams.log")
+        cluster.hark("pub", "text", text=text)
+        expected.update(text.split())
+        eventually(lambda: expect({it["key"]: int(it["message"]) for it in cluster.records("counts")}, dict(expected), "counts"))
+        processes.stop(application)
+    expect(cluster.nodes[0].get("/admin/topics/word-count-words-changelog")["config"]["cleanup"], "compact", "changelog")
+
+
+def connect(world: World) -> None:
+    """Two workers copy a file through a topic. The second takes over the connectors and their offsets from the first."""
+    source, sink = world.directory / "source.txt", world.directory / "sink.txt"
+    source.write_text("one\ntwo\n")
+    sink.touch()
+    world.cluster.create_topic("lines", 1)
+    addresses = [free_address(), free_address()]
+    workers = [start_worker(world, f"connect-{n}", address) for n, address in enumerate(addresses)]
+    for address in addresses:
+        eventually(lambda: request(address, "/health"))  # noqa: B023 - called before the next iteration
+    connectors = {
+        "source": {"connector.class": "FileStreamSource", "file": str(source), "topic": "lines"},
+        "sink": {"connector.class": "FileStreamSink", "file": str(sink), "topics": "lines"},
+    }
+    for name, config in connectors.items():
+        eventually(lambda: request(addresses[0], f"/connectors/{name}/config", config, method="PUT"))  # noqa: B023 - as above
+    eventually(lambda: expect(sink.read_text(), "one\ntwo\n", "the sink's file"))
+
+    def task_owner(connector: str) -> str:
+        tasks = json.loads(request(addresses[1], f"/connectors/{connector}/status"))["tasks"]
+        expect([task["state"] for task in tasks], ["RUNNING"], f"tasks of {connector}")
+        return str(tasks[0]["worker_id"])
+
+    processes.stop(workers[addresses.index(eventually(lambda: task_owner("source")))])
+    with source.open("a") as file:
+        file.write("three\n")
+    eventually(lambda: expect(sink.read_text(), "one\ntwo\nthree\n", "the sink's file"))
+    for worker in workers:
+        processes.stop(worker)
+
+
+def start_worker(world: World, name: str, address: str) -> "subprocess.Popen[str]":
+    settings: dict[str, object] = {
+        "bootstrap.servers": world.cluster.servers,
+        "group.id": "connect",
+        "listeners": f"http://{address}",
+        "plugin.discovery": "service_load",
+        "scheduled.rebalance.max.delay.ms": 0,
+        **{f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ("key", "value")},
+        **{f"{kind}.storage.topic": f"connect-{kind}" for kind in ("config", "offset", "status")},
+    }
+    main = "org.apache.kafka.connect.cli.ConnectDistributed"
+    return processes.start(program(main, properties(world, name, settings)), world.directory / f"{name}.log")
+
+
+def mirror_maker(world: World) -> None:
+    """MirrorMaker 2 copies a topic and a group's position from a Kafka broker, and the group continues on Hark."""
+    kafka, broker = start_kafka(world)
+    client = world.driver("java")
+    client.start("create", kafka, "orders", partitions=3, retention=3_600_000).wait()
+    consumed, pending = messages("consumed", 60), messages("pending", 60)
+    receipts = client.start("produce", kafka, "orders").send(consumed).stop().receipts()
+    consumer = client.start("consume", kafka, "orders", group="billing")
+    wait_for_values([consumer], receipts)
+    consumer.stop()
+
+    settings: dict[str, object] = {
+        "clusters": "kafka,hark",
+        "kafka.bootstrap.servers": kafka,
+        "hark.bootstrap.servers": world.cluster.servers,
+        "kafka->hark.enabled": "true",
+        "kafka->hark.topics": "orders",
+        "kafka->hark.sync.group.offsets.enabled": "true",
+        "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
+        # The source has one broker, and needs no heartbeats.
+        "offset-syncs.topic.location": "target",
+        "hark->kafka.emit.heartbeats.enabled": "false",
+        "offset.lag.max": 0,
+        "plugin.discovery": "service_load",
+        **{f"{task}.interval.seconds": 1 for task in ("emit.checkpoints", "sync.group.offsets", "refresh.groups")},
+    }
+    main = "org.apache.kafka.connect.mirror.MirrorMaker"
+    mirror = processes.start(program(main, properties(world, "mirror", settings)), world.directory / "mirror.log")
+    eventually(lambda: expect(sum(it["offset"] for it in world.cluster.group("billing")["commits"]), 60, "copied commits"))
+    receipts |= client.start("produce", kafka, "orders", codec="zstd").send(pending).stop().receipts()
+
+    def copied() -> list[tuple[object, ...]]:
+        return sorted(
+            (it["partition"], it["offset"], it["timestamp"], it["key"], it["message"]) for it in world.cluster.records("orders")
+        )
+
+    eventually(lambda: expect(copied(), sorted((*receipts[it.value], *it) for it in consumed + pending), "copied messages"))
+    processes.stop(mirror)
+    processes.stop(broker)
+    expect(world.start("java", "describe", "orders").topic(), (3, 3_600_000), "the copied topic")
+    consumer = world.start("java", "consume", "orders", group="billing")
+    wait_for_values([consumer], values_of(pending))
+    expect(sorted(consumer.stop().values()), sorted(values_of(pending)), "messages after the migration")
+
+
+def start_kafka(world: World) -> tuple[str, "subprocess.Popen[str]"]:
+    address, controller = free_address(), free_address()
+    settings: dict[str, object] = {
+        "process.roles": "broker,controller",
+        "node.id": 1,
+        "listeners": f"PLAINTEXT://{address},CONTROLLER://{controller}",
+        "controller.listener.names": "CONTROLLER",
+        "controller.quorum.bootstrap.servers": controller,
+        "log.dirs": world.directory / "kafka-data",
+        "offsets.topic.num.partitions": 1,
+        "offsets.topic.replication.factor": 1,
+    }
+    file = properties(world, "kafka", settings)
+    run(program("kafka.tools.StorageTool", "format", "--standalone", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", file))
+    broker = processes.start(program("kafka.Kafka", file), world.directory / "kafka.log")
+    until("Kafka has started", lambda: json.loads(run(["kcat", "-LJ", "-b", address]))["brokers"])
+    return address, broker

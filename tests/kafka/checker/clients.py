@@ -1,0 +1,156 @@
+"""The clients under test, and the checker's side of the drivers' protocol."""
+
+import itertools
+import sys
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+import processes
+from processes import INSTALLED, NICE, ROOT, Command, java
+from waiting import DEADLINE, Failure, NotYet, eventually, expect_none
+
+DRIVERS = ROOT / "tests/kafka/drivers"
+
+
+@dataclass(frozen=True)
+class Client:
+    name: str
+    command: Command
+    memberships: tuple[str, ...] = ("eager", "cooperative", "static")
+
+
+CLIENTS = [
+    Client("kcat", [sys.executable, DRIVERS / "python/kcat_driver.py"]),
+    Client("confluent-kafka", [sys.executable, DRIVERS / "python/confluent_driver.py"]),
+    Client("kafka-python", [sys.executable, DRIVERS / "python/kafka_python_driver.py"]),
+    Client("aiokafka", [sys.executable, DRIVERS / "python/aiokafka_driver.py"], ("eager", "static")),
+    Client("kafkajs", ["node", DRIVERS / "node/driver.js"], ("eager",)),
+    Client("franz-go", [INSTALLED / "go-driver", "franz-go"]),
+    Client("sarama", [INSTALLED / "go-driver", "sarama"]),
+    Client("kafka-go", [INSTALLED / "go-driver", "kafka-go"], ("eager",)),
+    Client("java", java("client", "Driver")),
+]
+
+
+class Message(NamedTuple):
+    time: int
+    key: str
+    value: str
+
+
+class Position(NamedTuple):
+    partition: int
+    offset: int
+
+
+class Record(NamedTuple):
+    position: Position
+    message: Message
+    header: str
+
+
+class Job:
+    """A command that runs in a driver, and its reports so far. Reading them raises the command's error, if it has failed."""
+
+    def __init__(self, driver: "Driver", name: str, description: str) -> None:
+        self.name = name
+        self.description = description
+        self.error: str | None = None
+        self.ended = threading.Event()
+        self._driver = driver
+        self._receipts: dict[str, Position] = {}
+        self._records: list[Record] = []
+        self._topic: tuple[int, int] | None = None
+
+    def on_report(self, fields: list[str]) -> None:
+        match fields:
+            case ["acked", partition, offset, value]:
+                self._receipts[value] = Position(int(partition), int(offset))
+            case ["record", partition, offset, time, key, value, header]:
+                self._records.append(Record(Position(int(partition), int(offset)), Message(int(time), key, value), header))
+            case ["topic", partitions, retention]:
+                self._topic = int(partitions), int(retention)
+            case ["done"]:
+                self.ended.set()
+            case _:
+                self.error = self.error or " ".join(fields)
+                self.ended.set()
+
+    def send(self, messages: Iterable[Message]) -> "Job":
+        self._driver.write([self.name, "send", *message] for message in messages)
+        return self
+
+    def stop(self) -> "Job":
+        self._driver.write([[self.name, "stop"]])
+        return self.wait()
+
+    def wait(self) -> "Job":
+        if not self.ended.wait(DEADLINE):
+            raise Failure(f"{self.description} did not end in {DEADLINE} s")
+        self._check()
+        return self
+
+    def receipts(self) -> dict[str, Position]:
+        self._check()
+        return self._receipts.copy()
+
+    def records(self) -> list[Record]:
+        self._check()
+        return self._records.copy()
+
+    def values(self) -> list[str]:
+        return [record.message.value for record in self.records()]
+
+    def topic(self) -> tuple[int, int] | None:
+        """Waits for `describe`, and returns the partitions and the retention. The node may not know the topic yet."""
+        self.ended.wait(DEADLINE)
+        self._check(NotYet)
+        return self._topic
+
+    def _check(self, failure: type[Failure] = Failure) -> None:
+        if self.error:
+            raise failure(f"{self.description}: {self.error}")
+
+
+class Driver:
+    """The process that runs all commands of one client."""
+
+    def __init__(self, client: Client, directory: Path) -> None:
+        self.name = client.name
+        self._process = processes.start([*NICE, *client.command], directory / f"{client.name}.log", piped=True)
+        self._jobs: dict[str, Job] = {}
+        self._names = itertools.count()
+        self._input_lock = threading.Lock()
+        threading.Thread(target=self._read_reports, daemon=True).start()
+
+    def start(self, command: str, servers: str, topic: str, **options: object) -> Job:
+        name = str(next(self._names))
+        job = self._jobs[name] = Job(self, name, f"{self.name}, job {name} ({command} {topic})")
+        self.write([[name, command, f"servers={servers}", f"topic={topic}", *(f"{key}={it}" for key, it in options.items())]])
+        return job
+
+    def write(self, lines: Iterable[list[object]]) -> None:
+        assert self._process.stdin
+        # If the driver has exited, its jobs report that.
+        with self._input_lock, suppress(BrokenPipeError, ValueError):
+            self._process.stdin.writelines("\t".join(map(str, fields)) + "\n" for fields in lines)
+            self._process.stdin.flush()
+
+    def _read_reports(self) -> None:
+        for line in self._process.stdout or []:
+            name, *fields = line.rstrip("\n").split("\t")
+            self._jobs[name].on_report(fields)
+        for job in list(self._jobs.values()):
+            if not job.ended.is_set():
+                job.on_report(["the driver has exited"])
+
+
+def wait_for_values(consumers: list[Job], values: Iterable[str]) -> None:
+    """Waits until each value has reached one of the consumers."""
+    wanted = set(values)
+    what = f"messages did not reach {consumers[0].description}"
+    eventually(lambda: expect_none(wanted.difference(*(consumer.values() for consumer in consumers)), what))

@@ -1,0 +1,180 @@
+"""Idempotent producers and consumer groups on clusters of their own, while nodes fail."""
+
+import signal
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+
+from clients import Position, wait_for_values
+from cluster import Cluster, Node
+from load import Load, repeated, values_of
+from network import Network
+from processes import run
+from waiting import eventually, expect, expect_none, until
+from world import World
+
+CLIENTS = ["java", "confluent-kafka", "franz-go"]
+
+
+class Traffic:
+    """One topic, with a producer and a consumer group of each client."""
+
+    def __init__(self, world: World, cluster: Cluster, mode: str) -> None:
+        self.cluster = cluster
+        self.mode = mode
+        self.topic = cluster.create_topic(mode, 3 if mode == "leader" else None, mode)
+        drivers = [world.driver(client) for client in CLIENTS]
+        self.loads = [Load(it.start("produce", cluster.servers, self.topic, idempotent="true"), it.name) for it in drivers]
+        self.consumers = [it.start("consume", cluster.servers, self.topic, group=f"{mode}.{it.name}") for it in drivers]
+
+    def wait_for_producers(self) -> list[str]:
+        return [value for load in self.loads for value in load.advance()]
+
+    def wait_for_consumers(self) -> None:
+        values = self.wait_for_producers()
+        for consumer in self.consumers:
+            wait_for_values([consumer], values)
+
+    def stop_and_check(self) -> None:
+        receipts = {value: position for load in self.loads for value, position in load.stop().items()}
+        for consumer in self.consumers:
+            wait_for_values([consumer], receipts)
+            # After a rebalance a message may come again, but from the same position.
+            positions = {(record.message.value, record.position) for record in consumer.stop().records()}
+            expect_none(repeated(value for value, _ in positions), f"messages reached {consumer.description} from two positions")
+            if self.mode == "leader":
+                expect_none(positions ^ set(receipts.items()), "messages are not where their receipts say")
+
+        def check_stored() -> None:
+            stored = [it["message"] for it in self.cluster.records(self.topic)]
+            expect_none(set(receipts).symmetric_difference(stored), f"messages of {self.topic} are lost or unknown")
+            expect_none(repeated(stored), f"messages of {self.topic} are stored twice")
+
+        eventually(check_stored)
+        if self.mode == "leader":
+            for load in self.loads:
+                check_order(receipts[value] for value in values_of(load.sent))
+
+
+def check_order(positions: Iterable[Position]) -> None:
+    offsets = defaultdict(list)
+    for partition, offset in positions:
+        offsets[partition].append(offset)
+    for partition, in_order_of_sending in offsets.items():
+        expect(in_order_of_sending, sorted(in_order_of_sending), f"offsets of one producer in partition {partition}")
+
+
+class Workload:
+    """Traffic in both modes."""
+
+    def __init__(self, world: World, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.topics = [Traffic(world, cluster, mode) for mode in ("leader", "gossip")]
+        self.recover()
+
+    def wait_for_producers(self) -> None:
+        for traffic in self.topics:
+            traffic.wait_for_producers()
+
+    def recover(self) -> None:
+        self.cluster.wait_until_healthy()
+        for traffic in self.topics:
+            traffic.wait_for_consumers()
+
+    def restart(self, node: Node) -> None:
+        node.stop()
+        node.start()
+        self.cluster.wait_until_healthy()
+        self.wait_for_producers()
+
+    def stop_and_check(self) -> None:
+        for traffic in self.topics:
+            traffic.stop_and_check()
+        for node in self.cluster.nodes:
+            node.signal(signal.SIGKILL)
+
+
+def busiest(cluster: Cluster) -> Node:
+    """Returns the node that leads the most partitions of the topic in leader mode."""
+    leaders = [it["leader"] for it in eventually(lambda: cluster.nodes[0].get("/replicas/leader"))["partitions"]]
+    return cluster.nodes[max(range(3), key=leaders.count)]
+
+
+def wait_until_missed(cluster: Cluster, node: Node) -> None:
+    until("the other nodes notice the failure", lambda: all(it.alive() < 3 for it in cluster.nodes if it is not node))
+
+
+def kill_pause_restart(world: World) -> None:
+    """Nothing is lost or stored twice under the faults of `hark verify`: a kill, a pause, and a rolling restart."""
+    cluster = world.new_cluster("faults").start()
+    workload = Workload(world, cluster)
+
+    node = busiest(cluster)
+    node.signal(signal.SIGKILL)
+    node.process.wait()
+    workload.wait_for_producers()
+    node.start()
+    workload.recover()
+
+    # Requests that wait in the paused node arrive after another node has taken over.
+    node = busiest(cluster)
+    node.signal(signal.SIGSTOP)
+    wait_until_missed(cluster, node)
+    node.signal(signal.SIGCONT)
+    workload.recover()
+
+    for node in cluster.nodes:
+        workload.restart(node)
+    workload.stop_and_check()
+
+
+def partition(world: World) -> None:
+    """Producers continue while each node in turn is cut off from the other nodes, but not from the clients."""
+    cluster = world.new_cluster("partition")
+    # Nodes that listen on other addresses than loopback need a certificate.
+    secrets = world.directory / "partition-secrets"
+    run([world.program, "init", "--any", "--dir", secrets])
+    with Network(cluster.nodes) as network:
+        workload = Workload(world, cluster.start("--cluster-dir", secrets / "node-any"))
+        for node in cluster.nodes:
+            with network.isolated(node):
+                wait_until_missed(cluster, node)
+                workload.wait_for_producers()
+            workload.recover()
+        workload.stop_and_check()
+
+
+def upgrade(world: World, older: Path) -> None:
+    """Kafka clients start on the first upgraded node, and run through the rest of a rolling upgrade."""
+    cluster = Cluster(older, world.directory, "upgrade").start()
+    topic = cluster.create_topic("upgrade", 3)
+    before = [f"before-{n}" for n in range(30)]
+    for n in range(3):
+        cluster.hark("pub", topic, f"--partition={n}", "--key=key", "--header=key=key", text="\n".join(before[n::3]))
+
+    def upgrade_node(node: Node) -> None:
+        node.stop()
+        node.program = world.program
+        node.start()
+        cluster.wait_until_healthy()
+
+    upgrade_node(cluster.nodes[0])
+    drivers = [world.driver(client) for client in CLIENTS]
+    first = cluster.nodes[0].address
+    loads = [Load(it.start("produce", first, topic, idempotent="true"), it.name) for it in drivers]
+    readers = [it.start("read", first, topic) for it in drivers]
+    for node in cluster.nodes[1:]:
+        values = [value for load in loads for value in load.advance()]
+        in_first_partition = {value for load in loads for value, at in load.producer.receipts().items() if at.partition == 0}
+        for reader in readers:
+            wait_for_values([reader], [*before[::3], *in_first_partition.intersection(values)])
+        upgrade_node(node)
+    consumers = [it.start("consume", first, topic, group=it.name) for it in drivers]
+    for load in loads:
+        load.advance()
+    expected = [*before, *(value for load in loads for value in load.stop())]
+    for consumer in consumers:
+        wait_for_values([consumer], expected)
+    for job in *readers, *consumers:
+        expect_none(repeated(job.stop().values()), f"messages reached {job.description} twice")
+    expect(sorted(it["message"] for it in cluster.records(topic)), sorted(expected), "stored messages")

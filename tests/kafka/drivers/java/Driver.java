@@ -1,0 +1,128 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.NewPartitions;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+/** Drives Apache Kafka's Java client. ../../README.md describes the commands. */
+final class Driver {
+    private Driver() {}
+
+    public static void main(String[] arguments) throws IOException {
+        Map<String, Job> jobs = new HashMap<>();
+        var input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+        for (String line = input.readLine(); line != null; line = input.readLine()) {
+            List<String> fields = List.of(line.split("\t"));
+            String id = fields.get(0);
+            String command = fields.get(1);
+            List<String> rest = fields.subList(2, fields.size());
+            switch (command) {
+                case "send" -> jobs.get(id).messages.add(rest);
+                case "stop" -> jobs.get(id).stop();
+                default -> {
+                    Job job = new Job(id, rest);
+                    jobs.put(id, job);
+                    new Thread(() -> run(command, job), "job " + id).start();
+                }
+            }
+        }
+        Runtime.getRuntime().halt(0);
+    }
+
+    private static void run(String command, Job job) {
+        try {
+            switch (command) {
+                case "produce" -> produce(job);
+                case "consume", "read" -> consume(job);
+                default -> administer(command, job);
+            }
+            job.report("done");
+        } catch (Exception error) {
+            error.printStackTrace();
+            job.report("failed", error);
+        }
+    }
+
+    private static void produce(Job job) throws Exception {
+        try (var producer = new KafkaProducer<>(job.settings(), new StringSerializer(), new StringSerializer())) {
+            for (var message = job.messages.take(); !message.isEmpty(); message = job.messages.take()) {
+                var record = new ProducerRecord<>(job.topic, null, Long.valueOf(message.get(0)), message.get(1), message.get(2));
+                record.headers().add("key", record.key().getBytes(UTF_8));
+                producer.send(record, (receipt, error) -> {
+                    if (error == null) {
+                        job.report("acked", receipt.partition(), receipt.offset(), record.value());
+                    } else {
+                        job.report("failed", error);
+                    }
+                });
+            }
+        }
+    }
+
+    private static void consume(Job job) throws Exception {
+        var settings = job.settings();
+        settings.put("auto.offset.reset", "earliest");
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            var partition = new TopicPartition(job.topic, 0);
+            if (job.options.containsKey("group")) {
+                consumer.subscribe(List.of(job.topic));
+            } else {
+                consumer.assign(List.of(partition));
+            }
+            if (job.options.containsKey("time")) {
+                var offsets = consumer.offsetsForTimes(Map.of(partition, Long.valueOf(job.options.get("time"))));
+                consumer.seek(partition, offsets.get(partition).offset());
+            }
+            while (!job.stopped) {
+                for (var it : consumer.poll(Duration.ofMillis(200))) {
+                    String header = new String(it.headers().lastHeader("key").value(), UTF_8);
+                    job.report("record", it.partition(), it.offset(), it.timestamp(), it.key(), it.value(), header);
+                }
+            }
+        }
+    }
+
+    private static void administer(String command, Job job) throws Exception {
+        int partitions = Integer.parseInt(job.options.getOrDefault("partitions", "0"));
+        var retention = new ConfigEntry("retention.ms", job.options.get("retention"));
+        var resource = new ConfigResource(ConfigResource.Type.TOPIC, job.topic);
+        try (Admin admin = Admin.create(job.settings())) {
+            switch (command) {
+                case "create" -> {
+                    var topic = new NewTopic(job.topic, Optional.of(partitions), Optional.empty());
+                    topic.configs(Map.of(retention.name(), retention.value()));
+                    admin.createTopics(List.of(topic)).all().get();
+                }
+                case "grow" -> admin.createPartitions(Map.of(job.topic, NewPartitions.increaseTo(partitions))).all().get();
+                case "configure" -> {
+                    var change = new AlterConfigOp(retention, AlterConfigOp.OpType.SET);
+                    admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all().get();
+                }
+                case "describe" -> {
+                    var topic = admin.describeTopics(List.of(job.topic)).allTopicNames().get().get(job.topic);
+                    var config = admin.describeConfigs(List.of(resource)).all().get().get(resource);
+                    job.report("topic", topic.partitions().size(), config.get(retention.name()).value());
+                }
+                case "delete" -> admin.deleteTopics(List.of(job.topic)).all().get();
+                default -> throw new IllegalArgumentException("unknown command " + command);
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.stream.Collectors;
+
+/** One running command. */
+final class Job {
+    private static final Map<String, String> SETTING_OF_OPTION = Map.of(
+            "servers", "bootstrap.servers",
+            "mechanism", "sasl.mechanism",
+            "codec", "compression.type",
+            "group", "group.id",
+            "instance", "group.instance.id",
+            "session", "session.timeout.ms",
+            "refresh", "metadata.max.age.ms");
+
+    final Map<String, String> options = new HashMap<>();
+    final String topic;
+    /** The time, key and value of each message to send. An empty list ends them. */
+    final BlockingQueue<List<String>> messages = new LinkedBlockingQueue<>();
+    volatile boolean stopped;
+    private final String id;
+
+    Job(String id, List<String> options) {
+        this.id = id;
+        for (String option : options) {
+            String[] parts = option.split("=", 2);
+            this.options.put(parts[0], parts[1]);
+        }
+        topic = this.options.get("topic");
+    }
+
+    void stop() {
+        stopped = true;
+        messages.add(List.of());
+    }
+
+    void report(Object... fields) {
+        String line = Arrays.stream(fields).map(String::valueOf).collect(Collectors.joining("\t"));
+        System.out.println(id + "\t" + line.replace('\n', ' '));
+    }
+
+    Map<String, Object> settings() throws IOException {
+        Map<String, Object> settings = new HashMap<>();
+        SETTING_OF_OPTION.forEach((option, name) -> settings.compute(name, (key, unset) -> options.get(option)));
+        if ("cooperative".equals(options.get("assignor"))) {
+            settings.put("partition.assignment.strategy", "org.apache.kafka.clients.consumer.CooperativeStickyAssignor");
+        }
+        if (options.containsKey("mechanism")) {
+            String module = options.get("mechanism").equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
+            settings.put("security.protocol", "SASL_PLAINTEXT");
+            settings.put("sasl.jaas.config", "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s\";"
+                    .formatted(module, options.get("user"), options.get("password")));
+        }
+        if (options.containsKey("ca")) {
+            settings.put("security.protocol", "SSL");
+            settings.put("ssl.truststore.type", "PEM");
+            settings.put("ssl.truststore.location", options.get("ca"));
+            settings.put("ssl.keystore.type", "PEM");
+            settings.put("ssl.keystore.certificate.chain", Files.readString(Path.of(options.get("cert"))));
+            settings.put("ssl.keystore.key", Files.readString(Path.of(options.get("key"))));
+        }
+        return settings;
+    }
+}

@@ -1,0 +1,154 @@
+// Drives kafkajs. ../../README.md describes the commands.
+
+import { readFileSync } from "node:fs";
+import { createInterface } from "node:readline";
+import kafkajs from "kafkajs";
+import { CODECS } from "./codecs.js";
+
+/** One running command. */
+class Job {
+	/** @type {import("kafkajs").Message[]} */
+	messages = [];
+	stop = () => {};
+	stopped = new Promise((resolve) => (this.stop = () => resolve(undefined)));
+
+	/** @param {string} id @param {string[]} options */
+	constructor(id, options) {
+		this.id = id;
+		/** @type {Record<string, string>} */
+		this.options = Object.fromEntries(options.map((option) => option.split(/=(.*)/)));
+		this.topic = this.options.topic ?? "";
+	}
+
+	/** @param {...unknown} fields */
+	report(...fields) {
+		console.log([this.id, ...fields].join("\t"));
+	}
+
+	client() {
+		const { servers = "", mechanism, user = "", password = "", ca, cert = "", key = "" } = this.options;
+		const sasl = /** @type {import("kafkajs").SASLOptions} */ ({
+			mechanism: mechanism?.toLowerCase(),
+			username: user,
+			password,
+		});
+		return new kafkajs.Kafka({
+			brokers: servers.split(","),
+			sasl: mechanism ? sasl : undefined,
+			ssl: ca ? { ca: readFileSync(ca), cert: readFileSync(cert), key: readFileSync(key) } : undefined,
+			// The default of one second is too short for a busy machine.
+			connectionTimeout: 30_000,
+			logLevel: kafkajs.logLevel.WARN,
+			logCreator: () => (entry) => console.error(`job ${this.id}`, JSON.stringify(entry.log)),
+		});
+	}
+}
+
+/** @type {Record<string, (job: Job) => Promise<unknown>>} */
+const COMMANDS = {
+	async produce(job) {
+		const producer = job.client().producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
+		await Promise.all([producer.connect(), job.stopped]);
+		const compression = CODECS[job.options.codec ?? "none"];
+		// A receipt has only the first offset of a partition, so this needs a topic with one partition.
+		const [receipt] = await producer.send({ topic: job.topic, messages: job.messages, compression });
+		for (const [index, { value }] of job.messages.entries()) {
+			job.report("acked", receipt?.partition, Number(receipt?.baseOffset) + index, value);
+		}
+		await producer.disconnect();
+	},
+
+	consume: (job) => follow(job, job.options.group ?? ""),
+
+	// kafkajs cannot read without a group.
+	async read(job) {
+		let offset;
+		if (job.options.time) {
+			await administer(job, async (admin) => {
+				offset = (await admin.fetchTopicOffsetsByTimestamp(job.topic, Number(job.options.time)))[0]?.offset;
+			});
+		}
+		await follow(job, `read-${crypto.randomUUID()}`, offset);
+	},
+
+	create: (job) =>
+		administer(job, async (admin) => {
+			const topic = { topic: job.topic, numPartitions: Number(job.options.partitions), configEntries: retention(job) };
+			// kafkajs fails instead of waiting if a broker does not know the new topic yet. The checker waits instead.
+			if (!(await admin.createTopics({ topics: [topic], waitForLeaders: false }))) throw new Error("the topic exists");
+		}),
+
+	grow: (job) =>
+		administer(job, (admin) =>
+			admin.createPartitions({ topicPartitions: [{ topic: job.topic, count: Number(job.options.partitions) }] }),
+		),
+
+	configure: (job) =>
+		administer(job, (admin) =>
+			admin.alterConfigs({ validateOnly: false, resources: [{ ...resource(job), configEntries: retention(job) }] }),
+		),
+
+	describe: (job) =>
+		administer(job, async (admin) => {
+			const { topics } = await admin.fetchTopicMetadata({ topics: [job.topic] });
+			const asked = [{ ...resource(job), configNames: ["retention.ms"] }];
+			const { resources } = await admin.describeConfigs({ includeSynonyms: false, resources: asked });
+			job.report("topic", topics[0]?.partitions.length, resources[0]?.configEntries[0]?.configValue);
+		}),
+
+	delete: (job) => administer(job, (admin) => admin.deleteTopics({ topics: [job.topic] })),
+};
+
+/** @param {Job} job @param {string} groupId @param {string} [start] The offset in partition 0. */
+async function follow(job, groupId, start) {
+	// Each rebalance and disconnect waits for the pending fetches, by default for five seconds.
+	const consumer = job.client().consumer({ groupId, maxWaitTimeInMs: 1000 });
+	consumer.on(consumer.events.CRASH, ({ payload }) => payload.restart || job.report("failed", payload.error));
+	await consumer.connect();
+	await consumer.subscribe({ topics: [job.topic], fromBeginning: true });
+	const running = consumer.run({
+		async eachMessage({ partition, message: { offset, timestamp, key, value, headers } }) {
+			job.report("record", partition, offset, timestamp, key, value, headers?.key);
+		},
+	});
+	if (start) consumer.seek({ topic: job.topic, partition: 0, offset: start });
+	await Promise.all([running, job.stopped]);
+	await consumer.disconnect();
+}
+
+/** @param {Job} job @param {(admin: import("kafkajs").Admin) => Promise<unknown>} action */
+async function administer(job, action) {
+	const admin = job.client().admin();
+	await admin.connect();
+	await action(admin).finally(() => admin.disconnect());
+}
+
+/** @param {Job} job */
+function resource(job) {
+	return { type: kafkajs.ConfigResourceTypes.TOPIC, name: job.topic };
+}
+
+/** @param {Job} job */
+function retention(job) {
+	return [{ name: "retention.ms", value: job.options.retention ?? "" }];
+}
+
+/** @type {Map<string, Job>} */
+const jobs = new Map();
+for await (const line of createInterface({ input: process.stdin })) {
+	const [id = "", command = "", ...rest] = line.split("\t");
+	if (command === "send") {
+		const [timestamp, key, value = ""] = rest;
+		jobs.get(id)?.messages.push({ timestamp, key, value, headers: { key } });
+	} else if (command === "stop") {
+		jobs.get(id)?.stop();
+	} else {
+		const job = new Job(id, rest);
+		jobs.set(id, job);
+		COMMANDS[command]?.(job).then(
+			() => job.report("done"),
+			(error) => job.report("failed", JSON.stringify(String(error))),
+		);
+	}
+}
+process.exit();

@@ -1,0 +1,90 @@
+"""Drives confluent-kafka."""
+
+import queue
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
+from confluent_kafka.cimpl import NewPartitions, NewTopic
+from jobs import Job, librdkafka_settings, serve
+
+
+def produce(job: Job) -> None:
+    def delivered(error: KafkaError | None, message: Message) -> None:
+        if error:
+            raise KafkaException(error)
+        job.report("acked", message.partition(), message.offset(), message.value())
+
+    producer = Producer(librdkafka_settings(job))
+    while True:
+        try:
+            message = job.inbox.get(timeout=0.1)
+        except queue.Empty:
+            producer.poll(0)
+            continue
+        if message is None:
+            break
+        time, key, value = message
+        producer.produce(job.topic, value, key, timestamp=time, headers=[("key", key)], on_delivery=delivered)
+    producer.flush()
+
+
+def consume(job: Job) -> None:
+    consumer = Consumer(librdkafka_settings(job) | {"group.id": job.options["group"]})
+    consumer.subscribe([job.topic])
+    poll(job, consumer)
+
+
+def read(job: Job) -> None:
+    # The library requires a group even for a consumer that never joins it.
+    consumer = Consumer(librdkafka_settings(job) | {"group.id": "unused", "enable.auto.commit": False})
+    if "time" in job.options:
+        consumer.assign(consumer.offsets_for_times([TopicPartition(job.topic, 0, job.number("time"))]))
+    else:
+        consumer.assign([TopicPartition(job.topic, 0, OFFSET_BEGINNING)])
+    poll(job, consumer)
+
+
+def poll(job: Job, consumer: Consumer) -> None:
+    while not job.stopped.is_set():
+        if (message := consumer.poll(0.2)) is None:
+            continue
+        if message.error():
+            raise KafkaException(message.error())
+        header = dict(message.headers() or [])["key"]
+        job.report(
+            "record", message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), header
+        )
+    consumer.close()
+
+
+def create(job: Job) -> None:
+    admin = AdminClient(librdkafka_settings(job))
+    topic = NewTopic(job.topic, job.number("partitions"), config={"retention.ms": job.options["retention"]})
+    admin.create_topics([topic])[job.topic].result()
+
+
+def grow(job: Job) -> None:
+    admin = AdminClient(librdkafka_settings(job))
+    admin.create_partitions([NewPartitions(job.topic, job.number("partitions"))])[job.topic].result()
+
+
+def configure(job: Job) -> None:
+    admin = AdminClient(librdkafka_settings(job))
+    change = ConfigEntry("retention.ms", job.options["retention"], incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource(ResourceType.TOPIC, job.topic, incremental_configs=[change])
+    admin.incremental_alter_configs([resource])[resource].result()
+
+
+def describe(job: Job) -> None:
+    admin = AdminClient(librdkafka_settings(job))
+    resource = ConfigResource(ResourceType.TOPIC, job.topic)
+    configs = admin.describe_configs([resource])[resource].result()
+    job.report("topic", len(admin.list_topics().topics[job.topic].partitions), configs["retention.ms"].value)
+
+
+def delete(job: Job) -> None:
+    admin = AdminClient(librdkafka_settings(job))
+    admin.delete_topics([job.topic])[job.topic].result()
+
+
+serve(produce, consume, read, create, grow, configure, describe, delete)

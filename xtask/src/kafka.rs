@@ -1,0 +1,30 @@
+//! Runs the slow scenarios of `tests/kafka`, which need Apache Kafka's tools and broker.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cargo;
+
+pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
+    cargo(root, &["build", "--package", "hark"], &[])?;
+    run_to_end(Command::new(root.join("tests/kafka/install")).arg("apache"))?;
+    let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    run_to_end(
+        Command::new(root.join("target/python/bin/python"))
+            .arg(root.join("tests/kafka/checker"))
+            .arg(target.join("debug/hark"))
+            .arg("--slow")
+            .args(args),
+    )
+}
+
+fn run_to_end(command: &mut Command) -> Result<()> {
+    let program = command.get_program().display().to_string();
+    let status = command
+        .status()
+        .with_context(|| format!("start {program}"))?;
+    ensure!(status.success(), "{program} failed");
+    Ok(())
+}
