@@ -18,13 +18,12 @@ from world import World
 TOOLS = "org.apache.kafka.tools"
 
 
-def program(*arguments: str | Path) -> Command:
-    return [*NICE, *java("apache", *arguments)]
+def program(main: str, *arguments: str | Path) -> Command:
+    return [*NICE, *java("connect" if ".connect." in main else "apache", main, *arguments)]
 
 
 def tool(world: World, name: str, arguments: str, text: str = "") -> str:
-    main = name if name.startswith("kafka.") else f"{TOOLS}.{name}"
-    return run(program(main, "--bootstrap-server", world.cluster.servers, *arguments.split()), text)
+    return run(program(f"{TOOLS}.{name}", "--bootstrap-server", world.cluster.servers, *arguments.split()), text)
 
 
 def shows(world: World, name: str, arguments: str, *patterns: str) -> None:
@@ -46,7 +45,7 @@ def properties(world: World, name: str, settings: dict[str, object]) -> Path:
 
 
 def topics_and_configs(world: World) -> None:
-    topics, configs = "TopicCommand", "kafka.admin.ConfigCommand"
+    topics, configs = "TopicCommand", "ConfigCommand"
     tool(world, topics, "--create --topic tools --partitions 2 --replication-factor 3 --config retention.ms=3600000")
     world.cluster.wait_for_topic("tools")
     tool(world, topics, "--alter --topic tools --partitions 3")
@@ -90,7 +89,7 @@ def users_and_acls(world: World) -> None:
     """A user and a rule that Kafka's tools create let a client in."""
     topic = world.cluster.create_topic("private.bob", 1)
     rule = "--allow-principal User:bob --operation Write --topic private.b --resource-pattern-type prefixed"
-    tool(world, "kafka.admin.ConfigCommand", "--alter --user bob --add-config SCRAM-SHA-512=[password=battery-staple]")
+    tool(world, "ConfigCommand", "--alter --user bob --add-config SCRAM-SHA-512=[password=battery-staple]")
     tool(world, "AclCommand", f"--add {rule}")
     shows(world, "AclCommand", "--list --principal User:bob", r"name=private.b, patternType=PREFIXED", "operation=WRITE")
     login = {"mechanism": "SCRAM-SHA-512", "user": "bob", "password": "battery-staple"}

@@ -24,6 +24,8 @@ final class WordCount {
                 "bootstrap.servers", arguments[0],
                 "state.dir", arguments[1],
                 "commit.interval.ms", 500,
+                // Streams does not leave its group, so a new instance waits for the session of the old one to end.
+                "session.timeout.ms", 15_000,
                 "default.key.serde", Serdes.StringSerde.class,
                 "default.value.serde", Serdes.StringSerde.class)));
         Runtime.getRuntime().addShutdownHook(new Thread(streams::close));

@@ -21,7 +21,7 @@
     </dependency>
   </dependencies>
   <profiles>
-    <!-- Apache Kafka's tools, Streams, Connect, MirrorMaker and broker. -->
+    <!-- Apache Kafka's tools, Streams and broker. -->
     <profile>
       <id>apache</id>
       <dependencies>
@@ -37,23 +37,32 @@
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka_2.13</artifactId>
+          <version>${kafka.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- Connect and MirrorMaker. The file connectors and MirrorMaker were not available for the newer release. -->
+    <profile>
+      <id>connect</id>
+      <properties>
+        <kafka.version>4.3.1</kafka.version>
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
           <artifactId>connect-runtime</artifactId>
           <version>${kafka.version}</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
-          <artifactId>kafka_2.13</artifactId>
+          <artifactId>connect-file</artifactId>
           <version>${kafka.version}</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
-          <artifactId>connect-file</artifactId>
-          <version>4.3.1</version>
-        </dependency>
-        <dependency>
-          <groupId>org.apache.kafka</groupId>
           <artifactId>connect-mirror</artifactId>
-          <version>4.3.2</version>
+          <version>${kafka.version}</version>
         </dependency>
       </dependencies>
     </profile>
