@@ -300,19 +300,27 @@ async fn nodes_converge_after_concurrent_changes() {
     let has_converged = |node: &ClusterNode| {
         let catalog = hub.catalog();
         let led = catalog.partitions().filter(|it| it.2.is_led_by(node.id));
-        let led = led.map(|(topic, index, _)| PartitionId {
-            topic: topic.id,
-            index,
-        });
-        let mut expected = Vec::from_iter(led);
+        let placed = catalog
+            .held_by(node.id)
+            .map(|(topic, index, _)| PartitionId {
+                topic: topic.id,
+                index,
+            });
+        let mut expected = Vec::from_iter(placed);
         expected.sort_unstable();
         let mut held = node.store.partitions();
-        held.retain(|id| held_by_topics(*id));
+        // A replica that has moved away stays until the next retention pass.
+        let has_moved = |id| {
+            catalog
+                .partition(id)
+                .is_some_and(|it| !it.is_held_by(node.id))
+        };
+        held.retain(|id| held_by_topics(*id) && !has_moved(*id));
         held.sort_unstable();
         let known = node.broker.topics().into_iter().map(|topic| topic.name);
         held == expected
             && known.eq(catalog.topics().map(|topic| topic.name.clone()))
-            && node.broker.monitor().status().partitions.led == expected.len()
+            && node.broker.monitor().status().partitions.led == led.count()
     };
     let all = || nodes.iter().all(has_converged);
     eventually("each node has its topics and partitions", all).await;

@@ -49,6 +49,10 @@ pub(crate) enum Close {
         "the client has not logged in, which this cluster requires; set security.protocol to SASL_SSL or SASL_PLAINTEXT, or use a client certificate"
     )]
     LoginRequired,
+    #[error(
+        "this node is cut off from the majority, so the client should ask another node for the leader"
+    )]
+    CutOff,
     #[error("another request came during a SASL login")]
     LoginIncomplete,
     #[error(transparent)]

@@ -9,6 +9,7 @@ use door::Door;
 use kafka_protocol::protocol::StrBytes;
 use listener::Connection;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use self::login::Login;
 pub(crate) use self::login::{Failure, Mechanism};
@@ -25,6 +26,8 @@ pub(crate) struct Session {
     pub(crate) used_address: UsedAddress,
     pub(crate) redirects: Redirects,
     pub(crate) appends: AppendOrder,
+    /// Notified to close the connection after the requests in flight, so that the client turns to another node.
+    pub(crate) cut_off: Notify,
     identity: Mutex<Identity>,
     login: Mutex<Login>,
 }
@@ -62,6 +65,7 @@ impl Session {
             used_address,
             redirects: Redirects::default(),
             appends: AppendOrder::default(),
+            cut_off: Notify::new(),
             identity: Mutex::new(Identity { door, client_id }),
             login: Mutex::default(),
         })

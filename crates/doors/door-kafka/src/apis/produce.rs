@@ -287,7 +287,14 @@ impl Appends<'_> {
     }
 
     fn append_error(&self, error: PublishError) -> KafkaError {
-        // A leader without a majority may have been replaced, and clients refresh their metadata only for other codes.
+        // A leader without a majority may have been replaced. Java refreshes its metadata unless the code is
+        // `NOT_ENOUGH_REPLICAS`, and librdkafka asks the same node again while it has a connection to it.
+        if matches!(
+            error,
+            PublishError::LeaderUnavailable(Outage::IsrCannotShrink(_))
+        ) {
+            self.cx.session.cut_off.notify_one();
+        }
         let lacks_replicas = matches!(
             error,
             PublishError::LeaderUnavailable(Outage::BelowMinIsr { .. })
