@@ -249,7 +249,7 @@ async fn a_waiting_fetch_gets_nothing_once_its_right_is_gone() {
     server.create_topic("t", 1).await;
     let mut client = server.connect().await;
     let request = request(&server, &[("t", 0, 0)]);
-    let id = client.send(13, &request).await;
+    client.send(13, &request).await;
     until_waiting(&server, 1).await;
     let admin = UserChanges {
         password: None,
@@ -257,8 +257,6 @@ async fn a_waiting_fetch_gets_nothing_once_its_right_is_gone() {
     };
     server.broker.add_user("root", admin).await.unwrap();
     append(&server, ("t", 0), &[1], 1).await;
-    let row = rows(client.receive(13, id).await).remove(0);
-    let denied = ResponseError::TopicAuthorizationFailed.code();
-    assert_eq!((row.error_code, row.high_watermark), (denied, -1));
-    assert_eq!(batches(&row), []);
+    // The first user makes a login necessary, so the connection closes.
+    assert_eq!(client.receive_frame().await, None);
 }
