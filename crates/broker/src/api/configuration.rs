@@ -4,10 +4,10 @@ use std::time::Duration;
 
 pub use catalog::Properties;
 use model::{Mode, PartitionIndex, TopicId, TopicName};
+use seglog::DiskSpace;
 
 use super::settings::effective;
 use super::{EffectiveSettings, TopicSettings};
-use crate::DiskSpace;
 
 /// The retention in milliseconds or bytes that means "no limit", even if the node has a default. It is the largest
 /// integer that JSON clients read exactly.

@@ -149,6 +149,13 @@ async fn invalid_topics_get_the_errors_of_kafka_and_are_not_created() {
             );
         }
     }
+    assert_eq!(listed(&mut connection).await, []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ambiguous_entries_of_a_request_are_refused() {
+    let server = Server::start().await;
+    let mut connection = server.connect().await;
     let mut twice = creation(new_topic("t", 1, &[]));
     twice
         .topics
