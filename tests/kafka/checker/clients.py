@@ -149,8 +149,14 @@ class Driver:
                 job.on_report(["the driver has exited"])
 
 
-def wait_for_values(consumers: list[Job], values: Iterable[str]) -> None:
-    """Waits until each value has reached one of the consumers."""
+def wait_for_values(consumers: list[Job], values: Iterable[str], missing_max: int = 0) -> None:
+    """Waits until each value, except at most `missing_max`, has reached one of the consumers."""
     wanted = set(values)
     what = f"messages did not reach {consumers[0].description}"
-    eventually(lambda: expect_none(wanted.difference(*(consumer.values() for consumer in consumers)), what))
+
+    def check() -> None:
+        missing = wanted.difference(*(consumer.values() for consumer in consumers))
+        if len(missing) > missing_max:
+            expect_none(missing, what)
+
+    eventually(check)

@@ -122,7 +122,7 @@ def rebalance(world: World, client: str, assignor: str) -> None:
             running.pop(0).stop()
         world.cluster.wait_for_members(group, len(running), PARTITIONS)
         wait_until_all_receive(running)
-    wait_for_values(members, load.advance())
+    wait_for_values(members, load.advance(), dropped_on_stop(client))
     running.pop().stop()
 
 
@@ -148,10 +148,15 @@ def static(world: World, client: str) -> None:
     follower.stop()
     restarted = start("follower")
     wait_until_all_receive([leader, restarted])
-    wait_for_values([leader, follower, restarted], load.advance())
+    wait_for_values([leader, follower, restarted], load.advance(), dropped_on_stop(client))
     expect(state(), before, "generation and assignments after the restart")
     restarted.stop()
     leader.stop()
+
+
+def dropped_on_stop(client: str) -> int:
+    """kcat commits the message that its last poll returns after a signal, but does not print it."""
+    return 1 if client == "kcat" else 0
 
 
 def wait_until_all_receive(consumers: list[Job]) -> None:
