@@ -74,7 +74,7 @@ impl Client {
         })
     }
 
-    /// Waits for the member's assignment, which is [`Assignment::Opaque`] whoever computed it.
+    /// Waits for the member's assignment, which is [`Assignment::Opaque`] even if the coordinator computed it.
     pub fn classic_sync(&self, sync: groups::Sync) -> ClassicCall<'_, Synced> {
         Box::pin(async {
             match self.call_as_member(ClassicRequest::Sync(sync)).await? {

@@ -15,7 +15,7 @@ const PARTITIONS_MAX: usize = 4096;
 pub(crate) struct Redirects(Mutex<HashMap<(TopicId, PartitionIndex), (NodeId, LeaderEpoch)>>);
 
 impl Redirects {
-    /// Returns true if another node leads the partition, and this connection has not been told so in this epoch.
+    /// Returns true if another node leads the partition, and this connection has not been redirected in this epoch.
     pub(crate) fn is_due(
         &self,
         me: NodeId,

@@ -93,7 +93,7 @@ impl Session {
         let door = self.door();
         let is_anonymous = !has_sasl && door.client().caller().principal.user().is_none();
         if is_anonymous && self.connection.certificate.is_some() {
-            // Not done earlier, because a client that goes on to use SASL may have a certificate that names no user.
+            // Not done earlier, because a client that later uses SASL may have a certificate that names no user.
             let door = door.authenticate(&self.visitor(&door, None)).await;
             self.identity.lock().door = door.map_err(Failure::from)?;
         } else if is_anonymous && door.client().has_all_rights().is_err() {

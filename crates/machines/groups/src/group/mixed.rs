@@ -4,7 +4,7 @@
 //! assignment is partition *n* of the whole *chain*, and is named after the chain's newest topic.
 //!
 //! A cooperative member (KIP-429) keeps reading its partitions until it sees an assignment without them. Such a revoked
-//! partition goes to nobody in this generation. The member commits it and rejoins, and the next rebalance assigns it.
+//! partition stays unassigned in this generation. The member commits it and rejoins, and the next rebalance assigns it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
