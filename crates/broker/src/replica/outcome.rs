@@ -125,12 +125,9 @@ impl Replica {
             leader_epoch: header.leader_epoch,
             ..self.receipt(header.base_offset, header.max_timestamp)
         };
-        let reply = match acks {
-            Acks::None | Acks::Leader => {
-                let _ = reply.send(Ok(receipt.clone()));
-                None
-            }
-            _ => Some(reply),
+        let (early, reply) = match acks {
+            Acks::None | Acks::Leader => (Some((reply, receipt.clone())), None),
+            _ => (None, Some(reply)),
         };
         outcomes.waiting.push_back(PendingBatch {
             end: next_of(&header),
@@ -142,6 +139,10 @@ impl Replica {
         // Leadership moved during the write, so the new leader may have other records at these offsets.
         let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));
         drop(outcomes);
+        // Only now, so that a publisher that has its receipt can read the batch.
+        if let Some((reply, receipt)) = early {
+            let _ = reply.send(Ok(receipt));
+        }
         due.send();
         if let Some(moved) = moved {
             moved.send();
