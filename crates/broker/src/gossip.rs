@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::{Instant, NodeId, Offset, PartitionIndex};
-use overlay::spread::{Arrival, Heads, Input, Output, Spread, Timings};
+use overlay::spread::{Arrival, Heads, Input, Output, Spread, Timings, ahead_of};
 use overlay::{Members, Peer};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -157,10 +157,12 @@ impl Gossip {
     ) -> Heads {
         let now = self.node.now();
         let mut machine = self.machine.lock();
-        let ahead = machine.handle_announcement(now, from, topic.id, heads, is_all);
+        machine.handle_announcement(now, from, topic.id, heads, is_all);
         drop(machine);
         self.grown.changed.notify_one();
-        ahead
+        // The logs answer, because the state machine learns of an append only after it has been acknowledged.
+        let ends = topic.replicas().map(|log| (log.id.index, log.synced_end()));
+        ahead_of(ends, heads, is_all)
     }
 
     fn next_output(&self) -> Option<Output> {

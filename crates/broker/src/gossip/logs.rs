@@ -14,7 +14,7 @@ use crate::topic::GossipTopic;
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
-const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(2);
+pub(super) const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Gossip {
     pub(crate) async fn open_log(

@@ -8,9 +8,11 @@ use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
 use overlay::spread::{Answer, Arrival, Heads, Input, Output, Part};
 use seglog::Store;
+use tokio::time::sleep;
 use wire::Batch;
 
 use super::Gossip;
+use super::logs::WRITE_POLL_INTERVAL;
 use crate::remote::Pushed;
 use crate::replica::{Replica, bytes_of};
 use crate::topic::GossipTopic;
@@ -206,6 +208,10 @@ impl Gossip {
         while log.synced_end() < end {
             let before = log.synced_end();
             let pulled = self.pull(from, &log).await;
+            // A concurrent push or pull may have queued the same batches.
+            while log.synced_end() == before && !log.is_written() {
+                sleep(WRITE_POLL_INTERVAL).await;
+            }
             if pulled.is_err() || log.synced_end() == before {
                 return log.synced_end() >= end;
             }

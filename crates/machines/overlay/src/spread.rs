@@ -25,6 +25,7 @@ use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 
+pub use self::announce::ahead_of;
 use crate::{Members, Peer};
 use announce::{Announcer, PendingPull};
 use links::{ForwardTask, Link};

@@ -163,15 +163,8 @@ impl Spread {
         let Some(topic) = self.topics.get(&topic) else {
             return Heads::new();
         };
-        let announced: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
-        let ahead = topic
-            .logs
-            .iter()
-            .filter(|(index, log)| match announced.get(index) {
-                Some(end) => log.end > *end,
-                None => is_all && log.end > Offset::ZERO,
-            });
-        ahead.map(|(index, log)| (*index, log.end)).collect()
+        let ends = topic.logs.iter().map(|(index, log)| (*index, log.end));
+        ahead_of(ends, heads, is_all)
     }
 
     /// Schedules a pull for each log in which `source` is ahead.
@@ -258,4 +251,18 @@ impl Spread {
 /// Returns the number of tree hops from `from` to `to`. Nearer nodes pull first, and then forward to farther ones.
 fn depth(members: &Members, from: Peer, to: Peer) -> u32 {
     members.place(from, to).map_or(1, |place| place.depth)
+}
+
+/// Returns those of `ends` that lie beyond a peer's `heads`. With `is_all`, a log that the peer omits is empty there.
+pub fn ahead_of(
+    ends: impl Iterator<Item = (PartitionIndex, Offset)>,
+    heads: &[(PartitionIndex, Offset)],
+    is_all: bool,
+) -> Heads {
+    let announced: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
+    let is_ahead = |(index, end): &(PartitionIndex, Offset)| match announced.get(index) {
+        Some(announced) => end > announced,
+        None => is_all && *end > Offset::ZERO,
+    };
+    ends.filter(is_ahead).collect()
 }
