@@ -80,7 +80,11 @@ impl PublishService {
             let (index, batch) = place(&link, partition, batch);
             let found = match link.as_gossip() {
                 Some(link) => match self.receipt_in_logs(&link, &batch) {
-                    None if is_recent => self.ask_origins(&link, succession, &batch).await,
+                    None if is_recent => {
+                        // A log that arrives meanwhile is not asked, so look again.
+                        let asked = self.ask_origins(&link, succession, &batch).await;
+                        asked.map(|found| found.or_else(|| self.receipt_in_logs(&link, &batch)))
+                    }
                     known => Ok(known),
                 },
                 None => {
