@@ -93,21 +93,21 @@ impl Admin {
         before: Offset,
     ) -> Result<PartitionDescription, FetchError> {
         let topic = self.read.topic_to_read(name, ReadMode::Subscribing).await?;
-        for predecessor in self.topics.predecessors_of(&topic).into_iter().rev() {
-            let end = self
-                .topics
-                .succession(&predecessor)
-                .and_then(|after| after.end_of(index));
-            let Some(end) = end.filter(|end| *end > Offset::ZERO) else {
-                continue;
-            };
-            let deleted = self.delete_records_of(&predecessor, index, before.min(end));
-            let remaining = Box::pin(deleted).await?;
-            if before <= end {
-                return Ok(remaining);
-            }
+        let predecessors = self.topics.predecessors_of(&topic).into_iter().rev();
+        let predecessors = predecessors.filter_map(|predecessor| {
+            let end = self.topics.succession(&predecessor)?.end_of(index)?;
+            (end > Offset::ZERO).then_some((predecessor, end))
+        });
+        let mut earlier: Vec<_> = predecessors.collect();
+        let last = earlier.iter().position(|(_, end)| before <= *end);
+        let last = last.and_then(|at| earlier.drain(at..).next());
+        let last = last.map_or(topic, |(predecessor, _)| predecessor);
+        // The topic that holds the offset comes first, so that an offset out of range deletes nothing.
+        let remaining = self.delete_records_of(&last, index, before).await?;
+        for (predecessor, end) in earlier {
+            Box::pin(self.delete_records_of(&predecessor, index, end)).await?;
         }
-        self.delete_records_of(&topic, index, before).await
+        Ok(remaining)
     }
 
     async fn delete_records_of(

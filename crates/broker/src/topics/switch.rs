@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Command, Succession};
+use catalog::{Command, ReplicationChanges, Succession};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, sleep, timeout};
@@ -71,6 +71,7 @@ impl Topics {
         };
         self.agree(name, command, permit).await?;
         let next = self.topic(name)?;
+        self.inherit_in_sync_min(&next).await?;
         // Respond only once the predecessor is closed (or the wait times out), so that publishes go to the successor.
         self.until_open(&next).await;
         Ok(self.described(&next))
@@ -88,15 +89,38 @@ impl Topics {
         self.switch_mode(name, mode, Some(partitions), permit).await
     }
 
+    /// Gives a successor the minimum ISR size of its latest leader-mode predecessor, if it has enough replicas. This takes
+    /// a second command, because `SwitchMode` must have the same effect in all releases.
+    async fn inherit_in_sync_min(&self, topic: &Topic) -> Result<(), TopicError> {
+        let before = self.led_predecessor(topic.id);
+        let min = before.and_then(|it| self.node.catalog().replication_of(it.id).in_sync_min);
+        let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
+        if let Some(min) = min.filter(|min| topic.needs_leaders() && fits(min)) {
+            let changes = ReplicationChanges {
+                copies: None,
+                in_sync_min: Some(Some(min)),
+            };
+            let command = Command::ConfigureReplication {
+                id: topic.id,
+                changes,
+            };
+            self.agree(&topic.name, command, Permit::Node).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the partition count of the topic's latest leader-mode predecessor, or the node's default.
     fn partitions_before(&self, topic: TopicId) -> u32 {
+        let default = self.node.options.default_partitions;
+        let before = self.led_predecessor(topic);
+        before.map_or(default, |it| it.partitions.len() as u32)
+    }
+
+    fn led_predecessor(&self, topic: TopicId) -> Option<Arc<catalog::Topic>> {
         let catalog = self.node.catalog();
         let before = catalog.before(topic).into_iter().rev();
-        let mut led = before.filter_map(|id| catalog.topic_by_id(id).cloned());
-        let led = led.find(|topic| topic.mode == Mode::Leader);
-        led.map_or(self.node.options.default_partitions, |it| {
-            it.partitions.len() as u32
-        })
+        let mut before = before.filter_map(|id| catalog.topic_by_id(id).cloned());
+        before.find(|topic| topic.mode == Mode::Leader)
     }
 
     pub(crate) fn succession(&self, topic: &Topic) -> Option<Arc<Succession>> {

@@ -325,8 +325,12 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
         let rest = all_from(&node.broker, &name, from, 9).await;
         assert_eq!(texts(&rest), texts(&all[12..]));
     }
-    // Deleting records before an offset also covers the predecessors.
     let (partition, before) = (all[12].partition, all[12].offset);
+    let beyond_end = broker.delete_records(&name, partition, Offset::MAX).await;
+    assert!(beyond_end.is_err());
+    let kept = all_from(broker, &name, Start::Earliest, 21).await;
+    assert_eq!(kept.len(), 21, "a refused deletion deletes nothing");
+    // Deleting records before an offset also covers the predecessors.
     broker
         .delete_records(&name, partition, before)
         .await
@@ -337,6 +341,26 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
         left.iter()
             .all(|it| it.partition != partition || it.offset >= before)
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_minimum_isr_size_survives_changes_of_partitions_and_mode() {
+    let (_hub, nodes) = Hub::of(3).await;
+    let (broker, name) = (&nodes[0].broker, topic("news"));
+    let new = NewTopic {
+        replication_factor: Some(3),
+        in_sync_min: Some(3),
+        ..NewTopic::named(name.clone())
+    };
+    broker.create_topic(new).await.unwrap();
+    for (mode, partitions, expected) in [
+        (Mode::Leader, Some(2), Some(3)),
+        (Mode::Gossip, None, None),
+        (Mode::Leader, None, Some(3)),
+    ] {
+        let changed = broker.switch_mode(&name, mode, partitions).await.unwrap();
+        assert_eq!(changed.effective_in_sync_min(), expected);
+    }
 }
 
 /// A node that missed the mode change accepts messages for the gossip topic, in an epoch that started after the change.
