@@ -1,9 +1,10 @@
 //! Operations that monitor the cluster and change its nodes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use model::NodeId;
+use model::{NodeId, TopicName};
 use seglog::Waits;
 
 use super::Operation::{Alter, Describe};
@@ -74,6 +75,11 @@ impl Monitor {
     /// Returns how many milliseconds this node's clock is ahead of the other nodes' clocks; negative if behind.
     pub fn clock_ahead(&self) -> i64 {
         self.0.watchdog.clocks.ahead(self.0.node.id())
+    }
+
+    /// Counts the clients that published to each topic through this node within `period`, by address and agent.
+    pub fn active_publishers(&self, period: Duration) -> Vec<(TopicName, usize)> {
+        self.0.publish.active_publishers(period)
     }
 
     pub fn local_groups(&self) -> BoxFuture<'_, Vec<GroupDescription>> {

@@ -92,6 +92,15 @@ impl Publishers {
         known.keep(|heard| now.since(heard.last) < IDLE_TIMEOUT);
     }
 
+    /// Counts each topic's publishers that were active within `period`.
+    fn active(&self, period: Duration, now: Instant) -> Vec<(TopicId, usize)> {
+        let is_active = |entry: &&PublisherEntry| now.since(entry.last) < period;
+        let known = self.0.lock();
+        let counts = known.topics.iter();
+        let counts = counts.map(|(id, entries)| (*id, entries.iter().filter(is_active).count()));
+        counts.filter(|(_, count)| *count > 0).collect()
+    }
+
     pub(crate) fn of(&self, topic: TopicId, now: Instant) -> Vec<Publisher> {
         let known = self.0.lock();
         let heard = known.topics.get(&topic).into_iter().flatten();
@@ -122,6 +131,15 @@ impl PublishService {
             let now = self.node.now();
             self.publishers.note(topic.id, source, records, now);
         }
+    }
+
+    pub(crate) fn active_publishers(&self, period: Duration) -> Vec<(TopicName, usize)> {
+        let counts = self.publishers.active(period, self.node.now());
+        let named = counts.into_iter().filter_map(|(id, count)| {
+            let topic = self.topics.by_id(id).filter(|it| !it.is_superseded())?;
+            Some((topic.name.clone(), count))
+        });
+        named.collect()
     }
 
     /// Returns a topic's publishers on all nodes that respond, most recent first.

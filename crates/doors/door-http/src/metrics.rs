@@ -5,8 +5,10 @@ mod format;
 mod groups;
 mod page;
 
+use std::time::Duration;
+
 use axum::http::{HeaderMap, StatusCode};
-use broker::{Counters, Health, LoginMode, NodeStatus, Waits};
+use broker::{Counters, Health, LoginMode, Monitor, NodeStatus, Waits};
 use memory::{Memory, Pool, expanded};
 
 pub(crate) use self::groups::Lags;
@@ -15,6 +17,10 @@ use crate::door::Door;
 use crate::input::NoQuery;
 use crate::reply::{self, Reply};
 
+/// The maximum number of series of a metric with a label for topics or groups.
+const SERIES_MAX: usize = 2_000;
+const PUBLISHER_PERIOD: Duration = Duration::from_secs(300);
+
 pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     door.lags().refresh(&monitor).await;
@@ -22,6 +28,7 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
     let format = format::wanted(&headers);
     let mut page = Page::new(format != format::PLAIN);
     clients(&mut page, &door);
+    publishers(&mut page, &monitor);
     logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);
     store_waits(&mut page, &monitor.waits());
@@ -48,6 +55,16 @@ fn clients(page: &mut Page, door: &Door) {
         .value(door.listener().clients_cut_off());
     page.gauge("http_connections", "Connections open")
         .value(door.listener().connections());
+}
+
+fn publishers(page: &mut Page, monitor: &Monitor) {
+    let help = "Clients that published to a topic through this node in the last five minutes";
+    page.gauge("topic_publishers", help);
+    let mut topics = monitor.active_publishers(PUBLISHER_PERIOD);
+    topics.sort_unstable_by(|a, b| (b.1, &a.0).cmp(&(a.1, &b.0)));
+    for (topic, count) in topics.iter().take(SERIES_MAX) {
+        page.labelled(&[("topic", topic)], count);
+    }
 }
 
 fn logins(page: &mut Page, door: &Door, counters: &Counters) {

@@ -1,5 +1,6 @@
-//! Consumer lag metrics. A node exports only the groups that it coordinates, so each group appears once.
+//! The lag and the members of groups. A node exports only the groups that it coordinates, so each group appears once.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -7,10 +8,9 @@ use broker::{GroupDescription, Monitor};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
+use super::SERIES_MAX;
 use super::page::Page;
 
-/// Maximum number of lag series. Further partitions are only counted.
-const SERIES_MAX: usize = 2_000;
 /// Timeout for fetching end offsets from other nodes. After a timeout, the previous values are exported.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -22,6 +22,8 @@ pub(crate) struct Lags(Mutex<LagSnapshot>);
 struct LagSnapshot {
     rows: Vec<Row>,
     left_out: usize,
+    /// The number of members of each group, largest first.
+    members: Vec<(String, usize)>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -55,6 +57,11 @@ impl Lags {
         let help = "Partitions of groups that have no hark_group_lag because there are too many";
         page.gauge("group_lags_left_out", help)
             .value(snapshot.left_out);
+        let help = "Members of a group, of the groups that this node coordinates";
+        page.gauge("group_members", help);
+        for (group, count) in &snapshot.members {
+            page.labelled(&[("group", group)], count);
+        }
     }
 }
 
@@ -81,9 +88,14 @@ impl LagSnapshot {
             partition: partition.to_string(),
             lag,
         });
+        let members = groups.iter().map(|it| (it.name.clone(), it.members.len()));
+        let mut members: Vec<_> = members.collect();
+        members.sort_by_key(|(_, count)| Reverse(*count));
+        members.truncate(SERIES_MAX);
         Self {
             rows: rows.collect(),
             left_out,
+            members,
         }
     }
 }
