@@ -7,6 +7,7 @@ mod configuration;
 mod expected;
 pub(crate) mod internal;
 pub(crate) mod last_known;
+pub(crate) mod lookup;
 pub(crate) mod placement;
 mod provisional;
 pub(crate) mod replicas;

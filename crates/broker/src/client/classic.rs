@@ -151,7 +151,11 @@ impl Client {
             else {
                 return Err(unexpected_answer());
             };
-            for (topic, offsets) in found.0.into_iter().filter(|it| self.may_describe(&it.0)) {
+            for (topic, offsets) in found
+                .0
+                .into_iter()
+                .filter(|it| self.may(Describe, Topic(&it.0)))
+            {
                 let offsets = offsets.into_iter().map(|(index, it)| (index, Ok(it)));
                 all.0.insert(topic, offsets.collect());
             }
@@ -236,8 +240,10 @@ impl Client {
     fn hide_topics(&self, member: &mut MemberDescription) {
         if let Some(mut subscription) = decode_subscription(&member.metadata) {
             let mut named = subscription.topics.iter().chain(subscription.owned.keys());
-            if !named.all(|name| self.may_describe(name)) {
-                subscription.topics.retain(|name| self.may_describe(name));
+            if !named.all(|name| self.may(Describe, Topic(name))) {
+                subscription
+                    .topics
+                    .retain(|name| self.may(Describe, Topic(name)));
                 member.metadata = encode_subscription(&subscription.topics);
             }
         } else {
@@ -245,17 +251,16 @@ impl Client {
         }
         if let Assignment::Opaque(bytes) = &mut member.assignment {
             match decode_assignment(bytes) {
-                Some(partitions) if partitions.keys().all(|name| self.may_describe(name)) => {}
+                Some(partitions)
+                    if partitions
+                        .keys()
+                        .all(|name| self.may(Describe, Topic(name))) => {}
                 Some(mut partitions) => {
-                    partitions.retain(|name, _| self.may_describe(name));
+                    partitions.retain(|name, _| self.may(Describe, Topic(name)));
                     *bytes = encode_assignment(&partitions);
                 }
                 None => bytes.clear(),
             }
         }
-    }
-
-    fn may_describe(&self, topic: &TopicName) -> bool {
-        self.check(Describe, Topic(topic)).is_ok()
     }
 }

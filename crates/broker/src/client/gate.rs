@@ -88,6 +88,10 @@ impl Client {
         self.authorize(operation, resource).map(drop)
     }
 
+    pub(super) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.check(operation, resource).is_ok()
+    }
+
     pub(super) fn authorize(
         &self,
         operation: Operation,

@@ -11,6 +11,7 @@ use crate::error::{PublishError, TopicError};
 use crate::publish::chain::ChainAppend;
 use crate::services::Services;
 use crate::topics::chain::Chain;
+use crate::topics::lookup::Lookup;
 
 /// An existing topic that the caller may write to. The right is checked once, so keep it for one request only.
 #[derive(Debug)]
@@ -28,9 +29,9 @@ impl Client {
         names: Vec<&'a TopicName>,
     ) -> BoxFuture<'a, Vec<Result<TopicWriter<'a>, TopicError>>> {
         Box::pin(async move {
-            let (mut writers, mut refreshed) = (Vec::with_capacity(names.len()), None);
+            let (mut writers, mut lookup) = (Vec::with_capacity(names.len()), Lookup::default());
             for name in names {
-                writers.push(self.writer(name, &mut refreshed).await);
+                writers.push(self.writer(name, &mut lookup).await);
             }
             writers
         })
@@ -39,19 +40,10 @@ impl Client {
     async fn writer(
         &self,
         name: &TopicName,
-        refreshed: &mut Option<Result<(), TopicError>>,
+        lookup: &mut Lookup,
     ) -> Result<TopicWriter<'_>, TopicError> {
         let services = self.authorize(Write, Topic(name))?;
-        let topic = match services.topics.by_name(name) {
-            Some(topic) => topic,
-            None => {
-                if refreshed.is_none() {
-                    *refreshed = Some(services.topics.refresh().await);
-                }
-                refreshed.clone().transpose()?;
-                services.topics.topic(name)?
-            }
-        };
+        let topic = lookup.find(&services.topics, name).await?;
         let chain = services.topics.chain(&topic);
         Ok(TopicWriter {
             client: self,

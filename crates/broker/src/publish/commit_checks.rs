@@ -6,12 +6,14 @@
 
 use std::time::Duration;
 
+use model::{NodeId, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
 use super::PublishService;
 use super::check::AppendOptions;
 use crate::api::Acks;
 use crate::error::{Outage, PublishError};
+use crate::node::Node;
 use crate::replica::{AppendOutcome, Replica};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -33,18 +35,12 @@ impl PublishService {
         if !is_confirmed || !replica.is_replicated() {
             return Ok(());
         }
-        let (me, catalog) = (self.node.id(), self.node.catalog());
-        let in_sync = catalog.partition(replica.id).map(|state| &state.isr);
-        let mut others = in_sync.into_iter().flatten().filter(|node| **node != me);
-        let Some(down) = others.find(|node| self.node.cluster.is_down(**node)) else {
-            return Ok(());
-        };
-        if self.node.cluster.has_majority() {
-            return Ok(());
+        match self.node.blocking_replica(replica.id) {
+            Some(down) => Err(PublishError::LeaderUnavailable(Outage::IsrCannotShrink(
+                down,
+            ))),
+            None => Ok(()),
         }
-        Err(PublishError::LeaderUnavailable(Outage::IsrCannotShrink(
-            *down,
-        )))
     }
 
     /// Waits for the outcome of a locally written batch, until the deadline or until it can no longer be committed.
@@ -87,5 +83,15 @@ impl PublishService {
             return refusal;
         }
         PublishError::LeaderUnavailable(Outage::EpochUnconfirmed)
+    }
+}
+
+impl Node {
+    /// Returns an in-sync replica that is down, and that this node cannot remove from the ISR for lack of a majority.
+    pub(crate) fn blocking_replica(&self, partition: PartitionId) -> Option<NodeId> {
+        let catalog = self.catalog();
+        let mut others = catalog.partition(partition)?.isr.iter().copied();
+        let down = others.find(|node| *node != self.id() && self.cluster.is_down(*node))?;
+        (!self.cluster.has_majority()).then_some(down)
     }
 }

@@ -11,6 +11,7 @@ use crate::client::Operation::{self, Describe, Read};
 use crate::client::Resource::Topic;
 use crate::error::{FetchError, TopicRef};
 use crate::topics::chain::Chain;
+use crate::topics::lookup::Lookup;
 
 impl Client {
     /// Reads stored batches, and returns one result for each position, in order. An error ends the wait.
@@ -83,24 +84,39 @@ impl Client {
         others.filter_map(route).collect()
     }
 
+    /// Returns those of the partitions that may have a leader that this node cannot learn of, because it is cut off from
+    /// the majority and from one of their in-sync replicas.
+    pub fn cut_off_partitions(
+        &self,
+        key: &TopicKey,
+        partitions: &[PartitionIndex],
+    ) -> Vec<PartitionIndex> {
+        let Ok(chain) = self.local_chain(Read, key) else {
+            return Vec::new();
+        };
+        let (topic, node) = (chain.current(), &self.services.node);
+        let is_cut_off = |index: &PartitionIndex| {
+            topic.needs_leaders() && node.blocking_replica(topic.partition_id(*index)).is_some()
+        };
+        partitions.iter().copied().filter(is_cut_off).collect()
+    }
+
     /// Asks the cluster once before it reports topics as unknown.
     async fn find_chains(
         &self,
         operation: Operation,
         keys: Vec<&TopicKey>,
     ) -> Vec<Result<Arc<Chain>, FetchError>> {
-        let mut refreshed = None;
-        let mut chains = Vec::with_capacity(keys.len());
+        let (mut chains, mut lookup) = (Vec::with_capacity(keys.len()), Lookup::default());
         for key in keys {
             let mut chain = self.local_chain(operation, key);
-            if refreshed.is_none() && matches!(chain, Err(FetchError::UnknownTopic(_))) {
-                refreshed = Some(self.services.topics.refresh().await);
-                chain = self.local_chain(operation, key);
+            if matches!(chain, Err(FetchError::UnknownTopic(_))) {
+                chain = match lookup.refresh(&self.services.topics).await {
+                    Ok(()) => self.local_chain(operation, key),
+                    Err(error) => Err(error.into()),
+                };
             }
-            chains.push(match (chain, &refreshed) {
-                (Err(FetchError::UnknownTopic(_)), Some(Err(error))) => Err(error.clone().into()),
-                (chain, _) => chain.map(Arc::new),
-            });
+            chains.push(chain.map(Arc::new));
         }
         chains
     }

@@ -96,10 +96,6 @@ impl Client {
         Ok(self.has_all_rights()? || rules().allow_some_topic(user, Create))
     }
 
-    fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.check(operation, resource).is_ok()
-    }
-
     fn visible_reports(&self, groups: Vec<GroupDescription>) -> Vec<GroupReport> {
         let groups = groups.into_iter();
         groups.map(|group| self.visible_report(group)).collect()

@@ -12,6 +12,7 @@ use crate::client::Operation::{Create, Describe, Write};
 use crate::client::Resource::Topic;
 use crate::error::{Denied, Outage, TopicError};
 use crate::topic;
+use crate::topics::lookup::Lookup;
 
 /// The number of topics that one lookup may create. Clients ask again for the others.
 const CREATIONS_PER_LOOKUP_MAX: usize = 64;
@@ -38,15 +39,8 @@ impl Client {
 
     /// Routes the topic with this [`TopicRoute::id`], or returns `None` if this node knows none.
     pub fn route_by_id(&self, id: TopicId) -> Result<Option<TopicRoute>, TopicError> {
-        let catalog = self.services.node.catalog();
-        let Some(first) = catalog.topic_by_id(id) else {
-            return Ok(None);
-        };
-        match self.route(&catalog.public_name(first)) {
-            Ok(route) => Ok(Some(route).filter(|it| it.id == id)),
-            Err(TopicError::Unknown(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let chain = self.services.topics.chain_by_id(id);
+        chain.map(|it| self.route(&it.current().name)).transpose()
     }
 
     /// Routes topics, in the order of `names`. Asks the cluster once before it reports a topic as unknown. With
@@ -57,10 +51,10 @@ impl Client {
         may_create: bool,
     ) -> BoxFuture<'a, Vec<Result<TopicRoute, TopicError>>> {
         Box::pin(async move {
-            let mut lookup = Lookup {
+            let mut lookup = CreatingLookup {
                 client: self,
                 creations_left: may_create.then_some(CREATIONS_PER_LOOKUP_MAX),
-                refreshed: None,
+                existing: Lookup::default(),
             };
             let mut found = Vec::with_capacity(names.len());
             for name in names {
@@ -73,20 +67,20 @@ impl Client {
     }
 }
 
-struct Lookup<'a> {
+struct CreatingLookup<'a> {
     client: &'a Client,
     creations_left: Option<usize>,
-    refreshed: Option<Result<(), TopicError>>,
+    existing: Lookup,
 }
 
-impl Lookup<'_> {
+impl CreatingLookup<'_> {
     async fn find(&mut self, name: &TopicName) -> Result<Arc<topic::Topic>, TopicError> {
         let client = self.client;
         let topics = &client.authorize(Describe, Topic(name))?.topics;
         if let Some(topic) = topics.by_name(name) {
             return Ok(topic);
         }
-        let right = match [Write, Create].map(|it| client.check(it, Topic(name)).is_ok()) {
+        let right = match [Write, Create].map(|it| client.may(it, Topic(name))) {
             [_, true] => Some(Right::To(Create, Topic(name))),
             [true, _] => Some(Right::ToCreateByPublishing(name)),
             _ => None,
@@ -103,10 +97,6 @@ impl Lookup<'_> {
             }
             return created;
         }
-        if self.refreshed.is_none() {
-            self.refreshed = Some(topics.refresh().await);
-        }
-        self.refreshed.clone().transpose()?;
-        topics.topic(name)
+        self.existing.find(topics, name).await
     }
 }
