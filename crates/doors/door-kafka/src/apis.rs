@@ -15,6 +15,7 @@ mod list_offsets;
 mod offset_for_leader_epoch;
 
 // Groups.
+mod consumer_group_heartbeat;
 mod delete_groups;
 mod describe_groups;
 mod find_coordinator;
@@ -141,6 +142,7 @@ const SERVED: &[Api] = served! {
     DescribeGroups 0..=6 => describe_groups(DescribeGroupsRequest) -> DescribeGroupsResponse,
     ListGroups 0..=5 => list_groups(ListGroupsRequest) -> ListGroupsResponse,
     DeleteGroups 0..=2 => delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse,
+    ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat(ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse,
 
     // Topics and settings.
     AlterConfigs 0..=2 => alter_configs(AlterConfigsRequest) -> AlterConfigsResponse,

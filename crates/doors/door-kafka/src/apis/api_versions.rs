@@ -1,4 +1,4 @@
-//! ApiVersions, versions 0 to 4. No features are announced.
+//! ApiVersions, versions 0 to 4. No features are announced. `consumer_group_heartbeat` explains the case of librdkafka.
 
 use std::future::{Ready, ready};
 
@@ -18,7 +18,10 @@ pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVers
     if cx.version >= 3 && !software.iter().all(|text| is_software_name(text)) {
         return ready(response.with_error_code(ResponseError::InvalidRequest.code()));
     }
-    let mut apis: Vec<ApiVersion> = SERVED.iter().map(advertised).collect();
+    // Its language bindings name the library in either field.
+    let is_librdkafka = software.iter().any(|text| text.contains("rdkafka"));
+    let is_shown = |api: &&Api| is_librdkafka || api.key != ApiKey::ConsumerGroupHeartbeat as i16;
+    let mut apis: Vec<ApiVersion> = SERVED.iter().filter(is_shown).map(advertised).collect();
     apis.sort_by_key(|api| api.api_key);
     ready(response.with_api_keys(apis))
 }

@@ -14,6 +14,7 @@ mod groups;
 mod list_offsets;
 mod logins;
 mod metadata;
+mod new_group_protocol;
 mod produce;
 mod sasl;
 mod scram_credentials;
