@@ -12,6 +12,7 @@ mod codec;
 mod configs;
 mod connection;
 mod convert;
+mod cut_off;
 mod error;
 mod limits;
 mod membership;

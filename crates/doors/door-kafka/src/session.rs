@@ -9,12 +9,13 @@ use door::Door;
 use kafka_protocol::protocol::StrBytes;
 use listener::Connection;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use self::login::Login;
 pub(crate) use self::login::{Failure, Mechanism};
 use crate::append_order::AppendOrder;
 use crate::brokers::UsedAddress;
+use crate::cut_off::CutOff;
 use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::redirects::Redirects;
 use crate::{KafkaService, Port};
@@ -26,8 +27,7 @@ pub(crate) struct Session {
     pub(crate) used_address: UsedAddress,
     pub(crate) redirects: Redirects,
     pub(crate) appends: AppendOrder,
-    /// Notified to close the connection after the requests in flight, so that the client turns to another node.
-    pub(crate) cut_off: Notify,
+    pub(crate) cut_off: CutOff,
     identity: Mutex<Identity>,
     login: Mutex<Login>,
 }
@@ -65,7 +65,7 @@ impl Session {
             used_address,
             redirects: Redirects::default(),
             appends: AppendOrder::default(),
-            cut_off: Notify::new(),
+            cut_off: CutOff::new(Instant::now()),
             identity: Mutex::new(Identity { door, client_id }),
             login: Mutex::default(),
         })

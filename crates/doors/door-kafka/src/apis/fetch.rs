@@ -4,11 +4,12 @@
 //! - A response holds at most the door's share of 8 MiB, unless its first batch is larger.
 //! - Leader epochs of requests are ignored, and those of batches are -1.
 //! - A node that does not lead a partition says so once per connection and epoch, and then forwards.
+//! - A node that is cut off from the majority responds with `NOT_LEADER_OR_FOLLOWER` every few seconds, and disconnects.
 //! - There are no transactions, so the last stable offset is the high watermark.
 //! - A request with a replica id is served like a consumer's.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker::{ChainPart, ChainPosition, ChainRead, FetchError, TopicKey};
@@ -19,6 +20,7 @@ use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, Partition
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use listener::LimitError;
 use model::{LeaderEpoch, Offset, PartitionIndex};
+use tokio::time::Instant;
 use wire::{Batch, Gap};
 
 use crate::convert::{topic_id, topic_name};
@@ -55,8 +57,9 @@ pub(super) async fn handle(
         reports_skips: cx.version >= FIRST_VERSION_WITH_FILLERS,
     };
     let mut planned = Vec::new();
+    let checks_majority = cx.session.cut_off.is_check_due(Instant::now());
     for topic in &topics {
-        let (key, partitions) = plan(cx, topic);
+        let (key, partitions) = plan(cx, topic, checks_majority);
         let positions: Vec<_> = partitions.iter().flatten().copied().collect();
         read.topics.extend(
             key.filter(|_| !positions.is_empty())
@@ -118,7 +121,11 @@ fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
     all
 }
 
-fn plan(cx: &Context, topic: &FetchTopic) -> (Option<TopicKey>, Vec<Planned>) {
+fn plan(
+    cx: &Context,
+    topic: &FetchTopic,
+    checks_majority: bool,
+) -> (Option<TopicKey>, Vec<Planned>) {
     let key = match cx.version >= FIRST_VERSION_WITH_IDS {
         true => Some(TopicKey::Id(topic_id(topic.topic_id))),
         false => topic_name(&topic.topic).ok().map(TopicKey::Name),
@@ -132,12 +139,19 @@ fn plan(cx: &Context, topic: &FetchTopic) -> (Option<TopicKey>, Vec<Planned>) {
     let (client, redirects) = (cx.client(), &cx.session.redirects);
     let mut moved = client.routes_elsewhere(&key, &indexes);
     moved.retain(|(id, index, route)| redirects.is_due(client.node(), (*id, *index), route));
-    let mut moved = moved.into_iter().map(|(_, index, _)| index).peekable();
+    let mut moved: BTreeSet<_> = moved.into_iter().map(|(_, index, _)| index).collect();
+    if checks_majority {
+        let cut_off = client.cut_off_partitions(&key, &indexes);
+        if !cut_off.is_empty() {
+            cx.session.cut_off.disconnect();
+        }
+        moved.extend(cut_off);
+    }
     let planned = positions
         .into_iter()
-        .map(|it| match moved.next_if_eq(&it.partition) {
-            Some(_) => Err(ResponseError::NotLeaderOrFollower),
-            None => Ok(it),
+        .map(|it| match moved.contains(&it.partition) {
+            true => Err(ResponseError::NotLeaderOrFollower),
+            false => Ok(it),
         });
     (Some(key), planned.collect())
 }

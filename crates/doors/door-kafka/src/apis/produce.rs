@@ -287,13 +287,12 @@ impl Appends<'_> {
     }
 
     fn append_error(&self, error: PublishError) -> KafkaError {
-        // A leader without a majority may have been replaced. Java refreshes its metadata unless the code is
-        // `NOT_ENOUGH_REPLICAS`, and librdkafka asks the same node again while it has a connection to it.
+        // A leader without a majority may have been replaced. Java would not refresh its metadata for `NOT_ENOUGH_REPLICAS`.
         if matches!(
             error,
             PublishError::LeaderUnavailable(Outage::IsrCannotShrink(_))
         ) {
-            self.cx.session.cut_off.notify_one();
+            self.cx.session.cut_off.disconnect();
         }
         let lacks_replicas = matches!(
             error,

@@ -97,7 +97,7 @@ impl<'a> Receiver<'a> {
         }
         tokio::select! {
             biased;
-            () = self.session.cut_off.notified() => Err(Close::CutOff),
+            () = self.session.cut_off.until_disconnect() => Err(Close::CutOff),
             buffered = self.reader.fill_buf() => Ok(!buffered?.is_empty()),
             () = listener.closing() => Ok(false),
             ended = idle => ended,

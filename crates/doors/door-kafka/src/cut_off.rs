@@ -1,0 +1,46 @@
+//! Disconnects clients from a node that is cut off from the majority, and so does not know the partitions' leaders.
+//!
+//! An error is not enough: librdkafka asks the same node for metadata again while it has a connection to it.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// Consumers are served for this long between checks, so that they can read while no node has a majority.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(crate) struct CutOff {
+    disconnect: Notify,
+    next_check: Mutex<Instant>,
+}
+
+impl CutOff {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            disconnect: Notify::new(),
+            next_check: Mutex::new(now + CHECK_INTERVAL),
+        }
+    }
+
+    /// Returns true if a fetch should check whether the node is cut off.
+    pub(crate) fn is_check_due(&self, now: Instant) -> bool {
+        let mut next = self.next_check.lock();
+        let is_due = now >= *next;
+        if is_due {
+            *next = now + CHECK_INTERVAL;
+        }
+        is_due
+    }
+
+    /// Closes the connection after the requests in flight.
+    pub(crate) fn disconnect(&self) {
+        self.disconnect.notify_one();
+    }
+
+    pub(crate) async fn until_disconnect(&self) {
+        self.disconnect.notified().await;
+    }
+}
