@@ -1,35 +1,33 @@
 //! `hark sub` on a topic that does not exist yet.
 
-use std::io::{BufReader, Read as _, read_to_string};
+use std::fs::{self, File};
+use std::io::{BufReader, read_to_string};
 use std::process::Stdio;
 
 use crate::support::{Node, Process, next_line, node, run};
 
 #[test]
 fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
-    let (_data, node) = node();
+    let (data, node) = node();
     for (topic, args) in [
         ("alone", &[][..]),
         ("by-time", &["--order", "hlc"]),
         ("group", &["--group", "g", "--from", "latest"]),
     ] {
         let mut sub = node.hark(&["sub", topic, "-n", "2", "--timeout", "20s"]);
-        sub.args(args).stdout(Stdio::piped()).stderr(Stdio::piped());
+        // With a pipe, a group member would depend on what `/proc` shows of this process.
+        let output = data.path().join(topic);
+        sub.args(args).stdout(File::create(&output).unwrap());
+        sub.stderr(Stdio::piped());
         let mut sub = Process(sub.spawn().unwrap());
         let mut printed = BufReader::new(sub.0.stderr.take().unwrap());
         let line = next_line(&mut printed);
         assert!(line.contains("does not exist yet"), "{line}");
         node.ok(&["pub", topic, "first"]);
         node.ok(&["pub", topic, "second"]);
-        let mut shown = String::new();
-        sub.0
-            .stdout
-            .take()
-            .unwrap()
-            .read_to_string(&mut shown)
-            .unwrap();
-        assert_eq!(shown, "first\nsecond\n", "{topic}");
         let rest = read_to_string(&mut printed).unwrap();
+        let shown = fs::read_to_string(output).unwrap();
+        assert_eq!(shown, "first\nsecond\n", "{topic}: {rest}");
         assert_eq!(rest, "", "it is said once");
     }
 }
