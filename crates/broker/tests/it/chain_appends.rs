@@ -9,10 +9,10 @@ use tokio::sync::Notify;
 use wire::Batch;
 
 use crate::access::ann;
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::gossip::{Reader, cluster_with};
 use crate::idempotence::batch;
-use crate::node::{eventually, topic};
+use crate::node::topic;
 
 async fn cluster(mode: Mode, copies: u16) -> (Arc<Hub>, Vec<ClusterNode>, ProducerGrant) {
     let (hub, nodes) = Hub::of(3).await;
@@ -23,6 +23,7 @@ async fn cluster(mode: Mode, copies: u16) -> (Arc<Hub>, Vec<ClusterNode>, Produc
         ..NewTopic::named(topic("news"))
     };
     nodes[0].broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
     let grant = nodes[0].broker.new_producer_for_any_topic().await.unwrap();
     (hub, nodes, grant)
 }
@@ -45,7 +46,6 @@ async fn append(client: &Client, partition: u32, batch: Batch) -> Result<Receipt
 async fn a_node_that_is_cut_off_writes_every_gossip_partition_to_its_own_log() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let broker = &nodes[1].broker;
-    eventually("the topic is open", || broker.route(&name).is_ok()).await;
     hub.move_to_minority(NodeId(1));
     hub.cut(NodeId(1), true);
     let grant = broker.new_producer_for_any_topic().await.unwrap();
@@ -67,7 +67,7 @@ async fn a_node_that_is_cut_off_writes_every_gossip_partition_to_its_own_log() {
 /// Each partition gets a batch before and after every change, and all are retried through every node. With one replica,
 /// most nodes have to ask another one.
 async fn retries_are_stored_once(first: Mode, changes: &[(Mode, Option<u32>)]) {
-    let ((_hub, nodes, grant), name) = (cluster(first, 1).await, topic("news"));
+    let ((hub, nodes, grant), name) = (cluster(first, 1).await, topic("news"));
     let mut sent = Vec::new();
     for sequence in 0..=changes.len() {
         for partition in 0..3 {
@@ -81,10 +81,9 @@ async fn retries_are_stored_once(first: Mode, changes: &[(Mode, Option<u32>)]) {
             break;
         };
         let switched = nodes[0].broker.switch_mode(&name, *mode, *partitions);
-        let id = switched.await.unwrap().id;
+        switched.await.unwrap();
+        hub.until_switched(&nodes).await;
         for node in &nodes {
-            let is_applied = || node.broker.topics().iter().any(|it| it.id == id);
-            eventually("the change is applied", is_applied).await;
             for (partition, batch, original) in &sent {
                 let again = append(&node.broker, *partition, batch.clone()).await;
                 let again = again.unwrap();

@@ -13,8 +13,9 @@ use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, TopicName};
 use wire::BatchBuilder;
 
-use crate::cluster::{ClusterNode, Hub};
-use crate::node::{AppendAcked as _, eventually, offset, record, time, topic, until_waiting};
+use crate::cluster::{ClusterNode, Hub, until_applied};
+use crate::node::{AppendAcked as _, offset, record, time, topic, until_waiting};
+use crate::progress::until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -30,6 +31,7 @@ async fn cluster(nodes: u16, partitions: u32, replicas: u16) -> (Arc<Hub>, Vec<C
         ..NewTopic::named(name())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
     (hub, nodes)
 }
 
@@ -56,12 +58,11 @@ async fn append(broker: &Broker, partition: u32, text: &str, millis: u64) -> Off
 }
 
 /// Changes the topic, and waits until every node reads the successor.
-async fn switch(nodes: &[ClusterNode], mode: Mode, partitions: Option<u32>) {
+async fn switch(hub: &Hub, nodes: &[ClusterNode], mode: Mode, partitions: Option<u32>) {
     let name = name();
     let next = nodes[0].broker.switch_mode(&name, mode, partitions);
-    let next = next.await.unwrap().id;
-    let knows = |node: &ClusterNode| node.broker.topic(&name).is_ok_and(|it| it.id == next);
-    eventually("all nodes know the successor", || nodes.iter().all(knows)).await;
+    next.await.unwrap();
+    hub.until_switched(nodes).await;
 }
 
 fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
@@ -80,9 +81,19 @@ fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
     }
 }
 
+/// Returns false for the error that a slow or moving leader causes, on which clients retry.
+fn is_served<T>(result: &Result<T, FetchError>) -> bool {
+    !matches!(result, Err(FetchError::LeaderUnavailable(_)))
+}
+
+async fn read_parts(broker: &Broker, request: &ChainRead) -> Vec<Result<ChainPart, FetchError>> {
+    let read = async || broker.read_chains(request).await;
+    until(read, |parts| parts.iter().all(is_served)).await
+}
+
 async fn read(broker: &Broker, partition: u32, at: Offset) -> Result<ChainPart, FetchError> {
     let request = request(&[(partition, at)], Duration::ZERO);
-    broker.read_chains(&request).await.remove(0)
+    read_parts(broker, &request).await.remove(0)
 }
 
 fn texts(part: &ChainPart) -> Vec<String> {
@@ -97,7 +108,8 @@ fn texts(part: &ChainPart) -> Vec<String> {
 
 async fn find(broker: &Broker, partition: u32, query: OffsetQuery) -> Option<Offset> {
     let queries = vec![(name(), vec![(PartitionIndex(partition), query)])];
-    let found = broker.find_offsets(queries).await.remove(0).unwrap();
+    let find = async || broker.find_offsets(queries.clone()).await.remove(0);
+    let found = until(find, is_served).await.unwrap();
     found.map(|it| it.offset)
 }
 
@@ -126,15 +138,15 @@ async fn drain(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_crosses_every_kind_of_change_through_any_node() {
-    let (_hub, nodes) = cluster(3, 4, 1).await;
+    let (hub, nodes) = cluster(3, 4, 1).await;
     let broker = |at: usize| &nodes[at].broker;
     append(broker(0), 1, "a", 10).await;
     append(broker(0), 3, "only in the first", 10).await;
-    switch(&nodes, Mode::Leader, Some(2)).await;
+    switch(&hub, &nodes, Mode::Leader, Some(2)).await;
     let b = append(broker(0), 1, "b", 40).await;
-    switch(&nodes, Mode::Gossip, None).await;
+    switch(&hub, &nodes, Mode::Gossip, None).await;
     let c = append(broker(1), 1, "c", 50).await;
-    switch(&nodes, Mode::Leader, Some(3)).await;
+    switch(&hub, &nodes, Mode::Leader, Some(3)).await;
     append(broker(2), 1, "d", 20).await;
     append(broker(2), 2, "only in the last", 20).await;
 
@@ -170,9 +182,9 @@ async fn a_reader_crosses_every_kind_of_change_through_any_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_emptied_predecessor_resets_only_readers_that_missed_records() {
-    let (_hub, nodes) = cluster(2, 1, 1).await;
+    let (hub, nodes) = cluster(2, 1, 1).await;
     append(&nodes[0].broker, 0, "a", 1).await;
-    switch(&nodes, Mode::Leader, Some(2)).await;
+    switch(&hub, &nodes, Mode::Leader, Some(2)).await;
     let b = append(&nodes[0].broker, 0, "b", 1).await;
     let name = name();
     let delete = |before| {
@@ -199,7 +211,6 @@ async fn a_waiting_read_gets_records_from_another_leader() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     let leader = led(&hub, 0).1;
     let (leader, other) = (&nodes[leader].broker, &nodes[1 - leader].broker);
-    eventually("the topic is open", || other.topic(&name()).is_ok()).await;
     let request = request(&[(0, Offset::ZERO)], TIMEOUT * 4);
     let publish = async {
         until_waiting(other, 1).await;
@@ -220,7 +231,8 @@ async fn a_deposed_leader_never_calls_a_valid_offset_out_of_range() {
     let new = &nodes[led(&hub, 0).1].broker;
     drain(new, 0, Offset::ZERO, 1).await;
     let end = append(new, 0, "b", 1).await.saturating_add(1);
-    let refused = read(&old.broker, 0, end).await.unwrap_err();
+    let at_end = request(&[(0, end)], Duration::ZERO);
+    let refused = old.broker.read_chains(&at_end).await.remove(0).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::LeaderUnavailable);
     hub.cut(old.id, false);
     assert_eq!(drain(&old.broker, 0, end, 0).await, (Vec::new(), end));

@@ -11,7 +11,9 @@ use broker::{Broker, BrokerOptions};
 use bytes::Bytes;
 use catalog::{Addresses, Catalog, Claim, Command, Outcome, Registration};
 use model::limits::PRODUCER_IDS_PER_BLOCK;
-use model::{BootId, ClusterId, Incarnation, Instant, NodeId, Site, StorageId, Timestamp};
+use model::{
+    BootId, ClusterId, ErrorCode, Incarnation, Instant, NodeId, Site, StorageId, Timestamp,
+};
 use parking_lot::Mutex;
 use seglog::Store;
 use tempfile::TempDir;
@@ -19,7 +21,8 @@ use tokio::sync::{Notify, watch};
 
 use self::member::Member;
 use crate::memory::MemoryStore;
-use crate::node::{copy_as_crashed, eventually, options};
+use crate::node::{copy_as_crashed, eventually, options, topic};
+use crate::progress::until;
 
 /// Responses up to this size are never queued.
 const SMALL_BYTES: usize = 64 * 1024;
@@ -91,6 +94,16 @@ impl ClusterNode {
     /// closes them cleanly at an unpredictable time.
     pub(crate) fn crash(self) -> (TempDir, Arc<MemoryStore>) {
         (copy_as_crashed(&self.dir), self.store)
+    }
+}
+
+/// Waits until the nodes have applied the current catalog. Requests wait only briefly for that, and then fail.
+pub(crate) async fn until_applied(nodes: &[ClusterNode]) {
+    let absent = topic("absent");
+    for node in nodes {
+        // A node calls a topic unknown only after it has caught up.
+        let look_up = async || node.broker.topic_progress(&absent).await.unwrap_err();
+        until(look_up, |it| it.code() == ErrorCode::UnknownTopic).await;
     }
 }
 
@@ -316,6 +329,16 @@ impl Hub {
             next.apply(&command) == taken(each * nodes.len() as u64)
         })
         .await;
+    }
+
+    /// Waits until all predecessors are closed, and the nodes have applied that.
+    pub(crate) async fn until_switched(&self, nodes: &[ClusterNode]) {
+        eventually("all predecessors are closed", || {
+            let catalog = self.catalog();
+            catalog.successions().all(|(_, it)| it.is_complete())
+        })
+        .await;
+        until_applied(nodes).await;
     }
 
     pub(crate) fn move_to_minority(&self, id: NodeId) {

@@ -11,7 +11,7 @@ use wire::BatchBuilder;
 use wire::batch::Producer;
 use wire::cursor::Cursor;
 
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::groups::{group_poll, poll_until};
 use crate::node::{AppendAcked, options, poll, record, texts, topic};
 
@@ -33,6 +33,7 @@ pub(crate) async fn cluster_with(
         ..NewTopic::named(name.clone())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
     (hub, nodes, name)
 }
 

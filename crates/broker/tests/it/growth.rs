@@ -11,7 +11,7 @@ use seglog::Store as _;
 use tokio::time::timeout;
 
 use crate::any_node::send;
-use crate::cluster::Hub;
+use crate::cluster::{Hub, until_applied};
 use crate::groups::{group_poll, poll_until};
 use crate::node::{
     Engine, Node, after, eventually, offset, on_both_engines, options, poll, texts, topic,
@@ -97,6 +97,7 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
         .id
         .unwrap();
     grow(broker, &name, 4).await;
+    until_applied(&nodes).await;
     for index in 1..4 {
         assert_eq!(send(broker, &name, index, "new").await.offset, offset(0));
         let partition = PartitionId {

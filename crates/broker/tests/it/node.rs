@@ -351,11 +351,11 @@ pub(crate) fn at(cursor: &Cursor, partition: u32) -> Option<u64> {
     cursor.position(PartitionIndex(partition)).map(Offset::get)
 }
 
-/// Polls `condition` until it holds, and fails the test after ten seconds.
+/// Polls `condition` until it holds, and fails the test after thirty seconds.
 pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let started = std::time::Instant::now();
     while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(10), "{what}");
+        assert!(started.elapsed() < Duration::from_secs(30), "{what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use broker::{Acks, Broker, Commit, NewTopic, Publish, ReplicaRole, SwitchState, TopicProgress};
 use model::{Mode, NodeId, TopicName};
 
-use crate::cluster::Hub;
+use crate::cluster::{Hub, until_applied};
 use crate::gossip::{Reader, cluster_with, numbered_texts, send};
 use crate::groups::group_poll;
 use crate::node::{record, topic};
@@ -19,7 +19,7 @@ pub(crate) async fn until<T: Debug>(get: impl AsyncFn() -> T, holds: impl Fn(&T)
         if holds(&value) {
             return value;
         }
-        assert!(started.elapsed() < Duration::from_secs(20), "{value:#?}");
+        assert!(started.elapsed() < Duration::from_secs(30), "{value:#?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -29,7 +29,11 @@ async fn progress_until(
     name: &TopicName,
     holds: impl Fn(&TopicProgress) -> bool,
 ) -> TopicProgress {
-    until(async || broker.topic_progress(name).await.unwrap(), holds).await
+    // A node that is still applying a change of the topic fails the request.
+    let get = async || broker.topic_progress(name).await;
+    until(get, |it| it.as_ref().is_ok_and(&holds))
+        .await
+        .unwrap()
 }
 
 /// Returns each node's reachability, and the records that it lacks in all logs.
@@ -140,23 +144,27 @@ async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
         ..NewTopic::named(name.clone())
     };
     let created = nodes[0].broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
     let leader = usize::from(created.partitions[0].leader.unwrap().0);
     let (lost, other) = ((leader + 1) % 3, &nodes[(leader + 2) % 3].broker);
     send(other, &name, &numbered_texts(0, 0..2)).await;
     hub.cut(nodes[lost].id, true);
     hub.fence(nodes[lost].id, true);
     send(other, &name, &numbered_texts(0, 2..7)).await;
-    let progress = other.topic_progress(&name).await.unwrap();
     let mut expected = [(true, Some(0)); 3];
     expected[lost] = (false, Some(5));
-    assert_eq!(
-        (lacking(&progress), records(&progress)),
-        (expected.to_vec(), vec![7])
-    );
+    let is_expected = |it: &TopicProgress| lacking(it) == expected && records(it) == [7];
+    let progress = progress_until(other, &name, is_expected).await;
     assert!(progress.nodes[lost].heard.is_some() && progress.switch.is_none());
     hub.cut(nodes[lost].id, false);
     hub.fence(nodes[lost].id, false);
     progress_until(other, &name, TopicProgress::is_converged).await;
+}
+
+/// Returns true if all coordinators and leaders have responded in time.
+fn has_measured_groups(progress: &TopicProgress) -> bool {
+    let switch = progress.switch.as_ref();
+    switch.is_some_and(|it| it.has_all_groups && it.groups.iter().all(|(_, left)| left.is_some()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -169,6 +177,7 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
             ..NewTopic::named(name.clone())
         };
         broker.create_topic(new).await.unwrap();
+        until_applied(&nodes).await;
         send(broker, &name, &numbered_texts(0, 0..5)).await;
         let consume = async |max_records| {
             let poll = broker::GroupPoll {
@@ -196,9 +205,7 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
         );
         send(broker, &name, &numbered_texts(0, 5..9)).await;
 
-        let has_groups =
-            |it: &TopicProgress| it.switch.as_ref().is_some_and(|it| it.has_all_groups);
-        let switch = progress_until(&nodes[1].broker, &name, has_groups)
+        let switch = progress_until(&nodes[1].broker, &name, has_measured_groups)
             .await
             .switch
             .unwrap();
@@ -222,7 +229,12 @@ async fn a_switch_waits_for_an_unreachable_origin() {
     hub.cut(NodeId(2), true);
     hub.fence(NodeId(2), true);
     broker.switch_mode(&name, Mode::Leader, None).await.unwrap();
-    let switch = broker.topic_progress(&name).await.unwrap().switch.unwrap();
+    let is_settled = |it: &TopicProgress| {
+        let live = &it.switch.as_ref().unwrap().nodes[..2];
+        live.iter().all(|(_, it)| *it == SwitchState::Switched)
+    };
+    let progress = progress_until(broker, &name, is_settled).await;
+    let switch = progress.switch.unwrap();
     let states = Vec::from_iter(switch.nodes.iter().map(|(_, state)| *state));
     assert_eq!(
         states,

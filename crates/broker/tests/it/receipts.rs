@@ -5,7 +5,7 @@ use model::{Mode, NodeId, PartitionId, PartitionIndex, Sequence, TopicName};
 use wire::BatchBuilder;
 use wire::batch::Producer;
 
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::gossip::cluster_with;
 use crate::node::{options, record, time, topic};
 use crate::progress::until;
@@ -62,6 +62,7 @@ async fn a_leader_names_its_replicas_through_every_node() {
         ..NewTopic::named(name.clone())
     };
     let created = nodes[0].broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
     let leader = created.partitions[0].leader.unwrap();
     for node in &nodes {
         for (acks, expected) in [(Acks::All, vec![0, 1, 2]), (Acks::Leader, vec![leader.0])] {
@@ -109,6 +110,7 @@ async fn a_leader_of_an_earlier_release_is_not_asked_for_nodes() {
         ..NewTopic::named(name.clone())
     };
     let created = nodes[0].broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
     let theirs = created
         .partitions
         .iter()

@@ -3,7 +3,7 @@
 use broker::{ClusterStats, NewTopic, ReadRequest, Start};
 use model::{Mode, NodeId};
 
-use crate::cluster::Hub;
+use crate::cluster::{Hub, until_applied};
 use crate::gossip::{Reader, numbered_texts, send};
 use crate::groups::group_poll;
 use crate::node::{poll, topic};
@@ -29,6 +29,7 @@ async fn sums_count_each_message_once() {
             ..NewTopic::named(name.clone())
         };
         nodes[0].broker.create_topic(new).await.unwrap();
+        until_applied(&nodes).await;
         let monitor = nodes[1].broker.monitor();
         for (id, node) in nodes.iter().enumerate() {
             send(&node.broker, &name, &numbered_texts(id, 0..2)).await;

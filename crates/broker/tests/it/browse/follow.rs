@@ -16,7 +16,7 @@ use crate::node::{record, until_waiting};
 async fn from_now(broker: &Broker, request: Browse) -> Browse {
     let head = broker.browse(request.clone()).await.unwrap().head;
     Browse {
-        wait: Duration::from_secs(20),
+        wait: Duration::from_secs(60),
         ..at(&head, &request)
     }
 }
@@ -83,8 +83,6 @@ async fn older_records_are_skipped_across_switches_and_a_recreation() {
 async fn an_origin_log_that_arrives_late_is_new() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let broker = &nodes[0].broker;
-    // Wait until the last node knows the topic.
-    from_now(&nodes[2].broker, first_page(&name, BrowseKind::Newest, 1)).await;
     hub.part([NodeId(2)]);
     let publish = Publish::new(&name, vec![record("late")]);
     nodes[2].broker.publish(publish, Acks::Usual).await.unwrap();

@@ -12,8 +12,8 @@ use wire::{BatchBuilder, Compression};
 
 use super::{at, first_page, pages, records};
 use crate::any_node::spread;
-use crate::cluster::{ClusterNode, Hub};
-use crate::node::{eventually, options, record, time};
+use crate::cluster::{ClusterNode, Hub, until_applied};
+use crate::node::{options, record, time};
 
 const NODES: usize = 2;
 
@@ -96,18 +96,9 @@ async fn build(case: &Case) -> (Vec<ClusterNode>, TopicName, Vec<Delivered>) {
             }
             Step::Switch(count) => {
                 let mode = count.map_or(Mode::Gossip, |_| Mode::Leader);
-                let topic = nodes[0]
-                    .broker
-                    .switch_mode(&name, mode, *count)
-                    .await
-                    .unwrap();
-                let is_known = || {
-                    nodes[1]
-                        .broker
-                        .topic(&name)
-                        .is_ok_and(|it| it.id == topic.id)
-                };
-                eventually("both nodes know the successor", is_known).await;
+                let switched = nodes[0].broker.switch_mode(&name, mode, *count);
+                switched.await.unwrap();
+                until_applied(&nodes).await;
                 partitions = *count;
             }
             Step::Restart if partitions.is_none() && restarted.insert(id) => {

@@ -41,7 +41,7 @@ async fn a_full_response_has_the_bounds_of_partitions_on_other_nodes() {
             .topics
             .push((TopicKey::Name(name), positions.clone()));
     }
-    let parts = other.read_chains(&request).await;
+    let parts = read_parts(other, &request).await;
     let parts: Vec<_> = parts.into_iter().map(Result::unwrap).collect();
     assert_eq!(parts.iter().flat_map(texts).count(), 1);
     assert!(parts.iter().all(|part| part.end == offset(1)));

@@ -14,7 +14,7 @@ use model::{ErrorCode, NodeId, PartitionIndex};
 use super::Replicas;
 use crate::access::ann;
 use crate::any_node::spread;
-use crate::cluster::Hub;
+use crate::cluster::{Hub, until_applied};
 use crate::node::{eventually, offset, options, topic};
 
 const FIRST: PartitionIndex = PartitionIndex(0);
@@ -88,6 +88,7 @@ async fn any_node_serves_a_member_and_only_the_coordinator_lists_its_group() {
     let (near, far) = (&nodes[0].broker, &nodes[1].broker);
     spread(&nodes, "t", 2).await;
     let group = group_of(near, nodes[1].id).await;
+    until_applied(&nodes).await;
     let fence = join(near, &group, &["t"]).await.unwrap();
     let offsets = first_partitions(&["t"], &Some(seven()));
     let failures = near.commit_offsets(group.clone(), Some(fence), offsets);
@@ -113,6 +114,8 @@ async fn a_member_and_its_commits_outlive_the_coordinator() {
     let cluster = Replicas::new(3, Some(3), three).await;
     let (client, group) = (&cluster.nodes[0].broker, "g".parse().unwrap());
     let name = client.topic_names().remove(0);
+    client.group_coordinators(&["g"]).await.remove(0).unwrap();
+    until_applied(&cluster.nodes).await;
     let fence = join(client, &group, &[name.as_str()]).await.unwrap();
     let offsets = first_partitions(&[name.as_str()], &Some(seven()));
     let committed = client.commit_offsets(group.clone(), Some(fence.clone()), offsets);
@@ -136,6 +139,7 @@ async fn a_coordinator_of_an_older_release_gets_no_request() {
     let new = hub.start(NodeId(0), options()).await;
     let old = hub.start(older, options()).await;
     let group = group_of(&old.broker, older).await;
+    until_applied(std::slice::from_ref(&old)).await;
     let found = new.broker.group_coordinators(&[group.as_str()]).await;
     assert!(matches!(
         found[0],
