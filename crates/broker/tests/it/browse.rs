@@ -14,6 +14,7 @@ use crate::any_node::{led_by, send, spread};
 use crate::cluster::Hub;
 use crate::gossip::cluster_with;
 use crate::node::{Engine, Node, error_code, gap, offset, record, texts, time, topic};
+use crate::progress::until;
 
 pub(crate) fn first_page(topic: &TopicName, kind: BrowseKind, max_records: usize) -> Browse {
     let from = match kind {
@@ -219,7 +220,9 @@ async fn a_later_page_reads_only_the_partitions_near_its_records() {
     let publish = Publish::new(&name, all.collect());
     broker.publish(publish, Acks::Usual).await.unwrap();
     let request = first_page(&name, BrowseKind::Newest, 5);
-    let first = broker.browse(request.clone()).await.unwrap();
+    // The first page reads every partition, and is cut short if that takes too long.
+    let browse = async || broker.browse(request.clone()).await.unwrap();
+    let first = until(browse, |it| it.records.len() == 5).await;
     let before = hub.calls();
     let second = broker
         .browse(at(&first.next.unwrap(), &request))
@@ -235,9 +238,6 @@ async fn a_passive_read_does_not_subscribe_the_node() {
     let (_hub, nodes, name) = cluster_with(3, 1).await;
     let stores = |broker: &&Broker| broker.can_read_passively(&name).unwrap();
     let request = first_page(&name, BrowseKind::Newest, 9);
-    for node in &nodes {
-        crate::node::eventually("all know the topic", || node.broker.topic(&name).is_ok()).await;
-    }
     let brokers = || nodes.iter().map(|node| &node.broker);
     crate::gossip::send(brokers().find(stores).unwrap(), &name, &["m".into()]).await;
     let other = brokers().find(|it| !stores(it)).unwrap();
@@ -250,7 +250,11 @@ async fn a_passive_read_does_not_subscribe_the_node() {
         (page.is_stored, page.records.len(), stores(&other)),
         (false, 0, false)
     );
-    assert_eq!(shown(&other.browse(request).await.unwrap()), ["m"]);
+    // The first subscribing read waits for the records only briefly.
+    let browse = async || other.browse(request.clone()).await.unwrap();
+    let page = until(browse, |it| !it.records.is_empty()).await;
+    assert_eq!(shown(&page), ["m"]);
+    assert!(stores(&other));
 
     let missing = first_page(&topic("missing"), BrowseKind::Newest, 9);
     assert_eq!(error_code!(other.browse(missing)), "unknown_topic");

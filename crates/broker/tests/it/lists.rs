@@ -1,14 +1,15 @@
 //! Pages of topics and groups in a cluster.
 
 use broker::{
-    Client, Commit, GroupFilter, LoginOptions, NameFilter, NewTopic, Start, TopicFilter,
-    TopicHealth,
+    Client, Commit, GroupFilter, GroupPage, GroupReport, LoginOptions, NameFilter, NewTopic, Start,
+    TopicFilter, TopicHealth,
 };
 use model::NodeId;
 
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::gossip::{numbered_texts, send};
 use crate::node::{eventually, poll, topic};
+use crate::progress::until;
 
 /// More than are measured with a request per topic.
 const COUNT: usize = 24;
@@ -16,15 +17,22 @@ const COUNT: usize = 24;
 /// Creates the topics `t00`… and the groups `g00`…. Group N reads topic N, and has a lag of N.
 async fn populate(nodes: &[ClusterNode]) -> Client {
     let broker = &nodes[0].broker;
-    for n in 0..COUNT {
-        let name = topic(&format!("t{n:02}"));
+    let names = Vec::from_iter((0..COUNT).map(|n| topic(&format!("t{n:02}"))));
+    // The topics precede `__groups`, whose partitions would skew their placement and make the balancer move them.
+    for name in &names {
         let new = NewTopic {
             partitions: Some(1),
             ..NewTopic::named(name.clone())
         };
         broker.create_topic(new).await.unwrap();
-        send(broker, &name, &numbered_texts(0, 0..1)).await;
-        let polled = broker.poll(poll(&name, Start::Earliest)).await.unwrap();
+    }
+    until_applied(nodes).await;
+    broker.group_coordinators(&["g00"]).await.remove(0).unwrap();
+    until_applied(nodes).await;
+    for (n, name) in names.iter().enumerate() {
+        send(broker, name, &numbered_texts(0, 0..1)).await;
+        let read = async || broker.poll(poll(name, Start::Earliest)).await.unwrap();
+        let polled = until(read, |it| !it.records.is_empty()).await;
         let commit = Commit {
             group: format!("g{n:02}"),
             consumer: None,
@@ -32,7 +40,7 @@ async fn populate(nodes: &[ClusterNode]) -> Client {
         };
         broker.commit(commit).await.unwrap();
         if n > 0 {
-            send(broker, &name, &numbered_texts(1, 0..n)).await;
+            send(broker, name, &numbered_texts(1, 0..n)).await;
         }
     }
     broker.client(LoginOptions::default())
@@ -44,14 +52,22 @@ fn first(max: usize) -> GroupFilter {
     filter
 }
 
+/// Returns a page for which every coordinator and leader has responded in time.
+async fn complete_page(client: &Client, filter: &GroupFilter) -> GroupPage {
+    let is_measured = |it: &GroupReport| it.group.lag() == Some(0) || it.oldest_unread().is_some();
+    let is_complete =
+        |it: &GroupPage| it.silent.is_empty() && it.page.entries.iter().all(is_measured);
+    until(async || client.group_page(filter).await, is_complete).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_cover_the_groups_of_all_coordinators() {
     let (_hub, nodes) = Hub::of(3).await;
     let client = populate(&nodes).await;
     let (mut filter, mut seen) = (first(5), Vec::new());
     loop {
-        let list = client.group_page(&filter).await;
-        assert_eq!((list.page.total, list.silent), (COUNT, vec![]));
+        let list = complete_page(&client, &filter).await;
+        assert_eq!(list.page.total, COUNT);
         for report in list.page.entries {
             let has_lag = report.group.lag() > Some(0);
             assert_eq!(report.oldest_unread().is_some(), has_lag, "{report:?}");
@@ -79,7 +95,7 @@ async fn pages_cover_the_groups_of_all_coordinators() {
         (by_text, &["g10", "g11"], 10),
     ];
     for (filter, names, total) in cases {
-        let page = client.group_page(&filter).await.page;
+        let page = complete_page(&client, &filter).await.page;
         let found = Vec::from_iter(page.entries.iter().map(|it| it.group.name.as_str()));
         assert_eq!((&found[..], page.total), (names, total), "{filter:?}");
     }
@@ -98,7 +114,9 @@ async fn pages_report_what_an_unreachable_node_holds() {
     assert_eq!(client.topic_page(&degraded).await.total, 0);
 
     hub.cut(DOWN, true);
-    let groups = client.group_page(&first(100)).await;
+    let all = first(100);
+    let list = async || client.group_page(&all).await;
+    let groups = until(list, |it| it.silent.len() <= 1).await;
     let silent = Vec::from_iter(groups.silent.iter().map(|it| it.node));
     assert_eq!(silent, [Some(DOWN)]);
     assert!((1..COUNT).contains(&groups.page.total));
@@ -113,9 +131,12 @@ async fn pages_report_what_an_unreachable_node_holds() {
     hub.fence(DOWN, true);
     let unavailable = || nodes[0].broker.monitor().status().partitions.unavailable;
     eventually("the node is down", || unavailable() > 1).await;
-    let mut lost = client.topics_detailed().await;
-    lost.retain(|topic| topic.partitions[0].held.is_none());
-    assert_eq!(lost.len(), unavailable());
+    let without_leader = async || {
+        let mut topics = client.topics_detailed().await;
+        topics.retain(|topic| topic.partitions[0].held.is_none());
+        topics
+    };
+    let lost = until(without_leader, |it| it.len() == unavailable()).await;
     degraded.names.max = Some(1);
     let page = client.topic_page(&degraded).await;
     assert_eq!(page.total, lost.len());
