@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use broker::{GroupPoll, GroupReport, LoginOptions};
 use model::Mode;
 
-use super::{commit, group_poll, poll};
+use super::{commit, group_poll, poll, poll_until};
 use crate::node::{Engine, Node, time, until_waiting};
 
 async fn report(node: &Node) -> GroupReport {
@@ -26,7 +26,7 @@ async fn a_consumer_that_never_commits_is_named_until_it_does() {
         session_timeout: Duration::from_secs(600),
         ..group_poll(&name, "one")
     };
-    poll(&node, polling.clone()).await;
+    poll_until(&node.broker, polling.clone(), 1).await;
     assert_eq!(report(&node).await.diagnosis, []);
 
     node.clock.pass(Duration::from_secs(45));
@@ -56,7 +56,7 @@ async fn the_oldest_message_may_be_in_a_predecessor() {
     node.clock.set(START);
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
-    let polled = poll(&node, group_poll(&name, "one")).await;
+    let polled = poll_until(&node.broker, group_poll(&name, "one"), 1).await;
     let cursor = polled.polled.cursor;
     commit(&node, Some("one"), cursor).await.unwrap();
     assert_eq!(report(&node).await.oldest_unread(), None);
@@ -88,7 +88,7 @@ async fn leaving_during_a_poll_keeps_the_time_of_its_commit() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     node.send(&name, &["a"]).await;
-    let polled = poll(&node, group_poll(&name, "one")).await;
+    let polled = poll_until(&node.broker, group_poll(&name, "one"), 1).await;
     let polling = GroupPoll {
         done: Some(polled.polled.cursor),
         wait: Duration::from_secs(30),
