@@ -19,7 +19,7 @@ fn send_metadata(address: &str) -> TcpStream {
 }
 
 /// Returns the brokers that a Kafka client is given, as `host port`.
-pub(crate) fn brokers(address: &str) -> Vec<String> {
+fn brokers(address: &str) -> Vec<String> {
     let mut stream = send_metadata(address);
     let mut take = |count: usize| {
         let mut bytes = vec![0; count];
@@ -37,6 +37,12 @@ pub(crate) fn brokers(address: &str) -> Vec<String> {
         format!("{host} {port}")
     };
     (0..count).map(broker).collect()
+}
+
+/// Waits until a Kafka client is given these brokers. A node is not listed while it is fenced.
+pub(crate) fn until_brokers(address: &str, expected: &[&str]) {
+    let what = format!("{address} names {expected:?}");
+    eventually(&what, TIMEOUT, || brokers(address) == expected);
 }
 
 #[track_caller]
@@ -161,13 +167,12 @@ fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
     );
     let c = start(&data.path().join("c"), &peers);
     let main = [&a, &b, &c].map(|node| shown(main_port(node)));
+    let main = main.each_ref().map(String::as_str);
     for node in [&a, &b] {
-        eventually("it knows all addresses", TIMEOUT, || {
-            brokers(extra_port(node, 1)) == ["a 1", "b 2", &main[2]]
-        });
-        assert_eq!(brokers(extra_port(node, 0)), main);
-        assert_eq!(brokers(extra_port(node, 2)), ["tunnel 4", &main[2]]);
-        assert_eq!(brokers(main_port(node)), main);
+        until_brokers(extra_port(node, 1), &["a 1", "b 2", main[2]]);
+        until_brokers(extra_port(node, 0), &main);
+        until_brokers(extra_port(node, 2), &["tunnel 4", main[2]]);
+        until_brokers(main_port(node), &main);
     }
 
     c.signal("TERM");
@@ -176,9 +181,7 @@ fn a_cluster_names_client_ports_unless_nodes_advertise_other_addresses() {
         &data.path().join("c"),
         &format!("{peers} --kafka 127.0.0.1:0,127.0.0.1:0=c:3"),
     );
-    eventually("it knows the new address", TIMEOUT, || {
-        brokers(extra_port(&a, 1)) == ["a 1", "b 2", "c 3"]
-    });
+    until_brokers(extra_port(&a, 1), &["a 1", "b 2", "c 3"]);
 }
 
 #[test]

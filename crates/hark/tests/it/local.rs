@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use test_support::eventually;
 
-use crate::kafka_ports::brokers;
+use crate::kafka_ports::until_brokers;
 use crate::support::{Answer, Node, hark, run};
 
 /// Elections should finish within 3 s; the rest is slack for loaded machines.
@@ -60,7 +60,7 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     let (_, kafka) = up.stdout.split_once("Kafka clients connect to ").unwrap();
     let (kafka, _) = kafka.split_once(".\n").unwrap();
     let http_ports = [0, 1, 2].map(|id| format!("127.0.0.1 {}", base + id));
-    assert_eq!(brokers(kafka), http_ports);
+    until_brokers(kafka, &http_ports.each_ref().map(String::as_str));
     local.run(&["status"]).prints(kafka);
     local.run(&["kill", "0"]).exits(0);
     let server = format!("127.0.0.1:{}", base + 1);

@@ -106,15 +106,14 @@ async fn cut_for_a_while(net: &Net, publishing: &Publishing, group: &Group) {
             .all(|(now, then)| *now >= then + 20)
     })
     .await;
-    let after = group.read_by.each_ref().map(|it| it.load(Ordering::SeqCst));
-    for is_minor in [true, false] {
-        let half = (0..NODES).filter(|id| MINORITY.contains(id) == is_minor);
-        let read = half.map(|id| after[usize::from(id)] - before[usize::from(id)]);
-        let read: Vec<usize> = read.collect();
-        assert!(
-            read.iter().sum::<usize>() > 0,
-            "the group stands still: {read:?}"
-        );
+    for (side, is_minor) in [("minority", true), ("majority", false)] {
+        let what = format!("the group advances in the {side}");
+        crate::until(&what, DEADLINE, async || {
+            let half = (0..NODES).filter(|id| MINORITY.contains(id) == is_minor);
+            half.map(usize::from)
+                .any(|id| group.read_by[id].load(Ordering::SeqCst) > before[id])
+        })
+        .await;
     }
     each_cut(|from, to| net.heal(from, to).unwrap());
 }
