@@ -43,7 +43,7 @@ scenario(
 		await logIn(page, "root", "wrong");
 		await page.getByRole("alert").waitFor();
 		await audit(page);
-		assert.deepEqual(await tokensOf("root"), []);
+		await eventually(async () => assert.deepEqual(await tokensOf("root"), []));
 	},
 	REFUSED,
 );

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { audit, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
-import { api, eventually, fault, publishMany, shell } from "./support/nodes.js";
+import { api, createEverywhere, eventually, fault, publishMany, shell } from "./support/nodes.js";
 
 const OUTAGES = { provoked: /ERR_CONNECTION|ERR_EMPTY_RESPONSE|ERR_SOCKET|status of (401|50\d)/ };
 
@@ -14,7 +14,7 @@ const seesMarked = (page, note, names) =>
 	});
 
 scenario("the hypercube shows names, voters, and where a topic lives", async (page) => {
-	await api("POST /admin/topics", { name: "single", partitions: 1, replication_factor: 1 });
+	await createEverywhere({ name: "single", partitions: 1, replication_factor: 1 });
 	const { partitions, node_names: names } = await api("GET /admin/topics/single");
 	await page.goto("/ui/#/cluster");
 	await sees(page, "3 nodes · 3 voters · majority reachable");
@@ -35,7 +35,7 @@ scenario("the hypercube shows names, voters, and where a topic lives", async (pa
 });
 
 scenario("a receipt lights up the disks that hold the message", async (page) => {
-	await api("POST /admin/topics", { name: "receipts", partitions: 1 });
+	await createEverywhere({ name: "receipts", partitions: 1 });
 	await page.goto("/ui/#/topics/receipts/publish");
 	await fill(page, { Message: "stored" });
 	// On a busy machine, a replica may be out of sync for a moment.
@@ -48,7 +48,7 @@ scenario("a receipt lights up the disks that hold the message", async (page) => 
 });
 
 scenario("a mode switch waits for a group, and following continues across it", async (page) => {
-	await api("POST /admin/topics", { name: "orders", partitions: 1 });
+	await createEverywhere({ name: "orders", partitions: 1 });
 	await api("POST /publish", { topic: "orders", message: "first" });
 	const member = { group: "billing", consumer: "one" };
 	const { cursor } = await api("POST /poll", { ...member, topic: "orders", from: "earliest" });
@@ -83,7 +83,7 @@ scenario("a node asks before it copies a gossip topic", async (page) => {
 	// Each topic lives on one node, and some live elsewhere.
 	let topic = "";
 	for (let n = 0; !topic; n++) {
-		await api("POST /admin/topics", { name: `edge.${n}`, mode: "gossip", replication_factor: 1 });
+		await createEverywhere({ name: `edge.${n}`, mode: "gossip", replication_factor: 1 });
 		const { nodes } = /** @type {Api.Progress} */ (await api(`GET /admin/topics/edge.${n}/progress`));
 		if (!nodes.some(({ node, role }) => node === 0 && role === "assigned")) topic = `edge.${n}`;
 	}
@@ -96,7 +96,7 @@ scenario("a node asks before it copies a gossip topic", async (page) => {
 scenario(
 	"a killed node is reported, and the page recovers when its own node returns",
 	async (page) => {
-		await api("POST /admin/topics", { name: "payments", partitions: 3 });
+		await createEverywhere({ name: "payments", partitions: 3 });
 		await page.goto("/ui/");
 		await fault("kill 2");
 		await sees(page, "Node oslo is unreachable.");

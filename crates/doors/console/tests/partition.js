@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { audit, column, command, field, fill, follow, press, scenario, sees, seesColumn } from "./support/browser.js";
-import { api, eventually, fault, publishMany } from "./support/nodes.js";
+import { api, createEverywhere, eventually, fault, publishMany } from "./support/nodes.js";
 
 scenario("a gossip topic falls behind in a partition, and converges afterwards", async (page) => {
-	await api("POST /admin/topics", { name: "sensors", mode: "gossip" });
+	await createEverywhere({ name: "sensors", mode: "gossip" });
 	await eventually(() => api("POST /publish?acks=all", { topic: "sensors", message: "before" }));
 	await page.goto("/ui/#/topics/sensors/replicas");
 	await sees(page, "Converged.");
@@ -53,7 +53,7 @@ scenario("copying works on plain HTTP", async (page) => {
 scenario(
 	"a password goes over plain HTTP only with consent",
 	async (page) => {
-		await api("POST /admin/users", { name: "root", password: "a long password", admin: true });
+		await eventually(() => api("POST /admin/users", { name: "root", password: "a long password", admin: true }));
 		let sent = 0;
 		page.on("request", (request) => (sent += Number("authorization" in request.headers())));
 		await page.goto("/ui/");

@@ -41,6 +41,12 @@ export function publishMany(topic, count, record, node = 0) {
 	return api(`POST /topics/${topic}/records`, lines.join(""), node);
 }
 
+/** Creates a topic, and waits until every node knows it. @param {{name: string} & Record<string, unknown>} topic */
+export async function createEverywhere(topic) {
+	await api("POST /admin/topics", topic);
+	for (const node of NODES.keys()) await eventually(() => api(`GET /admin/topics/${topic.name}`, undefined, node));
+}
+
 /** Returns the stored messages of a topic, oldest first. @param {string} topic @returns {Promise<Api.Message[]>} */
 export const stored = async (topic) => (await api(`GET /topics/${topic}/browse?order=oldest&max=1000`)).records;
 
