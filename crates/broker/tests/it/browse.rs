@@ -3,7 +3,7 @@
 mod follow;
 mod model_test;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use broker::{Acks, Broker, Browse, Browsed, Delivered, GapReason, Publish, ReadMode, Search};
 use broker::{SearchFields, Share};
@@ -258,4 +258,21 @@ async fn a_passive_read_does_not_subscribe_the_node() {
 
     let missing = first_page(&topic("missing"), BrowseKind::Newest, 9);
     assert_eq!(error_code!(other.browse(missing)), "unknown_topic");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_read_on_a_node_has_the_acknowledged_records() {
+    // The shortest timeout of the catch-up, after which a partial page is correct.
+    const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+    let (_hub, nodes, name) = cluster_with(4, 1).await;
+    let brokers = nodes.iter().map(|node| &node.broker);
+    let (assigned, others): (Vec<_>, Vec<_>) =
+        brokers.partition(|it| it.can_read_passively(&name).unwrap());
+    for (broker, count) in others.into_iter().zip(1_usize..) {
+        crate::gossip::send(assigned[0], &name, &["m".into()]).await;
+        let (request, started) = (first_page(&name, BrowseKind::Newest, 9), Instant::now());
+        let page = broker.browse(request).await.unwrap();
+        let has_timed_out = started.elapsed() >= RESPONSE_TIMEOUT;
+        assert!(page.records.len() == count || has_timed_out, "{page:?}");
+    }
 }
