@@ -8,11 +8,10 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse,
 };
-use listener::Limits;
 use proptest::prelude::*;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::server::{Server, Setup, TIMEOUT, encode, text, topic};
+use crate::server::{Connection, Server, Setup, TIMEOUT, encode, text, topic, until};
 
 fn versions() -> ApiVersionsRequest {
     ApiVersionsRequest::default()
@@ -117,28 +116,36 @@ async fn a_bad_request_closes_only_its_own_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_received_bytes_are_counted_and_a_stalled_request_ends() {
-    let limits = Limits {
-        body_timeout: Duration::from_secs(2),
-        ..Limits::default()
-    };
-    let server = Server::with(Setup {
-        limits,
-        ..Setup::default()
-    })
-    .await;
+async fn only_received_bytes_are_counted() {
+    let server = with_body_timeout(TIMEOUT * 2).await;
     let counted = || server.door.budget().memory().requests.bytes();
-    let mut connection = server.connect().await;
-    let start = [&30_000_000_i32.to_be_bytes()[..], &[0; 100_000]].concat();
-    connection.stream.write_all(&start).await.unwrap();
-    let arrived = async {
-        while counted() != 100_000 {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, arrived).await.unwrap();
+    let connection = start_request(&server, 100_000).await;
+    until("the bytes are counted", async || counted() == 100_000).await;
+    drop(connection);
+    until("the bytes are released", async || counted() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_request_ends() {
+    let server = with_body_timeout(Duration::from_millis(50)).await;
+    let mut connection = start_request(&server, 100).await;
     assert_eq!(connection.receive_frame().await, None);
-    assert_eq!(counted(), 0);
+    assert_eq!(server.door.budget().memory().requests.bytes(), 0);
+}
+
+async fn with_body_timeout(body_timeout: Duration) -> Server {
+    let mut setup = Setup::default();
+    setup.limits.body_timeout = body_timeout;
+    Server::with(setup).await
+}
+
+/// Announces a request of 30 MB, and sends only its first bytes.
+async fn start_request(server: &Server, bytes: usize) -> Connection {
+    let mut start = 30_000_000_i32.to_be_bytes().to_vec();
+    start.resize(start.len() + bytes, 0);
+    let mut connection = server.connect().await;
+    connection.stream.write_all(&start).await.unwrap();
+    connection
 }
 
 /// The encoders fail for a field that a version lacks, and that would close the connection.

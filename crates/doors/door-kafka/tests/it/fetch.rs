@@ -227,6 +227,7 @@ async fn a_filler_leads_a_client_to_the_end_of_an_empty_successor() {
     let at_end = request(&server, &[("t", 0, 1)]);
     let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
     switched.await.unwrap();
+    server.until_switched("t").await;
     let mut client = server.connect().await;
     let row = fetch(&mut client, 13, &at_end).await.remove(0);
     let gaps: Vec<_> = batches(&row).iter().map(Gap::read).collect();

@@ -16,7 +16,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::server::{Connection, Server, TIMEOUT, text, topic};
+use crate::server::{Connection, Server, TIMEOUT, text, topic, until};
 
 struct Member {
     connection: Connection,
@@ -36,8 +36,10 @@ impl Member {
             .with_rebalance_timeout_ms(120_000)
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
+        let mut connection = server.connect().await;
+        until_coordinated(&mut connection).await;
         Self {
-            connection: server.connect().await,
+            connection,
             request,
             generation: -1,
         }
@@ -120,6 +122,17 @@ impl Member {
     }
 }
 
+/// Starts the coordinators, and waits until they run. A request waits only five seconds for that, and clients then retry.
+async fn until_coordinated(connection: &mut Connection) {
+    let find = FindCoordinatorRequest::default().with_key(text("g"));
+    let list = ListGroupsRequest::default();
+    until("the coordinators run", async || {
+        connection.call(0, &find).await.error_code == 0
+            && connection.call(0, &list).await.error_code == 0
+    })
+    .await;
+}
+
 fn id(group: &str) -> GroupId {
     GroupId(text(group))
 }
@@ -183,6 +196,7 @@ fn commit_errors(response: &OffsetCommitResponse) -> Vec<Option<ResponseError>> 
 async fn every_version_finds_the_coordinator_and_refuses_transactions() {
     let server = Server::start().await;
     let mut connection = server.connect().await;
+    until_coordinated(&mut connection).await;
     for version in 0..=5 {
         let types = [
             (0, None),

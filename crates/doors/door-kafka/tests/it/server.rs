@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::environment::{OsEntropy, SystemClock};
-use broker::{Broker, BrokerOptions, LoginOptions, NewTopic, StandaloneCluster};
+use broker::{Broker, BrokerOptions, LoginOptions, NewTopic, StandaloneCluster, SwitchState};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use door::Door;
 use door_kafka::{KafkaDoor, Port};
@@ -16,7 +16,7 @@ use seglog::{LogOptions, LogStore, RealDisk};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -102,6 +102,17 @@ impl Server {
         };
         self.door.client().create_topic(topic).await.unwrap();
     }
+
+    /// Waits until the topic's predecessor is closed. A change of mode or partitions waits only three seconds for that.
+    pub(crate) async fn until_switched(&self, name: &str) {
+        let name: model::TopicName = name.parse().unwrap();
+        until("the predecessor is closed", async || {
+            let progress = self.broker.topic_progress(&name).await.unwrap();
+            let nodes = progress.switch.unwrap().nodes;
+            nodes.iter().all(|it| it.1 == SwitchState::Switched)
+        })
+        .await;
+    }
 }
 
 impl Connection {
@@ -152,6 +163,14 @@ impl Connection {
             Some(frame.into())
         };
         timeout(TIMEOUT, read).await.unwrap()
+    }
+}
+
+pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition().await {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        sleep(Duration::from_millis(2)).await;
     }
 }
 

@@ -205,6 +205,7 @@ async fn partitions_are_added_in_place() {
         .repartition(&"t".parse().unwrap(), 2)
         .await
         .unwrap();
+    server.until_switched("t").await;
     assert_eq!(
         create(&mut connection, "u", &[("hark.mode", "gossip")]).await,
         None
@@ -243,6 +244,7 @@ async fn records_are_deleted_along_the_chain() {
         .repartition(&"t".parse().unwrap(), 1)
         .await
         .unwrap();
+    server.until_switched("t").await;
     let next = publish(&server, 0, 3).await;
     let cases = [
         ((0, next + 4), Err(OffsetOutOfRange)),

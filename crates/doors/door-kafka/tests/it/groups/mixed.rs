@@ -58,6 +58,7 @@ async fn server_with_records(partitions: u32) -> Server {
     for partition in 0..partitions {
         publish(&server, partition).await;
     }
+    until_coordinated(&mut server.connect().await).await;
     server
 }
 
@@ -81,6 +82,7 @@ async fn each_partition_has_one_reader_also_across_a_change_of_partitions() {
     // The other member now reads the predecessor under its own name, which the Kafka member reads as part of `t`.
     let name = "t".parse().unwrap();
     server.broker.repartition(&name, 1).await.unwrap();
+    server.until_switched("t").await;
     let (own, polled) = rebalance(&server, &mut kafka).await;
     assert_eq!((own, read(&polled)), (vec![2, 3], vec![0, 1]));
 }

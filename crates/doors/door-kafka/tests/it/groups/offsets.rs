@@ -45,6 +45,7 @@ async fn every_version_commits_and_fetches_offsets_with_their_metadata() {
     server.create_topic("t", 2).await;
     let mut connection = server.connect().await;
     assert_eq!(fetch(&mut connection, "g", &[0, 7, -1]).await, [-1; 3]);
+    until_coordinated(&mut connection).await;
     for version in 1..=9 {
         // Each commit moves backwards.
         let offset = 100 - i64::from(version);
@@ -88,6 +89,7 @@ async fn a_commit_answers_each_partition_in_request_order() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     let mut connection = server.connect().await;
+    until_coordinated(&mut connection).await;
     let mut request = commit("g", &[(2, 1), (1, 1), (-1, 1), (0, 1)]);
     request.topics[0].partitions[3].committed_metadata = Some(text(&"m".repeat(4097)));
     for name in ["absent", "not valid", "__groups"] {
@@ -141,8 +143,10 @@ async fn a_group_moves_through_a_change_of_partitions_without_a_gap() {
     for partition in [0, 0, 1] {
         publish(&server, partition).await;
     }
+    until_coordinated(&mut connection).await;
     store(&mut connection, "g", &[(0, 1), (1, 1)]).await;
     server.broker.repartition(&name, 3).await.unwrap();
+    server.until_switched("t").await;
     let (next, added) = (publish(&server, 0).await, publish(&server, 2).await);
     assert_eq!(fetch(&mut connection, "g", &[0, 1, 2]).await, [1, 1, added]);
     let lag = async || server.broker.group("g").await.unwrap().lag();
@@ -160,6 +164,7 @@ async fn a_group_moves_through_a_change_of_partitions_without_a_gap() {
     assert_eq!(fetch(&mut connection, "late", &[1, 2]).await, [-1, -1]);
     // Partitions that the current topic lacks still have their commits.
     server.broker.repartition(&name, 1).await.unwrap();
+    server.until_switched("t").await;
     store(&mut connection, "g", &[(2, added + 9)]).await;
     assert_eq!(fetch(&mut connection, "g", &[2]).await, [added + 9]);
 }
@@ -172,6 +177,7 @@ async fn a_commit_in_a_gossip_topic_may_move_backwards() {
     publish(&server, 0).await;
     let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
     switched.await.unwrap();
+    server.until_switched("t").await;
     let (first, second) = (publish(&server, 0).await, publish(&server, 0).await);
     let mut member = Member::alone(&server, "g", "range", &[0]).await;
     for offset in [second + 1, first + 1, 0, second] {
