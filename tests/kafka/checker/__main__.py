@@ -52,6 +52,9 @@ def main() -> int:
     if failed:
         print_logs(world.directory)
         print(f"{len(failed)} of {len(scenarios)} scenarios failed: {' '.join(failed)}\nlogs and data: {world.directory}")
+        # CI shows only the end of the output. The first failure comes last, because it may have caused the others.
+        for name, error in reversed(failed.items()):
+            print(f"FAILED {name}: {cause(error)}")
         return 1
     shutil.rmtree(world.directory)
     print(f"{len(scenarios)} scenarios passed")
@@ -85,18 +88,18 @@ def name_of(function: Callable[..., None]) -> str:
     return function.__name__.replace("_", "-")
 
 
-def run_all(world: World, scenarios: Scenarios, at_once: int) -> list[str]:
-    """Returns the names of the scenarios that failed."""
+def run_all(world: World, scenarios: Scenarios, at_once: int) -> dict[str, Exception]:
+    """Returns the errors of the scenarios that failed, in the order of their failures."""
     slots = threading.Semaphore(at_once)
-    failed: list[str] = []
+    failed: dict[str, Exception] = {}
 
     def run_one(name: str) -> None:
         started = time.monotonic()
         try:
             scenarios[name](world)
             verdict, details = "ok", ""
-        except Exception:  # noqa: BLE001 - the other scenarios continue
-            failed.append(name)
+        except Exception as error:  # noqa: BLE001 - the other scenarios continue
+            failed[name] = error
             verdict, details = "FAILED", traceback.format_exc()
         print(f"{verdict:6} {name:32} {time.monotonic() - started:5.1f} s\n{details}", end="", flush=True)
         slots.release()
@@ -111,6 +114,13 @@ def run_all(world: World, scenarios: Scenarios, at_once: int) -> list[str]:
     for future in running:
         future.result()
     return failed
+
+
+def cause(error: Exception) -> str:
+    """Returns two lines: the error, and the checker's last frames, the innermost first."""
+    frames = [(Path(it.filename), it) for it in reversed(traceback.extract_tb(error.__traceback__))]
+    places = [f"{file.name}:{it.lineno} ({it.name})" for file, it in frames if file.parent == Path(__file__).parent]
+    return f"{type(error).__name__}: {' '.join(str(error).split())}\n    at {', '.join(places[:6])}"
 
 
 def print_logs(directory: Path) -> None:
