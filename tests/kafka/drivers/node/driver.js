@@ -36,8 +36,10 @@ class Job {
 			brokers: servers.split(","),
 			sasl: mechanism ? sasl : undefined,
 			ssl: ca ? { ca: readFileSync(ca), cert: readFileSync(cert), key: readFileSync(key) } : undefined,
-			// The default of one second is too short for a busy machine.
+			// The defaults of one second to connect, and ten seconds to log in or to retry, are too short for a busy machine.
 			connectionTimeout: 30_000,
+			authenticationTimeout: 30_000,
+			retry: { retries: 30, maxRetryTime: 2000 },
 			logLevel: kafkajs.logLevel.WARN,
 			logCreator: () => (entry) => console.error(`job ${this.id}`, JSON.stringify(entry.log)),
 		});
@@ -58,17 +60,39 @@ const COMMANDS = {
 		await producer.disconnect();
 	},
 
-	consume: (job) => follow(job, job.options.group ?? ""),
+	async consume(job) {
+		const consumer = consumerOf(job, job.options.group ?? "");
+		const commitRest = trackCommits(consumer, job.topic);
+		await follow(job, consumer, { eachMessage: async (it) => report(job, it) });
+		await commitRest();
+		await disconnect(consumer);
+	},
 
 	// kafkajs cannot read without a group.
 	async read(job) {
-		let offset;
+		let next = 0;
 		if (job.options.time) {
 			await administer(job, async (admin) => {
-				offset = (await admin.fetchTopicOffsetsByTimestamp(job.topic, Number(job.options.time)))[0]?.offset;
+				next = Number((await admin.fetchTopicOffsetsByTimestamp(job.topic, Number(job.options.time)))[0]?.offset);
 			});
 		}
-		await follow(job, `read-${crypto.randomUUID()}`, offset);
+		const consumer = consumerOf(job, `read-${crypto.randomUUID()}`);
+		// kafkajs joins again when a leader or the coordinator changes, and forgets its position at each join.
+		let joins = 0;
+		consumer.on(consumer.events.GROUP_JOIN, () => {
+			joins += 1;
+			if (next) consumer.seek({ topic: job.topic, partition: 0, offset: String(next) });
+		});
+		await follow(job, consumer, {
+			autoCommit: false,
+			async eachMessage(it) {
+				// A fetch from before the last join may still deliver its messages.
+				if (joins > 1 && Number(it.message.offset) < next) return;
+				next = Number(it.message.offset) + 1;
+				report(job, it);
+			},
+		});
+		await disconnect(consumer);
 	},
 
 	create: (job) =>
@@ -99,21 +123,61 @@ const COMMANDS = {
 	delete: (job) => administer(job, (admin) => admin.deleteTopics({ topics: [job.topic] })),
 };
 
-/** @param {Job} job @param {string} groupId @param {string} [start] The offset in partition 0. */
-async function follow(job, groupId, start) {
+/** @param {Job} job @param {string} groupId */
+function consumerOf(job, groupId) {
 	// Each rebalance and disconnect waits for the pending fetches, by default for five seconds.
-	const consumer = job.client().consumer({ groupId, maxWaitTimeInMs: 1000 });
+	return job.client().consumer({ groupId, maxWaitTimeInMs: 1000 });
+}
+
+/** @param {Job} job @param {import("kafkajs").Consumer} consumer @param {import("kafkajs").ConsumerRunConfig} config */
+async function follow(job, consumer, config) {
 	consumer.on(consumer.events.CRASH, ({ payload }) => payload.restart || job.report("failed", payload.error));
 	await consumer.connect();
 	await consumer.subscribe({ topics: [job.topic], fromBeginning: true });
-	const running = consumer.run({
-		async eachMessage({ partition, message: { offset, timestamp, key, value, headers } }) {
-			job.report("record", partition, offset, timestamp, key, value, headers?.key);
-		},
+	await Promise.all([consumer.run(config), job.stopped]);
+}
+
+/**
+ * kafkajs repeats a failed commit only after the next message. The returned function commits what is left.
+ * @param {import("kafkajs").Consumer} consumer @param {string} topic
+ */
+function trackCommits(consumer, topic) {
+	/** @type {Map<number, string>} */
+	const pending = new Map();
+	consumer.on(consumer.events.END_BATCH_PROCESS, ({ payload }) => {
+		pending.set(payload.partition, String(Number(payload.lastOffset) + 1));
 	});
-	if (start) consumer.seek({ topic: job.topic, partition: 0, offset: start });
-	await Promise.all([running, job.stopped]);
+	consumer.on(consumer.events.COMMIT_OFFSETS, ({ payload }) => {
+		for (const { partition, offset } of payload.topics.flatMap((it) => it.partitions)) {
+			if (pending.get(Number(partition)) === offset) pending.delete(Number(partition));
+		}
+	});
+	consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
+		for (const partition of pending.keys()) {
+			if (!payload.memberAssignment[topic]?.includes(partition)) pending.delete(partition);
+		}
+	});
+	// The commit fails during a rebalance. The messages are then delivered again.
+	return () =>
+		consumer
+			.commitOffsets([...pending].map(([partition, offset]) => ({ topic, partition, offset })))
+			.catch(console.error);
+}
+
+/**
+ * Disconnects when the next fetch starts. If kafkajs is stopped while it replaces its fetchers after a change of the brokers,
+ * the new fetchers loop forever and block the whole process.
+ * @param {import("kafkajs").Consumer} consumer
+ */
+async function disconnect(consumer) {
+	// Not within the listener, which may run before the other fetchers have started.
+	await new Promise((resolve) => consumer.on(consumer.events.FETCH_START, resolve));
 	await consumer.disconnect();
+}
+
+/** @param {Job} job @param {import("kafkajs").EachMessagePayload} payload */
+function report(job, { partition, message: { offset, timestamp, key, value, headers } }) {
+	job.report("record", partition, offset, timestamp, key, value, headers?.key);
 }
 
 /** @param {Job} job @param {(admin: import("kafkajs").Admin) => Promise<unknown>} action */
