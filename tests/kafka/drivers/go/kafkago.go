@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log"
 	"time"
 
@@ -50,6 +51,10 @@ func kafkaGoProduce(j *job) error {
 		// By default the writer asks for no acknowledgement.
 		RequiredAcks: kafka.RequireAll,
 		Async:        true,
+		// By default the writer gives up after a few seconds of errors, or ten seconds without a response.
+		MaxAttempts:  60,
+		ReadTimeout:  time.Minute,
+		WriteTimeout: time.Minute,
 		Completion: func(messages []kafka.Message, err error) {
 			if err != nil {
 				j.fail(err)
@@ -76,7 +81,7 @@ func kafkaGoProduce(j *job) error {
 
 func kafkaGoReader(j *job) *kafka.Reader {
 	dialer := *kafka.DefaultDialer
-	dialer.SASLMechanism, dialer.TLS = kafkaGoMechanism(j), j.tls()
+	dialer.SASLMechanism, dialer.TLS, dialer.Timeout = kafkaGoMechanism(j), j.tls(), time.Minute
 	return kafka.NewReader(kafka.ReaderConfig{
 		Brokers:     j.servers(),
 		Topic:       j.topic(),
@@ -85,6 +90,8 @@ func kafkaGoReader(j *job) *kafka.Reader {
 		ErrorLogger: log.Default(),
 		// Close and each rebalance wait for the pending fetch, by default for ten seconds.
 		MaxWait: 2 * time.Second,
+		// By default the reader fails after three attempts to find the leader, which take about a second.
+		MaxAttempts: 60,
 	})
 }
 
@@ -101,11 +108,16 @@ func kafkaGoConsume(j *job) error {
 func kafkaGoRead(j *job) error {
 	reader := kafkaGoReader(j)
 	if j.has("time") {
-		if err := reader.SetOffsetAt(j.stopped, time.UnixMilli(j.number("time"))); err != nil {
+		seek := func() error { return reader.SetOffsetAt(j.stopped, time.UnixMilli(j.number("time"))) }
+		if err := whileLeaderless(kafkaGoIsLeaderless, seek); err != nil {
 			return err
 		}
 	}
 	return kafkaGoPoll(j, reader, func(kafka.Message) {})
+}
+
+func kafkaGoIsLeaderless(err error) bool {
+	return errors.Is(err, kafka.NotLeaderForPartition) || errors.Is(err, kafka.LeaderNotAvailable)
 }
 
 // kafkaGoPoll reports each message, and calls caughtUp with the newest message of a partition.

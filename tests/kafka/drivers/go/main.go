@@ -100,6 +100,17 @@ func (j *job) tls() *tls.Config {
 	return config
 }
 
+// whileLeaderless repeats a call that the client does not retry itself, for up to a minute, while the partition has no leader.
+func whileLeaderless(isLeaderless func(error) bool, call func() error) error {
+	deadline := time.Now().Add(time.Minute)
+	for {
+		if err := call(); !isLeaderless(err) || time.Now().After(deadline) {
+			return err
+		}
+		time.Sleep(250 * time.Millisecond)
+	}
+}
+
 func number(text string) int64 {
 	return must(strconv.ParseInt(text, 10, 64))
 }

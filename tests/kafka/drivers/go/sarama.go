@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -32,6 +33,10 @@ func (s *saramaScram) Begin(user, password, authorization string) error {
 
 func saramaConfig(j *job) *sarama.Config {
 	config := sarama.NewConfig()
+	// By default sarama gives up in less than a second, which is too short for a change of leader on a busy machine.
+	config.Metadata.Retry.Max, config.Producer.Retry.Max, config.Admin.Retry.Max = 100, 300, 300
+	config.Consumer.Offsets.Retry.Max, config.Consumer.Group.Rebalance.Retry.Max = 30, 30
+	config.Consumer.Group.Session.Timeout = 30 * time.Second
 	config.Net.TLS.Enable, config.Net.TLS.Config = j.has("ca"), j.tls()
 	if j.has("mechanism") {
 		sasl := &config.Net.SASL
@@ -46,6 +51,8 @@ func saramaConfig(j *job) *sarama.Config {
 func saramaProduce(j *job) error {
 	config := saramaConfig(j)
 	config.Producer.Return.Successes = true
+	// The default is acks=1, with which a change of leader may lose acknowledged messages.
+	config.Producer.RequiredAcks = sarama.WaitForAll
 	if j.has("codec") {
 		if err := config.Producer.Compression.UnmarshalText([]byte(j.options["codec"])); err != nil {
 			return err
@@ -123,13 +130,17 @@ func saramaRead(j *job) error {
 		return err
 	}
 	defer client.Close()
-	start := sarama.OffsetOldest
-	if j.has("time") {
-		if start, err = client.GetOffset(j.topic(), 0, j.number("time")); err != nil {
-			return err
+	var partition sarama.PartitionConsumer
+	err = whileLeaderless(saramaIsLeaderless, func() (err error) {
+		start := sarama.OffsetOldest
+		if j.has("time") {
+			if start, err = client.GetOffset(j.topic(), 0, j.number("time")); err != nil {
+				return err
+			}
 		}
-	}
-	partition, err := must(sarama.NewConsumerFromClient(client)).ConsumePartition(j.topic(), 0, start)
+		partition, err = must(sarama.NewConsumerFromClient(client)).ConsumePartition(j.topic(), 0, start)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -141,6 +152,10 @@ func saramaRead(j *job) error {
 			return partition.Close()
 		}
 	}
+}
+
+func saramaIsLeaderless(err error) bool {
+	return errors.Is(err, sarama.ErrNotLeaderForPartition) || errors.Is(err, sarama.ErrLeaderNotAvailable)
 }
 
 func saramaAdmin(command func(*job, sarama.ClusterAdmin) error) func(*job) error {

@@ -19,7 +19,8 @@ def blocking(command: Callable[[Job], Coroutine[None, None, None]]) -> Callable[
 @blocking
 async def produce(job: Job) -> None:
     codec = None if job.options.get("codec") == "none" else job.options.get("codec")
-    async with AIOKafkaProducer(**connection_settings(job), compression_type=codec) as producer:
+    # The default is `acks=1`, with which a change of leader may lose acknowledged messages.
+    async with AIOKafkaProducer(**connection_settings(job), compression_type=codec, acks="all") as producer:
         messages = await asyncio.to_thread(list, job.messages())
         sent = [
             await producer.send(job.topic, value, key, timestamp_ms=time, headers=[("key", key)]) for time, key, value in messages
@@ -31,6 +32,8 @@ async def produce(job: Job) -> None:
 @blocking
 async def consume(job: Job) -> None:
     settings = job.settings(group="group_id", instance="group_instance_id", session="session_timeout_ms")
+    # The default of ten seconds is too short for a busy machine.
+    settings.setdefault("session_timeout_ms", 30_000)
     async with AIOKafkaConsumer(job.topic, **connection_settings(job), **settings, auto_offset_reset="earliest") as consumer:
         await poll(job, consumer)
 

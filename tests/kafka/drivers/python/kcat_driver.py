@@ -11,7 +11,8 @@ FORMAT = r"%p\t%o\t%T\t%k\t%s\t%k\n"
 
 
 def kcat(job: Job, *arguments: str) -> list[str]:
-    return ["kcat", *(f"-X{name}={value}" for name, value in librdkafka_settings(job).items()), *arguments]
+    # By default kcat waits only five seconds for metadata and offsets.
+    return ["kcat", "-m60", *(f"-X{name}={value}" for name, value in librdkafka_settings(job).items()), *arguments]
 
 
 def produce(job: Job) -> None:
