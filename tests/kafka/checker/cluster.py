@@ -106,8 +106,14 @@ class Cluster:
     def hark(self, *arguments: str, text: str = "") -> str:
         return run(self.command(*arguments), text)
 
+    def change(self, *arguments: str) -> None:
+        """Runs an idempotent command until it succeeds. It can fail while the nodes elect a controller."""
+        eventually(lambda: self.hark(*arguments))
+
     def create_topic(self, topic: str, partitions: int | None = None, mode: str = "leader") -> str:
-        self.hark("topic", "create", topic, "--mode", mode, *([f"--partitions={partitions}"] if partitions else []))
+        arguments = ["topic", "create", topic, "--mode", mode, *([f"--partitions={partitions}"] if partitions else [])]
+        # An attempt that fails during an election may still take effect.
+        eventually(lambda: topic in self.nodes[0].topics() or self.hark(*arguments))
         self.wait_for_topic(topic)
         return topic
 
@@ -115,11 +121,15 @@ class Cluster:
         until(f"all nodes know {topic}", lambda: all(topic in node.topics() for node in self.nodes))
 
     def records(self, topic: str) -> list[Any]:
-        """Reads the whole topic over HTTP."""
-        return [json.loads(line) for line in self.hark("sub", topic, "--from=earliest", "--until=end", "--json").splitlines()]
+        """Reads the whole topic over HTTP. The command fails while a partition's leader does not respond."""
+        output = eventually(lambda: self.hark("sub", topic, "--from=earliest", "--until=end", "--json"))
+        return [json.loads(line) for line in output.splitlines()]
 
     def group(self, name: str) -> Any:
         return self.nodes[0].get(f"/admin/groups/{name}")
+
+    def generation(self, group: str) -> int:
+        return int(eventually(lambda: self.group(group))["generation"])
 
     def wait_for_members(self, name: str, members: int, partitions: int) -> Any:
         """Waits until each member has a share and the shares cover all partitions. Returns the group's description."""

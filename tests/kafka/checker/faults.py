@@ -41,7 +41,9 @@ class Traffic:
             wait_for_values([consumer], receipts)
             # After a rebalance a message may come again, but from the same position.
             positions = {(record.message.value, record.position) for record in consumer.stop().records()}
-            expect_none(repeated(value for value, _ in positions), f"messages reached {consumer.description} from two positions")
+            # In a gossip topic, a batch that was retried on a second node may come once from each node's partition.
+            copies = repeated((value, at.partition) if self.mode == "gossip" else value for value, at in positions)
+            expect_none(copies, f"messages reached {consumer.description} from two positions")
             if self.mode == "leader":
                 expect_none(positions ^ set(receipts.items()), "messages are not where their receipts say")
 

@@ -5,9 +5,12 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterable
+from typing import TypeVar
 
 from clients import Job, Message, Position
 from waiting import eventually, expect, expect_none
+
+T = TypeVar("T")
 
 # Enough for the partitioner of each client to use each of six partitions.
 KEYS = 24
@@ -23,7 +26,7 @@ def values_of(sent: Iterable[Message]) -> list[str]:
     return [message.value for message in sent]
 
 
-def repeated(values: Iterable[str]) -> list[str]:
+def repeated(values: Iterable[T]) -> list[T]:
     return [value for value, count in Counter(values).items() if count > 1]
 
 

@@ -9,24 +9,33 @@ from processes import run
 from waiting import eventually, expect, expect_none, until
 from world import USER, World
 
+# By default kcat waits only five seconds for metadata.
+KCAT = ["kcat", "-m60"]
+
 
 def kcat_and_curl(world: World) -> None:
     """kcat creates a topic by writing to it, and kcat and curl see each other's messages."""
     first, second, third = (node.address for node in world.cluster.nodes)
-    run(["kcat", "-b", first, "-t", "news", "-P", "-H", "from=kcat"], "one\ntwo\n")
+    run([*KCAT, "-b", first, "-t", "news", "-P", "-H", "from=kcat"], "one\ntwo\n")
     world.cluster.wait_for_topic("news")
-    run(["curl", "-fsS", f"{second}/publish", "-d", '{"topic":"news","message":"three","headers":{"from":"curl"}}'])
-    expect(
-        run(["kcat", "-b", third, "-t", "news", "-Ce", "-f", "%o %s %h,"]),
-        "0 one from=kcat,1 two from=kcat,2 three from=curl,",
-        "kcat",
-    )
-    polled = json.loads(run(["curl", "-fsS", f"{third}/poll?topic=news&from=earliest"]))["records"]
-    expect(
-        [(it["message"], it["headers"]["from"]) for it in polled], [("one", "kcat"), ("two", "kcat"), ("three", "curl")], "curl"
-    )
-    brokers = json.loads(run(["kcat", "-b", first, "-LJ", "-t", "news"]))["brokers"]
-    expect(sorted(it["name"] for it in brokers), sorted([first, second, third]), "brokers")
+    publish = ["curl", "-fsS", f"{second}/publish", "-d", '{"topic":"news","message":"three","headers":{"from":"curl"}}']
+    eventually(lambda: run(publish))
+
+    def check_messages() -> None:
+        polled = json.loads(run(["curl", "-fsS", f"{third}/poll?topic=news&from=earliest"]))["records"]
+        stored = [(it["message"], it["headers"]["from"]) for it in polled]
+        # Neither writer is idempotent, so a retry may store a copy.
+        expect(list(dict.fromkeys(stored)), [("one", "kcat"), ("two", "kcat"), ("three", "curl")], "curl")
+        lines = [f"{offset} {message} from={writer}" for offset, (message, writer) in enumerate(stored)]
+        expect(run([*KCAT, "-b", third, "-t", "news", "-Ce", "-f", r"%o %s %h\n"]).splitlines(), lines, "kcat")
+
+    def check_brokers() -> None:
+        # A node that has stalled is missing until it is no longer fenced.
+        brokers = json.loads(run([*KCAT, "-b", first, "-LJ", "-t", "news"]))["brokers"]
+        expect(sorted(it["name"] for it in brokers), sorted([first, second, third]), "brokers")
+
+    eventually(check_messages)
+    eventually(check_brokers)
 
 
 def mixed_group(world: World) -> None:
@@ -66,13 +75,13 @@ def changes(world: World) -> None:
 
     catch_up()
     for command, *arguments in ("config", "--partitions=4"), ("mode", "gossip"), ("mode", "leader", "--partitions=3"):
-        world.cluster.hark("topic", command, topic, *arguments)
+        world.cluster.change("topic", command, topic, *arguments)
         catch_up()
     acknowledged = [value for load in loads for value in load.stop()]
     for consumer in consumers:
         wait_for_values([consumer], acknowledged)
         expect_none(repeated(consumer.stop().values()), f"messages reached {consumer.description} twice")
-    expect(sorted(it["message"] for it in world.cluster.records(topic)), sorted(acknowledged), "stored messages")
+    eventually(lambda: expect(sorted(it["message"] for it in world.cluster.records(topic)), sorted(acknowledged), "stored"))
 
 
 def refusals(world: World) -> None:

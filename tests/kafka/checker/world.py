@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from clients import CLIENTS, Driver, Job
 from cluster import Cluster
 from processes import run
-from waiting import until
+from waiting import eventually, until
 
 T = TypeVar("T")
 
@@ -53,10 +53,11 @@ class World:
         cluster = self.new_cluster("shared").start(*tls)
         for node in cluster.nodes:
             node.token = (node.data / "admin.token").read_text().strip()
-        cluster.hark("user", "add", USER, "--password-file=-", text=PASSWORD)
-        cluster.hark("acl", "allow", USER, "read,write", "private.*", "--group=*")
-        cluster.hark("acl", "deny", "anonymous", "all", "private.*")
-        cluster.hark("acl", "allow", "anonymous", "all", "*", "--group=*", "--cluster")
+        add_user = ["user", "add", USER, "--password-file=-"]
+        eventually(lambda: USER in cluster.hark("user", "list") or cluster.hark(*add_user, text=PASSWORD))
+        cluster.change("acl", "allow", USER, "read,write", "private.*", "--group=*")
+        cluster.change("acl", "deny", "anonymous", "all", "private.*")
+        cluster.change("acl", "allow", "anonymous", "all", "*", "--group=*", "--cluster")
         revision = cluster.nodes[0].get("/status")["revision"]
         until("all nodes know the rules", lambda: all(node.get("/status")["revision"] >= revision for node in cluster.nodes))
         return cluster
