@@ -64,7 +64,8 @@ def main() -> int:
 def quick_scenarios() -> Scenarios:
     """Returns the scenarios of every test run, the longest first."""
     scenarios: Scenarios = {"faults/kill-pause-restart": faults.kill_pause_restart}
-    for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, one_model.refusals:
+    refusals = [one_model.refusals, one_model.new_group_protocol]
+    for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, *refusals:
         scenarios[f"hark/{name_of(scenario)}"] = scenario
     for client in CLIENTS:
         for membership in client.memberships:

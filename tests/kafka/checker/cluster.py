@@ -1,6 +1,7 @@
 """A cluster of three Hark nodes."""
 
 import json
+import re
 import signal
 import subprocess
 import urllib.error
@@ -124,6 +125,16 @@ class Cluster:
         """Reads the whole topic over HTTP. The command fails while a partition's leader does not respond."""
         output = eventually(lambda: self.hark("sub", topic, "--from=earliest", "--until=end", "--json"))
         return [json.loads(line) for line in output.splitlines()]
+
+    def leader_changes(self) -> int:
+        """Counts the log lines that report a new leader. Consumers may repeat messages when their coordinator moves."""
+        logs = (node.data.with_suffix(".log").read_text() for node in self.nodes)
+        return sum(len(re.findall(" (takes over|reclaims|hands over) |that had no leader", log)) for log in logs)
+
+    def metric(self, series: str) -> float:
+        """Returns the sum of a series over all nodes."""
+        lines = (line.rpartition(" ") for node in self.nodes for line in node.get_bytes("/metrics").decode().splitlines())
+        return sum(float(value) for name, _, value in lines if name == series)
 
     def group(self, name: str) -> Any:
         return self.nodes[0].get(f"/admin/groups/{name}")

@@ -10,7 +10,7 @@ from cluster import Cluster, Node
 from load import Load, repeated, values_of
 from network import Network
 from processes import run
-from waiting import eventually, expect, expect_none, until
+from waiting import Failure, NotYet, eventually, expect, expect_none, until
 from world import World
 
 CLIENTS = ["java", "confluent-kafka", "franz-go"]
@@ -106,15 +106,27 @@ def wait_until_missed(cluster: Cluster, node: Node) -> None:
     until("the other nodes notice the failure", lambda: all(it.alive() < 3 for it in cluster.nodes if it is not node))
 
 
+def expect_too_few_replicas(cluster: Cluster, topic: str) -> None:
+    try:
+        run(["kcat", "-b", cluster.servers, "-t", topic, "-P", "-X", "retries=0", "-X", "message.timeout.ms=10000"], "refused\n")
+    except NotYet as error:
+        expect("Not enough in-sync replicas" in str(error), True, f"the cause in {error}")
+    else:
+        raise Failure("a partition below its minimum ISR size acknowledged a message")
+
+
 def kill_pause_restart(world: World) -> None:
     """Nothing is lost or stored twice under the faults of `hark verify`: a kill, a pause, and a rolling restart."""
     cluster = world.new_cluster("faults").start()
     workload = Workload(world, cluster)
 
+    cluster.create_topic("strict", 1)
+    cluster.change("topic", "config", "strict", "--min-isr=3")
     node = busiest(cluster)
     node.signal(signal.SIGKILL)
     node.process.wait()
     workload.wait_for_producers()
+    eventually(lambda: expect_too_few_replicas(cluster, "strict"))
     node.start()
     workload.recover()
 
@@ -131,7 +143,7 @@ def kill_pause_restart(world: World) -> None:
 
 
 def partition(world: World) -> None:
-    """Producers continue while each node in turn is cut off from the other nodes, but not from the clients."""
+    """Clients continue while each node in turn is cut off from the other nodes, but not from the clients."""
     cluster = world.new_cluster("partition")
     # Nodes that listen on other addresses than loopback need a certificate.
     secrets = world.directory / "partition-secrets"
@@ -142,6 +154,7 @@ def partition(world: World) -> None:
             with network.isolated(node):
                 wait_until_missed(cluster, node)
                 workload.wait_for_producers()
+                workload.topics[0].wait_for_consumers()
             workload.recover()
         workload.stop_and_check()
 

@@ -45,24 +45,29 @@ def mixed_group(world: World) -> None:
     log = world.directory / "mixed-subscriber.log"
     subscriber = processes.start(world.cluster.command("sub", topic, f"--group={topic}", "--session-timeout=60s"), log)
     world.cluster.wait_for_members(topic, 3, 6)
+    leader_changes = world.cluster.leader_changes()
     sent = messages("mixed", 240)
     world.start("java", "produce", topic).send(sent).stop()
+    until("the metrics show the members", lambda: world.cluster.metric('hark_group_members{group="mixed"}') == 3)
+    until("the metrics show the producer", lambda: world.cluster.metric('hark_topic_publishers{topic="mixed"}'))
 
     def shares() -> list[list[str]]:
         return [*(member.values() for member in members), [it for it in log.read_text().splitlines() if it.startswith("mixed-")]]
 
-    eventually(lambda: expect_none(set(values_of(sent)).difference(*shares()), "messages reached nobody"))
+    eventually(lambda: expect_none(set(values_of(sent)).difference(*shares()), "messages reached no member"))
     until("the group has committed everything", lambda: world.cluster.group(topic)["lag"] == 0)
     expect([bool(share) for share in shares()], [True] * 3, "members with messages")
     processes.stop(subscriber)
     for member in members:
         member.stop()
-    expect_none(repeated(value for share in shares() for value in share), "messages came twice")
+    if world.cluster.leader_changes() == leader_changes:
+        expect_none(repeated(value for share in shares() for value in share), "messages came twice")
 
 
 def changes(world: World) -> None:
     """Producers and consumers continue through changes of the partitions and the mode, without a gap or a reset."""
     topic = world.cluster.create_topic("changes", 2)
+    leader_changes = world.cluster.leader_changes()
     clients = ["java", "confluent-kafka", "franz-go"]
     # By default, clients notice new partitions only after five minutes.
     consumers = [world.start(client, "consume", topic, group=f"changes.{client}", refresh=1000) for client in clients]
@@ -80,8 +85,18 @@ def changes(world: World) -> None:
     acknowledged = [value for load in loads for value in load.stop()]
     for consumer in consumers:
         wait_for_values([consumer], acknowledged)
-        expect_none(repeated(consumer.stop().values()), f"messages reached {consumer.description} twice")
+        values = consumer.stop().values()
+        if world.cluster.leader_changes() == leader_changes:
+            expect_none(repeated(values), f"messages reached {consumer.description} twice")
     eventually(lambda: expect(sorted(it["message"] for it in world.cluster.records(topic)), sorted(acknowledged), "stored"))
+
+
+def new_group_protocol(world: World) -> None:
+    """A consumer that asks for KIP-848 fails with an error, and does not wait silently."""
+    topic = world.cluster.create_topic("new-protocol", 1)
+    consumer = world.start("confluent-kafka", "consume", topic, group=topic, protocol="consumer")
+    until("the consumer fails", consumer.ended.is_set)
+    expect("version not supported" in str(consumer.error), True, f"the cause in {consumer.error}")
 
 
 def refusals(world: World) -> None:

@@ -17,7 +17,7 @@ fn real_clients_pass_all_scenarios() {
         .arg(env!("CARGO_BIN_EXE_hark"))
         .output()
         .unwrap();
-    let report = [checker.stdout, checker.stderr].concat();
-    eprintln!("{}", String::from_utf8_lossy(&report));
-    assert!(checker.status.success(), "the checker's report is above");
+    let report = [checker.stderr, checker.stdout].concat();
+    let report = String::from_utf8_lossy(&report);
+    assert!(checker.status.success(), "{report}");
 }

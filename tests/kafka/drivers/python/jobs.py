@@ -82,6 +82,7 @@ def librdkafka_settings(job: Job) -> dict[str, Any]:
         idempotent="enable.idempotence",
         instance="group.instance.id",
         session="session.timeout.ms",
+        protocol="group.protocol",
         refresh="topic.metadata.refresh.interval.ms",
     )
     if "mechanism" in job.options:
