@@ -1,10 +1,14 @@
 //! The leader's view of each follower's progress.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
+use core::time::Duration;
 
 use model::{Instant, NodeId, Offset};
 
 use crate::LAG_TIME_MAX;
+
+/// The minimum time between two of the end offsets that are remembered for a follower that is behind.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The followers that have fetched in the current leader epoch.
 #[derive(Debug, Clone, Default)]
@@ -14,7 +18,7 @@ pub(crate) struct Followers {
     forgotten: BTreeMap<NodeId, Follower>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct Follower {
     start: Offset,
     /// The end offset of the follower's records on disk.
@@ -23,13 +27,15 @@ struct Follower {
     caught_up: Option<Instant>,
     /// The time of the last fetch, and the leader's end offset at that time.
     last_fetch: (Instant, Offset),
+    /// The same for some fetches within [`LAG_TIME_MAX`] whose end offset the follower has not reached, oldest first.
+    unreached: VecDeque<(Instant, Offset)>,
     /// True if the follower must fetch again before it counts as keeping up.
     is_disqualified: bool,
 }
 
 impl Followers {
-    /// Records a fetch. A follower that has reached the leader's end offset as of its previous fetch counts as caught
-    /// up at that time, because under load it never has the very last record.
+    /// Records a fetch. A follower that has reached the leader's end offset as of an earlier fetch counts as caught up
+    /// at that time, because under load it can always be several fetches behind.
     pub(crate) fn record_fetch(
         &mut self,
         node: NodeId,
@@ -37,24 +43,29 @@ impl Followers {
         own_end: Offset,
         now: Instant,
     ) {
-        let before = self.current.get(&node).copied();
-        let caught_up = match before {
-            _ if end >= own_end => Some(now),
-            Some(before) if end >= before.last_fetch.1 => Some(before.last_fetch.0),
-            _ => None,
-        };
-        let caught_up = caught_up.max(before.and_then(|before| before.caught_up));
-        let last_fetch = (now, own_end);
-        self.current.insert(
-            node,
-            Follower {
-                start: before.map_or(Offset::ZERO, |before| before.start),
-                end,
-                caught_up,
-                last_fetch,
-                is_disqualified: false,
-            },
-        );
+        let this_fetch = (now, own_end);
+        let follower = self.current.entry(node).or_insert(Follower {
+            start: Offset::ZERO,
+            end,
+            caught_up: None,
+            last_fetch: this_fetch,
+            unreached: VecDeque::new(),
+            is_disqualified: false,
+        });
+        let samples = follower.unreached.iter();
+        let samples = samples.chain([&follower.last_fetch, &this_fetch]);
+        let reached = samples.filter(|(_, sample)| end >= *sample);
+        follower.caught_up = follower.caught_up.max(reached.map(|(at, _)| *at).max());
+
+        let unreached = &mut follower.unreached;
+        unreached.retain(|(at, sample)| end < *sample && now.since(*at) < LAG_TIME_MAX);
+        let is_due = |(at, _): &(Instant, Offset)| now.since(*at) >= SAMPLE_INTERVAL;
+        if end < own_end && unreached.back().is_none_or(is_due) {
+            unreached.push_back(this_fetch);
+        }
+        follower.end = end;
+        follower.last_fetch = this_fetch;
+        follower.is_disqualified = false;
     }
 
     pub(crate) fn set_start(&mut self, node: NodeId, start: Offset) {
@@ -111,5 +122,32 @@ impl Followers {
         let forgotten = self.forgotten.iter().filter(|(node, _)| !self.has(**node));
         let all = self.current.iter().chain(forgotten);
         all.map(|(node, it)| (*node, it.end, it.last_fetch.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_keeps_up_by_its_delay_and_not_by_its_number_of_fetches() {
+        // The leader appends one record between two fetches, which are 100 ms apart.
+        for (fetches_behind, keeps_up) in [(0, true), (1, true), (8, true), (25, true), (31, false)]
+        {
+            let (mut followers, node) = (Followers::default(), NodeId(1));
+            for step in 100..300 {
+                let now = Instant::ZERO.after(Duration::from_millis(100 * step));
+                let [end, own_end] =
+                    [step - fetches_behind, step].map(|it| Offset::new(it).unwrap());
+                followers.record_fetch(node, end, own_end, now);
+                if step > 140 {
+                    assert_eq!(
+                        followers.keeps_up(node, now),
+                        keeps_up,
+                        "{fetches_behind} at {step}"
+                    );
+                }
+            }
+        }
     }
 }
