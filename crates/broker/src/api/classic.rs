@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Offset, PartitionIndex, TopicName};
+use model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 use thiserror::Error;
 
 use crate::error::{Denied, GroupError};
@@ -20,6 +20,8 @@ pub type PartitionSet = PartitionMap<()>;
 pub struct CommittedOffset {
     /// The offset of the next record to read.
     pub offset: Offset,
+    /// Stored for the client, and not interpreted.
+    pub leader_epoch: Option<LeaderEpoch>,
     pub metadata: Arc<str>,
 }
 

@@ -43,6 +43,7 @@ impl<'a> ChainCommits<'a> {
                 let start = previous_end.max(first_offset(position, link));
                 found = Some(CommittedOffset {
                     offset: commit.offset.max(start),
+                    leader_epoch: commit.leader_epoch,
                     metadata: Arc::clone(&commit.metadata),
                 });
                 if end.is_none_or(|end| commit.offset < end) {
@@ -88,6 +89,7 @@ impl<'a> ChainCommits<'a> {
         let (position, link) = links_with(self.chain, index).next()?;
         (self.first_link? < position).then(|| CommittedOffset {
             offset: first_offset(position, link),
+            leader_epoch: None,
             metadata: Arc::default(),
         })
     }

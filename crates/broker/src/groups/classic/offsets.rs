@@ -170,10 +170,11 @@ impl Groups {
                         plan.failures.insert(&name, index, unknown);
                     }
                     (Some(_), None) => plan.deletions.extend(deletions(chain.as_ref(), index)),
-                    (Some(id), Some(CommittedOffset { offset, metadata })) => {
+                    (Some(id), Some(new)) => {
                         let commit = Commit {
-                            metadata,
-                            ..commit_at(offset)
+                            offset: new.offset,
+                            leader_epoch: new.leader_epoch,
+                            metadata: new.metadata,
                         };
                         plan.commits.push((id, commit));
                         committed.insert(index, id);

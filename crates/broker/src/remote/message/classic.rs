@@ -107,7 +107,7 @@ wire::coded! { Rpc:
     struct Fence { member, instance, generation }
     struct Leave { group, members }
     struct Departure { member, instance }
-    struct CommittedOffset { offset, metadata }
+    struct CommittedOffset { offset, leader_epoch, metadata }
     struct Joined { member, generation, protocol_type, protocol, leader, members, skip_assignment; partitions: None }
     struct CandidateMember { member, instance, metadata }
     struct Synced { protocol_type, protocol, assignment }

@@ -189,7 +189,11 @@ fn fence() -> impl Strategy<Value = Fence> {
 }
 
 fn commit() -> impl Strategy<Value = CommittedOffset> {
-    (offset(), text()).prop_map(|(offset, metadata)| CommittedOffset { offset, metadata })
+    (offset(), of(0..1000_u32), text()).prop_map(|(offset, epoch, metadata)| CommittedOffset {
+        offset,
+        leader_epoch: epoch.map(model::LeaderEpoch),
+        metadata,
+    })
 }
 
 fn map<T: Debug>(value: impl Strategy<Value = T>) -> impl Strategy<Value = PartitionMap<T>> {

@@ -62,6 +62,7 @@ fn first_partitions<T: Clone>(topics: &[&str], value: &T) -> PartitionMap<T> {
 fn seven() -> CommittedOffset {
     CommittedOffset {
         offset: offset(7),
+        leader_epoch: Some(model::LeaderEpoch(2)),
         metadata: "note".into(),
     }
 }

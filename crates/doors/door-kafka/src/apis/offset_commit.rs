@@ -1,6 +1,6 @@
 //! OffsetCommit, versions 2 to 9.
 //!
-//! The leader epoch and the retention time are ignored. A negative offset deletes the commit. If the coordinator
+//! The retention time is ignored. A negative offset other than -2 deletes the commit. If the coordinator
 //! assigned the partitions, a member's commit in another member's partition succeeds and is not stored.
 
 use broker::{ClassicError, CommittedOffset, OffsetError, PartitionMap};
@@ -11,8 +11,8 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
-use model::Offset;
 
+use crate::commits;
 use crate::membership::{classic_code, fence, group_name, partition_code, partition_index, text};
 use crate::session::Context;
 
@@ -75,10 +75,8 @@ fn offsets(topics: &[OffsetCommitRequestTopic]) -> PartitionMap<Option<Committed
             continue;
         };
         for it in &topic.partitions {
-            let commit = Offset::from_wire(it.committed_offset).map(|offset| CommittedOffset {
-                offset,
-                metadata: it.committed_metadata.as_deref().unwrap_or_default().into(),
-            });
+            let metadata = it.committed_metadata.as_deref().unwrap_or_default();
+            let commit = commits::stored(it.committed_offset, it.committed_leader_epoch, metadata);
             if let Some(index) = partition_index(it.partition_index) {
                 offsets.insert(&name, index, commit);
             }

@@ -1,6 +1,6 @@
 //! OffsetFetch, versions 1 to 9.
 //!
-//! The leader epoch is always −1. A group, or a partition of a group, that a request repeats is answered once.
+//! A group, or a partition of a group, that a request repeats is answered once.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +14,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 
+use crate::commits;
 use crate::convert::kafka_name;
 use crate::membership::{
     GROUPS_IN_FLIGHT_MAX, classic_code, distinct, group_name, offset_code, partition_index,
@@ -101,9 +102,12 @@ fn rows(
                 .with_partition_index(index)
                 .with_committed_offset(NO_OFFSET);
             match partition_index(index).and_then(|index| known?.get(&index)) {
-                Some(Ok(commit)) => row
-                    .with_committed_offset(commit.offset.to_wire())
-                    .with_metadata(Some(text(&commit.metadata))),
+                Some(Ok(commit)) => {
+                    let (offset, leader_epoch) = commits::shown(commit);
+                    row.with_committed_offset(offset)
+                        .with_committed_leader_epoch(leader_epoch)
+                        .with_metadata(Some(text(&commit.metadata)))
+                }
                 Some(Err(error)) => row.with_error_code(offset_code(error)),
                 None => row.with_error_code(missing_code),
             }
@@ -120,6 +124,7 @@ fn unbatched(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
         OffsetFetchResponsePartition::default()
             .with_partition_index(it.partition_index)
             .with_committed_offset(it.committed_offset)
+            .with_committed_leader_epoch(it.committed_leader_epoch)
             .with_metadata(it.metadata)
             .with_error_code(it.error_code)
     });

@@ -83,6 +83,28 @@ async fn every_version_commits_and_fetches_offsets_with_their_metadata() {
     assert_eq!(fetch(&mut connection, "g", &[0, 1]).await, [-1, 5]);
 }
 
+#[tokio::test]
+async fn a_leader_epoch_and_a_reset_to_the_start_are_read_back() {
+    let server = Server::start().await;
+    server.create_topic("t", 2).await;
+    let mut connection = server.connect().await;
+    until_coordinated(&mut connection).await;
+    let mut request = commit("g", &[(0, 5), (1, -2)]);
+    request.topics[0].partitions[0].committed_leader_epoch = 3;
+    assert_eq!(
+        commit_errors(&connection.call(9, &request).await),
+        [None; 2]
+    );
+    for (version, epoch) in [(4, -1), (5, 3)] {
+        let response = connection.call(version, &fetch_request("g", &[0, 1])).await;
+        let found = response.topics[0].partitions.iter();
+        let found = found.map(|it| (it.committed_offset, it.committed_leader_epoch));
+        assert_eq!(Vec::from_iter(found), [(5, epoch), (-2, -1)]);
+    }
+    let commits = server.broker.group("g").await.unwrap().commits;
+    assert_eq!(commits[1].offset.get(), 0);
+}
+
 /// Some clients match the rows of a response to those of the request by position.
 #[tokio::test]
 async fn a_commit_answers_each_partition_in_request_order() {
