@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use catalog::Properties;
-use model::{Mode, PartitionIndex, TopicId, TopicName};
+use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use seglog::DiskSpace;
 
 use super::settings::effective;
@@ -44,6 +44,8 @@ pub struct TopicDefinition {
     pub partitions: Option<u32>,
     /// `None` uses the node's default.
     pub replication_factor: Option<u16>,
+    /// The initial replicas of each partition, preferred leader first. If empty, the node chooses them.
+    pub assignment: Vec<Vec<NodeId>>,
     pub configuration: TopicConfiguration,
 }
 

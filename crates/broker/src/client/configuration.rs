@@ -1,6 +1,6 @@
 //! Operations for doors that treat a topic and its predecessors as one topic, and its configuration as one value.
 
-use model::{Offset, PartitionIndex, TopicId, TopicName};
+use model::{NodeId, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use super::Resource::{Cluster, Topic};
@@ -61,16 +61,19 @@ impl<'a> Client {
     }
 
     /// Grows a topic to `count` partitions in place. Unlike [`Self::repartition`], this keeps all offsets, and does not
-    /// preserve the order of keys.
+    /// preserve the order of keys. `assignment` is as in [`TopicDefinition`], for the added partitions.
     pub fn add_partitions(
         &'a self,
         name: &'a TopicName,
         count: u32,
+        assignment: &'a [Vec<NodeId>],
         intent: Intent,
     ) -> Call<'a, (), TopicError> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
-            services.topics.add_partitions(name, count, intent, permit)
+            services
+                .topics
+                .add_partitions(name, count, assignment, intent, permit)
         })
     }
 

@@ -12,6 +12,7 @@ use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 
 use super::Topics;
+use super::placement::overridden;
 use crate::access::Permit;
 use crate::api::{NewTopic, Properties, TopicChanges, TopicDescription, TopicKind, settings};
 use crate::environment::ProposeError;
@@ -77,7 +78,7 @@ impl Topics {
         new: NewTopic,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
-        self.create_with(id, new, None, permit).await
+        self.create_with(id, new, None, &[], permit).await
     }
 
     /// Creates a topic. With `properties`, even if empty, one command sets its whole configuration, which includes
@@ -87,6 +88,7 @@ impl Topics {
         id: TopicId,
         new: NewTopic,
         properties: Option<Properties>,
+        assignment: &[Vec<NodeId>],
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
@@ -110,7 +112,10 @@ impl Topics {
                 self.create_subscriptions_topic().await?;
                 Some(Vec::new())
             }
-            Mode::Leader => self.places(id, partitions, copies).await?,
+            Mode::Leader => {
+                let places = self.places(id, partitions, copies).await?;
+                places.map(|places| overridden(places, assignment))
+            }
         };
         let lacks_in_sync_min = in_sync_min.is_some() && properties.is_none();
         let command = match properties {
@@ -248,7 +253,7 @@ impl Topics {
     ) -> Result<TopicDescription, TopicError> {
         if self.node.catalog().version() >= VERSION_OF_KAFKA {
             let (id, properties) = (self.new_topic_id(), Some(Properties::new()));
-            return self.create_with(id, new, properties, permit).await;
+            return self.create_with(id, new, properties, &[], permit).await;
         }
         self.remote.require_version(VERSION_OF_COMPACTION).await?;
         let name = self.create_topic(new, permit).await?.name;

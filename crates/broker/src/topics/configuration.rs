@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use catalog::{Command, TopicUpdate};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
-use model::{Mode, PartitionIndex, TopicId, TopicName};
+use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use wire::cursor::Cursor;
 
 use super::Topics;
 use super::change::refused;
+use super::placement::overridden;
 use crate::access::Permit;
 use crate::api::{
     ConfigurationEdit, ConfiguredTopic, Intent, NewTopic, Properties, ReplicationChanges,
@@ -54,7 +55,7 @@ impl Topics {
 
     pub(crate) async fn define_topic(
         &self,
-        definition: TopicDefinition,
+        mut definition: TopicDefinition,
         intent: Intent,
         permit: Permit<'_>,
     ) -> Result<ConfiguredTopic, TopicError> {
@@ -65,6 +66,7 @@ impl Topics {
         if self.by_name(&name).is_some() {
             return Err(TopicError::Exists((&name).into()));
         }
+        let assignment = std::mem::take(&mut definition.assignment);
         let (new, mut expected) = self.check_definition(id, definition)?;
         if intent == Intent::Validate {
             return Ok(expected);
@@ -72,7 +74,9 @@ impl Topics {
         let properties = expected.configuration.properties.clone();
         let is_plain = new.kind == TopicKind::Plain && properties.is_empty();
         let properties = (!is_plain).then_some(properties);
-        let created = self.create_with(id, new, properties, permit).await?;
+        let created = self
+            .create_with(id, new, properties, &assignment, permit)
+            .await?;
         expected.id = Some(id);
         expected.replication_factor = created.replication_factor();
         Ok(expected)
@@ -180,6 +184,7 @@ impl Topics {
         &self,
         name: &TopicName,
         count: u32,
+        assignment: &[Vec<NodeId>],
         intent: Intent,
         permit: Permit<'_>,
     ) -> Result<(), TopicError> {
@@ -205,6 +210,7 @@ impl Topics {
             return Ok(());
         }
         self.remote.require_version(VERSION_OF_KAFKA).await?;
+        let places = overridden(places, assignment);
         self.agree(name, Command::AddPartitions { id, first, places }, permit)
             .await?;
         self.applied.failure(id).map_or(Ok(()), Err)

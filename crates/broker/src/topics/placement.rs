@@ -179,3 +179,14 @@ fn available_nodes(catalog: &Catalog) -> usize {
         .filter(|node| node.state == NodeState::Active && !node.fenced && !node.awaits_disk)
         .count()
 }
+
+/// Replaces the last of `places` by the replicas that a client has chosen.
+pub(super) fn overridden(
+    mut places: Vec<Vec<NodeId>>,
+    assignment: &[Vec<NodeId>],
+) -> Vec<Vec<NodeId>> {
+    for (place, chosen) in places.iter_mut().rev().zip(assignment.iter().rev()) {
+        place.clone_from(chosen);
+    }
+    places
+}

@@ -30,13 +30,14 @@ pub(crate) fn definition(name: &str, configuration: TopicConfiguration) -> Topic
         name: topic(name),
         partitions: Some(1),
         replication_factor: None,
+        assignment: Vec::new(),
         configuration,
     }
 }
 
 async fn grow(broker: &Broker, name: &TopicName, count: u32) {
     broker
-        .add_partitions(name, count, Intent::Apply)
+        .add_partitions(name, count, &[], Intent::Apply)
         .await
         .unwrap();
 }
@@ -80,6 +81,25 @@ async fn a_group_that_began_at_the_end_reads_added_partitions_from_their_start(e
     send(&node.broker, &name, 1, "new").await;
     let polled = poll_until(&node.broker, polling, 2).await;
     assert_eq!(texts(&polled.polled.records), ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_start_on_the_nodes_that_a_client_assigns() {
+    let (_hub, nodes) = Hub::of(3).await;
+    let assignment = [[2, 0], [0, 1], [1, 2]].map(|nodes| nodes.map(NodeId).to_vec());
+    let new = TopicDefinition {
+        partitions: Some(2),
+        replication_factor: Some(2),
+        assignment: assignment[..2].to_vec(),
+        ..definition("t", TopicConfiguration::default())
+    };
+    let (broker, name) = (&nodes[0].broker, topic("t"));
+    broker.define_topic(new, Intent::Apply).await.unwrap();
+    let added = broker.add_partitions(&name, 3, &assignment[2..], Intent::Apply);
+    added.await.unwrap();
+    let partitions = broker.route(&name).unwrap().partitions;
+    let replicas: Vec<_> = partitions.into_iter().map(|it| it.replicas).collect();
+    assert_eq!(replicas, assignment);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,7 +191,7 @@ async fn only_new_formats_need_all_nodes_to_be_upgraded() {
             .await
             .unwrap_err(),
         broker
-            .add_partitions(&name, 2, Intent::Apply)
+            .add_partitions(&name, 2, &[], Intent::Apply)
             .await
             .unwrap_err(),
     ];

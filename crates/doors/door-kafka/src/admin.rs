@@ -83,8 +83,3 @@ pub(crate) fn status<T>(result: &Result<T, KafkaError>) -> (i16, Option<StrBytes
 pub(crate) fn invalid_request(why: impl ToString) -> KafkaError {
     KafkaError::new(ResponseError::InvalidRequest, why)
 }
-
-pub(crate) fn manual_placement() -> KafkaError {
-    let why = "Hark places replicas itself; leave out the replica assignment";
-    KafkaError::new(ResponseError::InvalidReplicaAssignment, why)
-}

@@ -1,6 +1,5 @@
 //! CreatePartitions, versions 0 to 3.
 //!
-//! - A manual replica assignment is refused.
 //! - A gossip topic cannot grow: it has one partition for each node.
 //! - The response follows once this node has the partitions, whatever the request's timeout.
 
@@ -9,7 +8,8 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use crate::admin::{Sequence, distinct, existing_name, intent, manual_placement, status};
+use crate::admin::{Sequence, distinct, existing_name, intent, status};
+use crate::assignment;
 use crate::error::KafkaError;
 use crate::session::Context;
 
@@ -40,12 +40,22 @@ async fn grow(
         existing_name(&topic.name)?,
         u32::try_from(topic.count).unwrap_or(0),
     );
-    if topic.assignments.as_ref().is_some_and(|it| !it.is_empty()) {
+    let (client, mut replicas) = (cx.client(), Vec::new());
+    if let Some(rows) = topic.assignments.as_ref().filter(|it| !it.is_empty()) {
         // As in Kafka, the other errors take precedence.
-        cx.client()
-            .add_partitions(&name, count, Intent::Validate)
+        client
+            .add_partitions(&name, count, &[], Intent::Validate)
             .await?;
-        return Err(manual_placement());
+        let present = client.route(&name)?.partitions;
+        if present.len() + rows.len() != count as usize {
+            return Err(assignment::invalid(
+                "each added partition needs exactly one assignment",
+            ));
+        }
+        let factor = present.first().map_or(0, |it| it.replicas.len());
+        replicas = assignment::parse(cx, rows.iter().map(|row| &row.broker_ids), factor)?;
     }
-    Ok(cx.client().add_partitions(&name, count, intent).await?)
+    Ok(client
+        .add_partitions(&name, count, &replicas, intent)
+        .await?)
 }

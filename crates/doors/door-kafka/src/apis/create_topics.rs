@@ -1,6 +1,6 @@
 //! CreateTopics, versions 2 to 7.
 //!
-//! - A manual replica assignment is refused, and so is a name that begins with `__`.
+//! - A name that begins with `__` is refused.
 //! - The response follows once this node has the topics, whatever the request's timeout.
 //! - `hark.mode=gossip` creates a gossip topic. So does a request without a partition count on a node whose default mode
 //!   is gossip.
@@ -13,9 +13,10 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
-use model::TopicName;
+use model::{Mode, NodeId, TopicName};
 
-use crate::admin::{Sequence, distinct, intent, invalid_request, manual_placement, status};
+use crate::admin::{Sequence, distinct, intent, invalid_request, status};
+use crate::assignment;
 use crate::configs::RESOURCE_BYTES;
 use crate::configs::topic::{Edit, Overrides, entries};
 use crate::convert::{topic_name, uuid};
@@ -69,30 +70,62 @@ async fn create(
     let configuration = configuration(cx, topic);
     let configuration =
         configuration.map_err(|why| KafkaError::new(ResponseError::InvalidConfig, why))?;
-    if !topic.assignments.is_empty() {
-        return Err(match (topic.num_partitions, topic.replication_factor) {
-            (-1, -1) => manual_placement(),
-            _ => invalid_request(
-                "with a replica assignment, the partitions and the replication factor must be -1",
-            ),
-        });
-    }
+    let assignment = parse_assignment(cx, topic, configuration.mode)?;
+    let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    let (partitions, replicas) = match assignment.first() {
+        Some(first) => (count(assignment.len()), count(first.len())),
+        None => (topic.num_partitions, topic.replication_factor.into()),
+    };
     let replication_factor = positive(
-        topic.replication_factor.into(),
+        replicas,
         ResponseError::InvalidReplicationFactor,
         "the replication factor",
     )?;
     let definition = TopicDefinition {
         name: name.clone(),
         partitions: positive(
-            topic.num_partitions,
+            partitions,
             ResponseError::InvalidPartitions,
             "the number of partitions",
         )?,
         replication_factor,
+        assignment,
         configuration,
     };
     Ok((name, cx.client().define_topic(definition, intent).await?))
+}
+
+/// Returns the replicas by partition number.
+fn parse_assignment(
+    cx: &Context,
+    topic: &CreatableTopic,
+    mode: Mode,
+) -> Result<Vec<Vec<NodeId>>, KafkaError> {
+    let Some(first) = topic.assignments.first() else {
+        return Ok(Vec::new());
+    };
+    if (topic.num_partitions, topic.replication_factor) != (-1, -1) {
+        return Err(invalid_request(
+            "with a replica assignment, the partitions and the replication factor must be -1",
+        ));
+    }
+    if mode == Mode::Gossip {
+        return Err(assignment::invalid(
+            "a gossip topic takes no replica assignment",
+        ));
+    }
+    let mut rows = Vec::from_iter(&topic.assignments);
+    rows.sort_by_key(|row| row.partition_index);
+    if !(0..)
+        .zip(&rows)
+        .all(|(index, row)| row.partition_index == index)
+    {
+        return Err(assignment::invalid(
+            "the partitions must be numbered from 0, without a gap",
+        ));
+    }
+    let partitions = rows.into_iter().map(|row| &row.broker_ids);
+    assignment::parse(cx, partitions, first.broker_ids.len())
 }
 
 fn configuration(cx: &Context, topic: &CreatableTopic) -> Result<TopicConfiguration, String> {
@@ -106,7 +139,7 @@ fn configuration(cx: &Context, topic: &CreatableTopic) -> Result<TopicConfigurat
     }
     let mut configuration =
         overrides.store(&Overrides::default(), TopicConfiguration::default())?;
-    if !overrides.has_mode() && topic.num_partitions == -1 {
+    if !overrides.has_mode() && topic.num_partitions == -1 && topic.assignments.is_empty() {
         configuration.mode = cx.client().default_mode();
     }
     Ok(configuration)

@@ -12,6 +12,9 @@ use uuid::Uuid;
 use super::{create, creation, deletion, failure, growth, new_topic, trim};
 use crate::server::{Connection, Server, topic};
 
+/// A partition and its brokers.
+type Row<'a> = (i32, &'a [i32]);
+
 /// Returns the id and partition count of each topic in `Metadata`.
 async fn listed(connection: &mut Connection) -> Vec<(Uuid, usize)> {
     let all = MetadataRequest::default().with_topics(None);
@@ -90,6 +93,40 @@ async fn every_version_creates_and_deletes_a_topic() {
             .remove(0);
         assert_eq!(failure(row.error_code), Some(unknown));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_manual_assignment_needs_consecutive_partitions_and_distinct_live_brokers() {
+    let server = Server::start().await;
+    let mut connection = server.connect().await;
+    let me = i32::from(server.door.client().node().0);
+    let ids = |ids: &[i32]| Vec::from_iter(ids.iter().map(|id| (*id).into()));
+    let cases: [(&[Row<'_>], _); 6] = [
+        (&[(1, &[me])], Some(InvalidReplicaAssignment)),
+        (&[(0, &[me]), (0, &[me])], Some(InvalidReplicaAssignment)),
+        (&[(0, &[me, me])], Some(InvalidReplicaAssignment)),
+        (&[(0, &[me + 1])], Some(InvalidReplicaAssignment)),
+        (&[(0, &[me]), (1, &[])], Some(InvalidReplicaAssignment)),
+        (&[(1, &[me]), (0, &[me])], None),
+    ];
+    for (rows, expected) in cases {
+        let assignments = rows.iter().map(|(index, brokers)| {
+            CreatableReplicaAssignment::default()
+                .with_partition_index(*index)
+                .with_broker_ids(ids(brokers))
+        });
+        let new = new_topic("t", -1, &[]).with_assignments(assignments.collect());
+        let response = connection.call(7, &creation(new)).await;
+        assert_eq!(failure(response.topics[0].error_code), expected, "{rows:?}");
+    }
+    for (count, expected) in [(4, Some(InvalidReplicaAssignment)), (3, None)] {
+        let mut request = growth("t", count);
+        let row = CreatePartitionsAssignment::default().with_broker_ids(ids(&[me]));
+        request.topics[0].assignments = Some(vec![row]);
+        let code = connection.call(3, &request).await.results[0].error_code;
+        assert_eq!(failure(code), expected, "{count}");
+    }
+    assert_eq!(listed(&mut connection).await[0].1, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
