@@ -65,8 +65,8 @@ const details = (group, chart) =>
 		card({ title: "Partitions" }, commits(group)),
 	);
 
-/** @param {Api.Group["members"][number]} member */
-const nameOf = (member) => member.consumer ?? member.member_id;
+/** Shortens the random part of a Kafka member's id. @param {Api.Group["members"][number]} member */
+const nameOf = (member) => member.consumer ?? member.member_id.replace(/(-[0-9a-f]{6})[0-9a-f]{26}$/, "$1");
 
 /** @param {Api.Group} group */
 const members = (group) =>
@@ -77,8 +77,8 @@ const members = (group) =>
 		empty: empty("people", "No members", "The group keeps its position until a consumer joins."),
 		keyOf: (it) => it.member_id,
 		columns: [
-			["Consumer", (it) => [plain(nameOf(it)), " ", it.is_shared && badge("warn", "name used twice")], "prose"],
-			["Address", (it) => plain(it.client ?? "–"), "minor"],
+			["Consumer", (it) => [it.is_shared && badge("warn", "name used twice"), " ", plain(nameOf(it))], "key"],
+			["Address", (it) => plain(it.client ?? "–"), "wide minor"],
 			["Partitions", (it) => count(Object.values(it.assignment).flat().length), "number"],
 			["Last seen", (it) => age(it.last_heard, " ago"), "number"],
 		],
