@@ -40,7 +40,9 @@ impl Client {
     /// Routes the topic with this [`TopicRoute::id`], or returns `None` if this node knows none.
     pub fn route_by_id(&self, id: TopicId) -> Result<Option<TopicRoute>, TopicError> {
         let chain = self.services.topics.chain_by_id(id);
-        chain.map(|it| self.route(&it.current().name)).transpose()
+        let route = chain.map(|it| self.route(&it.current().name)).transpose()?;
+        // The name may have passed to another topic meanwhile.
+        Ok(route.filter(|it| it.id == id))
     }
 
     /// Routes topics, in the order of `names`. Asks the cluster once before it reports a topic as unknown. With
