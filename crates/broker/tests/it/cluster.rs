@@ -56,6 +56,7 @@ impl Clock for HubClock {
 #[derive(Debug)]
 struct State {
     catalog: Arc<Catalog>,
+    controller: Option<NodeId>,
     views: BTreeMap<NodeId, watch::Sender<Arc<Catalog>>>,
     brokers: BTreeMap<NodeId, Broker>,
     /// Nodes that are isolated from all others.
@@ -115,6 +116,7 @@ impl Hub {
         Arc::new(Self {
             state: Mutex::new(State {
                 catalog: Arc::new(catalog),
+                controller: Some(NodeId(0)),
                 views: BTreeMap::new(),
                 brokers: BTreeMap::new(),
                 cut: BTreeSet::new(),
@@ -145,6 +147,13 @@ impl Hub {
             started.push(hub.start(NodeId(id), options()).await);
         }
         (hub, started)
+    }
+
+    /// Starts nodes without a controller, which would add replicas to `__groups` at some point during the test.
+    pub(crate) async fn without_balancer(nodes: u16) -> (Arc<Self>, Vec<ClusterNode>) {
+        let (hub, nodes) = Self::of(nodes).await;
+        hub.state.lock().controller = None;
+        (hub, nodes)
     }
 
     pub(crate) fn register(&self, id: NodeId) {

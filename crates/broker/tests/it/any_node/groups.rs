@@ -94,7 +94,7 @@ async fn two_programs_with_one_name_are_found_on_any_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_on_all_nodes_share_one_group() {
-    let (hub, nodes) = Hub::of(3).await;
+    let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 6).await;
     for partition in 0..6 {
         send(&nodes[0].broker, &name, partition, &partition.to_string()).await;
@@ -159,7 +159,7 @@ async fn members_on_all_nodes_share_one_group() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_member_is_woken_from_any_node() {
-    let (hub, nodes) = Hub::of(3).await;
+    let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
     choose_coordinators(&nodes[0], &name).await;
     for (reader, group) in one_group_per_node(&hub, &nodes).into_iter().enumerate() {
@@ -203,7 +203,7 @@ async fn a_waiting_member_is_woken_from_any_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_coordinator_affects_only_its_groups() {
-    let (hub, nodes) = Hub::of(3).await;
+    let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
     choose_coordinators(&nodes[0], &name).await;
     let groups = one_group_per_node(&hub, &nodes);
@@ -288,7 +288,7 @@ async fn refusals(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_are_changed_and_refused_through_any_node() {
-    let (hub, nodes) = Hub::of(3).await;
+    let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
     for partition in 0..3 {
         send(&nodes[0].broker, &name, partition, "a").await;
@@ -338,7 +338,7 @@ async fn groups_are_changed_and_refused_through_any_node() {
 /// If a leader is unreachable at the first poll, "latest" is resolved for its partition once it responds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn latest_is_resolved_once_the_leader_is_reachable() {
-    let (hub, nodes) = Hub::of(2).await;
+    let (hub, nodes) = Hub::without_balancer(2).await;
     let name = spread(&nodes, "t", 2).await;
     choose_coordinators(&nodes[0], &name).await;
     let group = &one_group_per_node(&hub, &nodes)[0];

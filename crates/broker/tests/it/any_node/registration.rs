@@ -66,7 +66,7 @@ async fn local_refusals(broker: &Broker, name: &TopicName) -> Vec<&'static str> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unregistered_node_serves_reads_and_rejects_writes() {
-    let (hub, mut nodes) = Hub::of(2).await;
+    let (hub, mut nodes) = Hub::without_balancer(2).await;
     let name = spread(&nodes, "t", 2).await;
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     send(&nodes[0].broker, &name, partition, "a").await;

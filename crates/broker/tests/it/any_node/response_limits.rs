@@ -69,7 +69,7 @@ async fn queued_responses_use_bounded_memory() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn remote_group_polls_reserve_memory_before_reading() {
     const POLLS: usize = 10;
-    let (hub, nodes) = Hub::of(2).await;
+    let (hub, nodes) = Hub::without_balancer(2).await;
     let name = spread(&nodes, "t", 2).await;
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     choose_coordinators(&nodes[0], &name).await;

@@ -81,7 +81,7 @@ async fn an_empty_response_names_a_hung_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_polls_and_listings_report_unavailable_nodes() {
-    let (hub, nodes) = Hub::of(3).await;
+    let (hub, nodes) = Hub::without_balancer(3).await;
     let name = spread(&nodes, "t", 3).await;
     choose_coordinators(&nodes[0], &name).await;
     let groups = one_group_per_node(&hub, &nodes);

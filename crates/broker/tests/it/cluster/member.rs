@@ -140,10 +140,11 @@ impl Cluster for Member {
 
     fn overview(&self) -> ClusterOverview {
         let catalog = self.catalog();
+        let controller = self.hub.state.lock().controller;
         ClusterOverview {
             cluster: catalog.cluster(),
             me: self.me,
-            controller: Some(NodeId(0)),
+            controller,
             term: 1,
             revision: catalog.revision(),
             voters_changing: false,
