@@ -200,7 +200,7 @@ impl ReadService {
                 return Ok(read);
             }
             if read.follow_leaders(&self.remote, remote) {
-                Box::pin(read.receive_first_responses()).await;
+                Box::pin(read.receive_first_responses(self.node.options.slow_leader_wait)).await;
             }
             if read.scan.has_updates() {
                 if memory.is_missing() {

@@ -16,8 +16,6 @@ use crate::error::Outage;
 use crate::remote::{Fetches, Remote};
 use crate::waiters::Waiter;
 
-/// The time that a poll which already has records waits for the first responses of remote leaders.
-const GRACE: Duration = Duration::from_millis(50);
 /// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
 const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
 /// The wait for those responses if the deadline is too close for that.
@@ -86,7 +84,7 @@ impl<O: Output> Read<O> {
 
     /// Fetches once from all leaders without waiting for new records, so that the fastest leader does not fill every
     /// response.
-    pub(super) async fn receive_first_responses(&mut self) {
+    pub(super) async fn receive_first_responses(&mut self, slow_leader_wait: Duration) {
         let Some(fetches) = &mut self.fetches else {
             return;
         };
@@ -95,7 +93,7 @@ impl<O: Output> Read<O> {
         let mut until = limit;
         while fetches.is_in_flight() {
             if O::DECODES && until == limit && self.scan.has_updates() {
-                until = limit.min(Instant::now() + GRACE);
+                until = limit.min(Instant::now() + slow_leader_wait);
             }
             match timeout_at(until, fetches.next()).await {
                 Ok(parts) => self.scan.receive(parts),

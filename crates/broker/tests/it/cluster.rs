@@ -140,11 +140,18 @@ impl Hub {
     }
 
     pub(crate) async fn of(nodes: u16) -> (Arc<Self>, Vec<ClusterNode>) {
+        Self::with_options(nodes, options()).await
+    }
+
+    pub(crate) async fn with_options(
+        nodes: u16,
+        options: BrokerOptions,
+    ) -> (Arc<Self>, Vec<ClusterNode>) {
         let hub = Self::new(1);
         (0..nodes).for_each(|id| hub.register(NodeId(id)));
         let mut started = Vec::new();
         for id in 0..nodes {
-            started.push(hub.start(NodeId(id), options()).await);
+            started.push(hub.start(NodeId(id), options.clone()).await);
         }
         (hub, started)
     }

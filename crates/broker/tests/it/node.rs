@@ -57,6 +57,8 @@ pub(crate) fn options() -> BrokerOptions {
         preferred_leader_delay: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
+        // So that a stalled thread does not make a poll omit some partitions.
+        slow_leader_wait: Duration::from_secs(2),
         ..BrokerOptions::default()
     }
 }

@@ -94,6 +94,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
             initial_rebalance_delay: options
                 .rebalance_delay
                 .map_or(defaults.initial_rebalance_delay, |span| span.0),
+            slow_leader_wait: defaults.slow_leader_wait,
             topic_defaults,
             memory: Plan::now(),
         },

@@ -14,7 +14,6 @@ use super::{LONG, led_by, peek, polled, send, spread};
 use crate::cluster::{ClusterNode, Hub};
 use crate::fetch::ReadOne as _;
 use crate::node::{after, at, eventually, offset, texts, until_waiting};
-use crate::progress::until;
 
 /// Creates three partitions on three nodes with five records each, and deletes the first two through a non-leader.
 async fn trimmed() -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
@@ -68,9 +67,8 @@ async fn records_deleted_through_one_node_are_gone_for_all() {
 
         let zeros = (0..3).map(|partition| (PartitionIndex(partition), Offset::ZERO));
         let from_zero = Start::Cursor(Cursor::new(latest.topic(), zeros));
-        // A poll that has records waits only briefly for the other leaders.
-        let poll = async || polled(node, peek(&name, from_zero.clone())).await;
-        let read = until(poll, |it| it.records.len() == 9).await;
+        let read = polled(node, peek(&name, from_zero)).await;
+        assert_eq!(read.records.len(), 9);
         let gaps = read.gaps.iter();
         let gaps: BTreeSet<_> = gaps
             .map(|g| (g.partition.0, g.from.get(), g.to.get()))

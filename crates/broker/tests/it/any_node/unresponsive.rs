@@ -74,7 +74,11 @@ async fn a_dead_leader_affects_only_its_partitions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hung_leader_delays_polls_only_briefly() {
-    let (hub, nodes) = Hub::of(3).await;
+    let options = broker::BrokerOptions {
+        slow_leader_wait: broker::BrokerOptions::default().slow_leader_wait,
+        ..crate::node::options()
+    };
+    let (hub, nodes) = Hub::with_options(3, options).await;
     let name = spread(&nodes, "t", 3).await;
     let partition_of = |node: u16| led_by(&nodes[0].broker, &name, NodeId(node))[0];
     hub.mute(NodeId(2));
