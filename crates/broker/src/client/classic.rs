@@ -60,7 +60,7 @@ impl Client {
             let subscription = first.and_then(|(_, metadata)| decode_subscription(metadata));
             *topics = subscription.unwrap_or_default().topics;
             // The coordinator must neither reveal nor assign a topic that the member cannot read.
-            topics.retain(|name| !name.is_internal() && self.check(Read, Topic(name)).is_ok());
+            topics.retain(|name| !name.is_internal() && self.may(Read, Topic(name)));
         }
         Box::pin(async move {
             let group = join.group.clone();

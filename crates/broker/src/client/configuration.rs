@@ -109,6 +109,6 @@ impl<'a> Client {
     /// Measures this node's replicas of the topics that the caller may describe.
     pub fn replica_sizes(&self) -> Result<ReplicaSizes, Denied> {
         let admin = &self.authorize(Describe, Cluster)?.admin;
-        Ok(admin.replica_sizes(|name| self.check(Describe, Topic(name)).is_ok()))
+        Ok(admin.replica_sizes(|name| self.may(Describe, Topic(name))))
     }
 }

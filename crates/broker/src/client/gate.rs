@@ -215,7 +215,7 @@ impl Client {
     }
 
     fn visible<T>(&self, mut all: Vec<T>, resource: fn(&T) -> Resource<'_>) -> Vec<T> {
-        all.retain(|it| self.check(Operation::Describe, resource(it)).is_ok());
+        all.retain(|it| self.may(Operation::Describe, resource(it)));
         all
     }
 }
@@ -267,7 +267,7 @@ impl Client {
     /// Returns whether clients without a login may change users and rules.
     pub fn is_open_to_takeover(&self) -> bool {
         let anonymous = self.for_caller(Caller::default());
-        anonymous.check(Operation::Alter, Resource::Cluster).is_ok()
+        anonymous.may(Operation::Alter, Resource::Cluster)
     }
 }
 
@@ -284,7 +284,7 @@ impl Client {
 
     /// Returns all rules, or only those that apply to the caller if the caller may not manage rules.
     pub fn rules(&self) -> Vec<AclEntry> {
-        let sees_all = self.check(Operation::Alter, Resource::Cluster).is_ok();
+        let sees_all = self.may(Operation::Alter, Resource::Cluster);
         let applies = |rule: &&AclEntry| match self.caller.principal.user() {
             Some(user) => rule.principal == user || rule.principal == EVERYBODY,
             None => rule.principal == login::ANONYMOUS,

@@ -43,7 +43,7 @@ impl<'a> Client {
     /// about half a second for other nodes, and never subscribes a node.
     pub fn topic_progress(&'a self, name: &'a TopicName) -> Call<'a, TopicProgress, TopicError> {
         let granted = self.authorize(Describe, Topic(name));
-        let is_visible = |group: &str| self.check(Describe, Group(group)).is_ok();
+        let is_visible = |group: &str| self.may(Describe, Group(group));
         call(granted, |services| {
             services.admin.topic_progress(name, is_visible)
         })
