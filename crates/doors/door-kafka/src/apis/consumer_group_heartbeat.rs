@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat (KIP-848), versions 0 and 1, which is always refused with `UNSUPPORTED_VERSION`.
 //!
-//! Only librdkafka is told of this API: without it, a consumer with `group.protocol=consumer` waits forever and reports
-//! nothing. Other clients conclude from its absence that they must fail, or use the classic protocol.
+//! This API is advertised only to librdkafka, whose consumer with `group.protocol=consumer` otherwise hangs without an
+//! error. If the API is absent, other clients fail or fall back to the classic protocol.
 
 use std::future::{Ready, ready};
 
