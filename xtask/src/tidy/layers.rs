@@ -58,7 +58,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 ];
 
 /// Crates that cannot use files, sockets, clocks or threads.
-const NO_STD: &str = "model wire overlay catalog replica groups";
+const NO_STD: &str = "model wire overlay catalog replica groups queue";
 
 struct Package<'a> {
     name: &'a str,

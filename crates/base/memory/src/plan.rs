@@ -35,6 +35,8 @@ pub struct Plan {
     pub peer_requests: usize,
     /// Journal records that are not flushed to their segments yet.
     pub unflushed: usize,
+    /// The open messages of queues.
+    pub queues: usize,
     /// The number of concurrent disk reads. Each may load a whole batch.
     pub disk_reads: usize,
     /// The number of client connections. Each uses memory outside the pools, most of all when the client stops reading.
@@ -64,6 +66,7 @@ impl Plan {
             peer_answers: part(limits::PEER_ANSWER_BYTES_IN_FLIGHT_MAX, 32 * MIB),
             peer_requests: part(limits::PEER_REQUEST_BYTES_MAX, 64 * MIB),
             unflushed: part(limits::UNFLUSHED_BYTES_MAX, 17 * MIB),
+            queues: part(limits::QUEUE_BYTES_MAX, 48 * MIB),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),
             unsent: part(limits::HTTP_SOCKET_UNSENT_BYTES_MAX, 32 * 1024),

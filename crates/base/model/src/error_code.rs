@@ -46,6 +46,7 @@ error_codes! {
     ForbiddenHost = "forbidden_host",
     ForeignCursor = "foreign_cursor",
     GroupNotEmpty = "group_not_empty",
+    IdReused = "id_reused",
     InternalError = "internal_error",
     InvalidBatch = "invalid_batch",
     InvalidCursor = "invalid_cursor",
@@ -53,6 +54,7 @@ error_codes! {
     InvalidGroupName = "invalid_group_name",
     InvalidHost = "invalid_host",
     InvalidJson = "invalid_json",
+    InvalidLease = "invalid_lease",
     InvalidNodeId = "invalid_node_id",
     InvalidPartitions = "invalid_partitions",
     InvalidPath = "invalid_path",
@@ -65,6 +67,7 @@ error_codes! {
     JsonTooDeep = "json_too_deep",
     LastUser = "last_user",
     LeaderUnavailable = "leader_unavailable",
+    LeaseLost = "lease_lost",
     LimitReached = "limit_reached",
     MessageTooLarge = "message_too_large",
     MethodNotAllowed = "method_not_allowed",
@@ -96,6 +99,7 @@ error_codes! {
     TopicReplaced = "topic_replaced",
     Undecodable = "undecodable",
     UnknownGroup = "unknown_group",
+    UnknownMessage = "unknown_message",
     UnknownNode = "unknown_node",
     UnknownPartition = "unknown_partition",
     UnknownRule = "unknown_rule",
@@ -106,6 +110,8 @@ error_codes! {
     UnsupportedTransferCoding = "unsupported_transfer_coding",
     UserExists = "user_exists",
     WebsocketRequired = "websocket_required",
+    WrongGroupKind = "wrong_group_kind",
+    WrongTopic = "wrong_topic",
 }
 
 impl ErrorCode {

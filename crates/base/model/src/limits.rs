@@ -136,6 +136,25 @@ pub const GROUPS_LOG_SEGMENT_BYTES: u64 = 4 << 20;
 /// Default retention of an empty group's committed offsets.
 pub const COMMIT_RETENTION_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
+// -- queues -------------------------------------------------------------------
+
+/// Maximum queues per partition of the internal topic of groups.
+pub const QUEUES_PER_COORDINATOR_MAX: usize = 1_000;
+/// Maximum messages of one take, and maximum leases of one answer.
+pub const TAKE_RECORDS_MAX: usize = 1_000;
+/// Maximum size of the messages of one take. A larger first message is still returned.
+pub const TAKE_BYTES_MAX: usize = 4 * MIB;
+pub const LEASE_MIN: Duration = Duration::from_secs(1);
+pub const LEASE_MAX: Duration = Duration::from_secs(12 * 3600);
+/// Maximum delay before a message is delivered again.
+pub const RETRY_DELAY_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The reason of a nack or a rejection is truncated to this length.
+pub const REASON_BYTES_MAX: usize = 512;
+/// The highest value of a queue's `max_open`.
+pub const QUEUE_OPEN_MAX: u32 = 1_000_000;
+/// Maximum memory for the open messages of all queues of a node.
+pub const QUEUE_BYTES_MAX: usize = 384 * MIB;
+
 // -- between brokers ----------------------------------------------------------
 
 /// Approximate bytes of batches per append forwarded to a remote partition. A larger first batch is sent whole.

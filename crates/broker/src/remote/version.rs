@@ -31,6 +31,8 @@ pub(crate) const VERSION_OF_GUARDS: u8 = 11;
 pub(super) const VERSION_OF_MONITORING: u8 = 12;
 /// Adds the Kafka door. The cluster version is raised only for its stored formats.
 pub(crate) const VERSION_OF_KAFKA: u8 = 13;
+/// Adds queues, message ids and scheduled messages.
+pub(crate) const VERSION_OF_QUEUES: u8 = 14;
 
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;
 

@@ -17,7 +17,6 @@ mod leave;
 mod member;
 mod missing_topic;
 mod multi_topic;
-mod pattern;
 mod printer;
 mod quota;
 mod reader_probe;
@@ -34,7 +33,7 @@ use std::time::Duration;
 
 use hark_client::consumer::Membership;
 use hark_client::{Backoff, Client};
-use model::{Timestamp, TopicName};
+use model::{Timestamp, TopicName, TopicSelector};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
@@ -52,7 +51,6 @@ pub use self::end_offsets::Ends;
 use self::exec::JobSlots;
 pub use self::idle::Crowd;
 use self::missing_topic::MissingTopic;
-use self::pattern::Selector;
 pub(crate) use self::printer::{Output, Printer, Style};
 use self::retry::{Retry, initial_backoff};
 use self::stdout::StdoutWriter;
@@ -103,7 +101,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
             return Err(Failure::usage("name the topic: hark sub TOPIC"));
         }
         args.topics
-            .push(Selector::Name(choose_topic(&context).await?));
+            .push(TopicSelector::Name(choose_topic(&context).await?));
     }
     args.check()?;
     args.consumer.get_or_insert_with(Membership::unique_name);

@@ -33,9 +33,11 @@ impl Status {
         match code {
             TopicExists => Self::AlreadyExists,
             BodyTimeout => Self::DeadlineExceeded,
-            GroupNotEmpty | LastUser | NodeInUse | NotAMember | OutOfOrderSequence
-            | ProducerFenced | Rebalanced | TlsRequired | TokenExists | TopicReplaced
-            | UserExists | WebsocketRequired => Self::FailedPrecondition,
+            GroupNotEmpty | IdReused | LastUser | LeaseLost | NodeInUse | NotAMember
+            | OutOfOrderSequence | ProducerFenced | Rebalanced | TlsRequired | TokenExists
+            | TopicReplaced | UserExists | WebsocketRequired | WrongGroupKind | WrongTopic => {
+                Self::FailedPrecondition
+            }
             BodyIncomplete | Damaged | InternalError | MethodNotAllowed | ReadFailed
             | StoreStopped => Self::Internal,
             EmptyPublish
@@ -46,6 +48,7 @@ impl Status {
             | InvalidGroupName
             | InvalidHost
             | InvalidJson
+            | InvalidLease
             | InvalidNodeId
             | InvalidPartitions
             | InvalidPath
@@ -59,8 +62,8 @@ impl Status {
             | ModeNotAvailable
             | ReservedName
             | Undecodable => Self::InvalidArgument,
-            NotFound | UnknownGroup | UnknownNode | UnknownPartition | UnknownRule
-            | UnknownToken | UnknownTopic | UnknownUser => Self::NotFound,
+            NotFound | UnknownGroup | UnknownMessage | UnknownNode | UnknownPartition
+            | UnknownRule | UnknownToken | UnknownTopic | UnknownUser => Self::NotFound,
             OffsetOutOfRange => Self::OutOfRange,
             CrossOrigin | ForbiddenHost | NotAuthorized => Self::PermissionDenied,
             BodyTooLarge | MessageTooLarge | TooManyLogins => Self::ResourceExhausted,

@@ -172,6 +172,7 @@ const fn status_of(code: ErrorCode) -> StatusCode {
         | ForeignCursor
         | InvalidBatch
         | InvalidCursor
+        | InvalidLease
         | InvalidFrom
         | InvalidGroupName
         | InvalidHost
@@ -191,13 +192,15 @@ const fn status_of(code: ErrorCode) -> StatusCode {
         | Undecodable => StatusCode::BAD_REQUEST,
         NotAuthenticated => StatusCode::UNAUTHORIZED,
         CrossOrigin | ForbiddenHost | NotAuthorized | TlsRequired => StatusCode::FORBIDDEN,
-        NotFound | UnknownGroup | UnknownNode | UnknownPartition | UnknownRule | UnknownToken
-        | UnknownTopic | UnknownUser => StatusCode::NOT_FOUND,
+        NotFound | UnknownGroup | UnknownMessage | UnknownNode | UnknownPartition | UnknownRule
+        | UnknownToken | UnknownTopic | UnknownUser => StatusCode::NOT_FOUND,
         MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         BodyTimeout => StatusCode::REQUEST_TIMEOUT,
-        GroupNotEmpty | LastUser | NodeInUse | NotAMember | OffsetOutOfRange
-        | OutOfOrderSequence | ProducerFenced | Rebalanced | TokenExists | TopicExists
-        | TopicReplaced | UserExists => StatusCode::CONFLICT,
+        GroupNotEmpty | IdReused | LastUser | LeaseLost | NodeInUse | NotAMember
+        | OffsetOutOfRange | OutOfOrderSequence | ProducerFenced | Rebalanced | TokenExists
+        | TopicExists | TopicReplaced | UserExists | WrongGroupKind | WrongTopic => {
+            StatusCode::CONFLICT
+        }
         BodyTooLarge | MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         WebsocketRequired => StatusCode::UPGRADE_REQUIRED,

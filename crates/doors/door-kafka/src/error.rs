@@ -133,7 +133,7 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         Busy | OutcomeUnknown | PartlyPublished | TooManyConnections => Kafka::RequestTimedOut,
         DiskFull | StoreStopped | ReadFailed | Damaged => Kafka::KafkaStorageError,
         MessageTooLarge | BodyTooLarge => Kafka::MessageTooLarge,
-        InvalidBatch | Undecodable | EmptyPublish => Kafka::InvalidRecord,
+        InvalidBatch | Undecodable | EmptyPublish | IdReused => Kafka::InvalidRecord,
         OutOfOrderSequence => Kafka::OutOfOrderSequenceNumber,
         ProducerFenced => Kafka::InvalidProducerEpoch,
         OffsetOutOfRange => Kafka::OffsetOutOfRange,
@@ -142,9 +142,10 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         InvalidSessionTimeout => Kafka::InvalidSessionTimeout,
         UnknownGroup => Kafka::GroupIdNotFound,
         GroupNotEmpty => Kafka::NonEmptyGroup,
+        WrongGroupKind => Kafka::InconsistentGroupProtocol,
         NotAMember => Kafka::UnknownMemberId,
         Rebalanced => Kafka::RebalanceInProgress,
-        UnknownUser | UnknownToken | UnknownRule | UnknownNode | NotFound => {
+        UnknownUser | UnknownToken | UnknownRule | UnknownNode | UnknownMessage | NotFound => {
             Kafka::ResourceNotFound
         }
         UserExists | TokenExists => Kafka::DuplicateResource,
@@ -159,6 +160,9 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         | InvalidFrom
         | InvalidHost
         | InvalidJson
+        | InvalidLease
+        | LeaseLost
+        | WrongTopic
         | InvalidNodeId
         | InvalidPath
         | InvalidQuery

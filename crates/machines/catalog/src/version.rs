@@ -8,7 +8,7 @@ use model::BootId;
 
 use crate::{Catalog, Node};
 
-pub const NEWEST_VERSION: u8 = 13;
+pub const NEWEST_VERSION: u8 = 14;
 
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
 const MARKER: [u8; 6] = *b"hark-v";

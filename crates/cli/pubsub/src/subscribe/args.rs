@@ -6,12 +6,11 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use hark_client::consumer::Membership;
 use http_api::{NodeRef, STARTS, StartAt, parse_start};
-use model::{Timestamp, TopicName};
+use model::{Timestamp, TopicName, TopicSelector};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
 use terminal::units::Span;
 
-use super::pattern::Selector;
 use super::printer::Style;
 use crate::sealing::OpenArgs;
 
@@ -21,7 +20,7 @@ pub struct SubscribeArgs {
     /// The topics; without any, the command asks for one. In a pattern such as 'orders.*' a star
     /// stands for any characters, and topics that are created later are followed too.
     #[arg(value_name = "TOPIC")]
-    pub(super) topics: Vec<Selector>,
+    pub(super) topics: Vec<TopicSelector>,
     /// Start position: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
     /// if there is none].

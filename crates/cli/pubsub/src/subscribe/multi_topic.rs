@@ -12,8 +12,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use hark_client::consumer::Membership;
 use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
 use http_api::{GroupAnswer, TopicAnswer, TopicNamesAnswer, TopicsAnswer};
-use model::TopicName;
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
+use model::{TopicName, TopicSelector};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -21,7 +21,6 @@ use terminal::text::counted;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::denied::{Bookmark, DeniedTopics, readable};
-use super::pattern::Selector;
 use super::retry::initial_backoff;
 use super::stop::{StopEvents, StopReason};
 use super::{Ends, Subscription, TopicSource, time_of_cluster};
@@ -52,7 +51,7 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome {
     let mut topics: BTreeSet<_> = args
         .topics
         .iter()
-        .filter_map(Selector::name)
+        .filter_map(TopicSelector::name)
         .cloned()
         .collect();
     if args.has_patterns() {

@@ -1,24 +1,35 @@
 //! The name of a topic, or a pattern in which `*` stands for any characters.
 
-use std::str::FromStr;
+use alloc::borrow::ToOwned as _;
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use core::fmt;
+use core::str::FromStr;
 
-use model::TopicName;
+use crate::TopicName;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Selector {
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TopicSelector {
     Name(TopicName),
     Pattern(String),
 }
 
-impl Selector {
-    pub(super) const fn name(&self) -> Option<&TopicName> {
+impl TopicSelector {
+    pub const fn name(&self) -> Option<&TopicName> {
         match self {
             Self::Name(name) => Some(name),
             Self::Pattern(_) => None,
         }
     }
 
-    pub(super) fn matches(&self, topic: &str) -> bool {
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Name(name) => name.as_str(),
+            Self::Pattern(pattern) => pattern,
+        }
+    }
+
+    pub fn matches(&self, topic: &str) -> bool {
         match self {
             Self::Name(name) => name.as_str() == topic,
             Self::Pattern(pattern) => matches(pattern, topic).is_some(),
@@ -26,7 +37,13 @@ impl Selector {
     }
 }
 
-impl FromStr for Selector {
+impl fmt::Display for TopicSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for TopicSelector {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -70,7 +87,7 @@ mod tests {
             ("audit", "audit", "audit2 Audit"),
         ];
         for (text, matching, others) in cases {
-            let selector: Selector = text.parse().unwrap();
+            let selector: TopicSelector = text.parse().unwrap();
             for (topics, expected) in [(matching, true), (others, false)] {
                 for topic in topics.split_whitespace() {
                     assert_eq!(selector.matches(topic), expected, "{text} {topic}");
@@ -78,7 +95,7 @@ mod tests {
             }
         }
         for wrong in ["", "a b*", "orders.>", "a?", "[ab]*"] {
-            assert!(wrong.parse::<Selector>().is_err(), "{wrong}");
+            assert!(wrong.parse::<TopicSelector>().is_err(), "{wrong}");
         }
     }
 }
