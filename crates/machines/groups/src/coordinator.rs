@@ -85,6 +85,10 @@ impl Coordinator {
         self.timers.first().map(|(at, _)| *at)
     }
 
+    pub fn has_group(&self, name: &GroupName) -> bool {
+        self.groups.contains_key(name)
+    }
+
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }

@@ -1,3 +1,50 @@
 //! A work queue, as a state machine without I/O.
+//!
+//! A [`Queue`] leases the messages of one topic to any number of workers. It holds a cursor in the topic, and the *open*
+//! messages before that cursor. All other messages before it are done, so the backlog costs no memory. The machine sees
+//! the positions, sizes and key hashes of messages, never their contents.
+//!
+//! ```text
+//!                    the key is busy
+//!   topic ──Found──┬────────────────► Blocked
+//!                  ▼                     │ the key's previous message is done or has failed
+//!      ┌───────► Ready ◄─────────────────┘
+//!      │           │ take
+//!   Waiting ◄──── Leased ──ack──► done
+//!           nack   │ reject, or the last attempt ends
+//!                  ▼
+//!                Failed ──► copied to the failed topic, redriven, or discarded
+//! ```
+//!
+//! A lease that expires makes its message ready at once.
+//!
+//! **Order by key.** At most one message of a key is ready, leased or waiting. No key belongs to a worker, so nothing is
+//! ever rebalanced.
+//!
+//! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its message
+//! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.
+//!
+//! **Time.** All deadlines are monotonic, so a restored queue starts each lease and each retry delay again in full.
 
 #![no_std]
+
+extern crate alloc;
+
+mod input;
+mod lease;
+mod loader;
+mod message;
+mod open;
+mod output;
+mod queue;
+mod record;
+mod settings;
+
+pub use input::{Input, Request, Take, Token, Verdict};
+pub use lease::{Lease, LeaseError};
+pub use loader::Loader;
+pub use message::{KeyHash, Message, MessageNumber, State};
+pub use output::{Answer, Blocker, Counts, Error, Grant, OpenMessage, Output, Summary, Totals};
+pub use queue::Queue;
+pub use record::{Record, reread};
+pub use settings::{InvalidSetting, Settings, SettingsChange, check_delay, check_lease};

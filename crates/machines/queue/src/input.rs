@@ -1,0 +1,118 @@
+//! The inputs of a queue.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::{Offset, PartitionId, TopicId, TopicName};
+use wire::Cursor;
+
+use crate::{Lease, Message, SettingsChange};
+
+/// Matches a reply to its request. Waiting takes are served in the order of their tokens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Token(pub u64);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Input {
+    /// Gets exactly one [`Output::Reply`](crate::Output::Reply).
+    Request {
+        token: Token,
+        request: Request,
+    },
+    /// Makes a take that is still waiting return no messages.
+    EndWait(Token),
+    /// The records between two cursors. Ignored unless `from` is still the queue's cursor.
+    Found {
+        from: Cursor,
+        to: Cursor,
+        messages: Vec<Message>,
+    },
+    /// Leases that never reached their worker. Their messages are ready after `delay`, and use no attempt.
+    Undelivered {
+        leases: Vec<Lease>,
+        delay: Duration,
+    },
+    /// Leased or failed messages whose records no longer exist.
+    Missing(Vec<Lease>),
+    /// Retention has deleted the records before this offset.
+    Trimmed(PartitionId, Offset),
+    TopicDeleted(TopicId),
+    /// Failed messages whose copies are on disk in the failed topic.
+    Copied(Vec<Lease>),
+    /// Another coordinator has finished all messages before these offsets.
+    DoneBefore(Vec<(PartitionId, Offset)>),
+    /// The latest write is on disk.
+    Persisted,
+    /// The latest write failed, or its outcome is unknown.
+    PersistFailed,
+    Tick,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Request {
+    /// Sets the topic and the start position, unless the queue has them.
+    Bind {
+        topic: TopicName,
+        start: Cursor,
+    },
+    /// Waits for ready messages, and leases them.
+    Take(Take),
+    Answer {
+        leases: Vec<Lease>,
+        verdict: Verdict,
+    },
+    Configure(SettingsChange),
+    /// Makes up to `max` failed messages ready, with all their attempts.
+    Redrive {
+        max: usize,
+    },
+    /// Opens copies from the failed topic, and moves the cursor in that topic past them.
+    RedriveCopies {
+        messages: Vec<Message>,
+        cursor: Cursor,
+        is_at_end: bool,
+    },
+    /// Closes all failed messages, and moves the cursor in the failed topic to `cursor`.
+    DiscardFailed {
+        cursor: Cursor,
+    },
+    /// Closes all messages, and continues at this cursor.
+    Reset(Cursor),
+    /// Writes the whole state, which makes all earlier writes obsolete.
+    Snapshot,
+    Delete,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Take {
+    /// Random, and the same in a retry.
+    pub id: u64,
+    /// The number of earlier attempts of this take. A retry gets the messages that are leased to one of them.
+    pub retries: u32,
+    pub consumer: Arc<str>,
+    pub max: usize,
+    /// `None` uses the queue's setting.
+    pub lease: Option<Duration>,
+}
+
+/// A worker's answer for leased messages.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    Ack,
+    Nack {
+        /// `None` uses the backoff, or no delay if the attempt does not count.
+        delay: Option<Duration>,
+        /// False gives the attempt back, for a worker that shuts down.
+        counts: bool,
+        reason: Option<Arc<str>>,
+    },
+    /// Restarts the lease. `None` keeps its duration.
+    Extend {
+        lease: Option<Duration>,
+    },
+    /// Fails the message regardless of its remaining attempts.
+    Reject {
+        reason: Option<Arc<str>>,
+    },
+}

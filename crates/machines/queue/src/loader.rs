@@ -1,0 +1,102 @@
+//! Rebuilds a queue from its records.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use model::Instant;
+use wire::Cursor;
+
+use crate::message::Status;
+use crate::queue::{Cursors, Superseded};
+use crate::record::{Change, Definition};
+use crate::{Message, MessageNumber, Queue, Record, Totals};
+
+/// Replays the records of one queue in log order.
+///
+/// If a write is missing because the log is damaged, the later deltas are ignored. The queue then returns to an earlier
+/// state, which repeats messages and loses none.
+#[derive(Debug, Default)]
+pub struct Loader {
+    stored: Option<Stored>,
+    /// The parts of a write whose last record has not appeared yet.
+    parts: Vec<Record>,
+    has_gap: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Stored {
+    pub(crate) write: u64,
+    pub(crate) definition: Definition,
+    pub(crate) next: MessageNumber,
+    pub(crate) totals: Totals,
+    pub(crate) cursors: Cursors,
+    pub(crate) messages: BTreeMap<MessageNumber, (Message, Status)>,
+    pub(crate) superseded: Superseded,
+}
+
+impl Loader {
+    pub fn apply(&mut self, record: Record) {
+        let follows =
+            |last: &Record| last.write == record.write && record.part as usize == self.parts.len();
+        if !self.parts.last().is_some_and(follows) {
+            self.parts.clear();
+            if record.part > 0 {
+                self.has_gap = true;
+                return;
+            }
+        }
+        let (write, is_snapshot, is_last) = (record.write, record.is_snapshot, record.is_last);
+        self.parts.push(record);
+        if !is_last {
+            return;
+        }
+        let parts = core::mem::take(&mut self.parts);
+        if is_snapshot {
+            (self.stored, self.has_gap) = (Some(Stored::default()), false);
+        }
+        match &mut self.stored {
+            Some(stored)
+                if is_snapshot || !self.has_gap && write.checked_sub(1) == Some(stored.write) =>
+            {
+                stored.write = write;
+                let changes = parts.into_iter().flat_map(|part| part.changes);
+                changes.for_each(|change| stored.apply(change));
+            }
+            _ => self.has_gap = true,
+        }
+    }
+
+    /// Starts the queue, unless the records held no snapshot. After a gap it gets the id `random`, so that the leases of
+    /// the missing writes cannot be mistaken for new ones.
+    pub fn start(self, now: Instant, random: u64) -> Option<Queue> {
+        let mut stored = self.stored?;
+        if self.has_gap {
+            stored.definition.id = random;
+        }
+        Some(Queue::restored(now, stored, self.has_gap))
+    }
+}
+
+impl Stored {
+    fn apply(&mut self, change: Change) {
+        match change {
+            Change::Definition(definition) => self.definition = Arc::unwrap_or_clone(definition),
+            Change::Counters { next, totals } => (self.next, self.totals) = (next, totals),
+            Change::Opened(number, message) => {
+                self.messages.insert(number, (message, Status::default()));
+            }
+            Change::Status(number, status) => {
+                if let Some((_, stored)) = self.messages.get_mut(&number) {
+                    *stored = status;
+                }
+            }
+            Change::Closed(number) => drop(self.messages.remove(&number)),
+            Change::Superseded(number, serial) => self.superseded.insert(number, serial),
+            Change::Topic(source, topic) => *self.cursors.of_mut(source) = Cursor::new(topic, []),
+            Change::Position(source, partition, offset) => {
+                self.cursors.of_mut(source).set(partition, offset);
+            }
+        }
+    }
+}

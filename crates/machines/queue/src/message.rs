@@ -1,0 +1,105 @@
+//! An open message, and its delivery status.
+
+use alloc::sync::Arc;
+use core::num::NonZeroU64;
+use core::time::Duration;
+
+use model::{Offset, PartitionId, Timestamp, mix};
+
+/// Numbers the messages in the order in which a queue opened them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MessageNumber(pub u64);
+
+/// A stored hash, which must never change. Two keys with the same hash merely wait for each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyHash(pub(crate) NonZeroU64);
+
+/// The location of a record, with the few facts about it that scheduling needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Message {
+    pub partition: PartitionId,
+    pub offset: Offset,
+    pub key: Option<KeyHash>,
+    pub bytes: u32,
+    pub timestamp: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum State {
+    #[default]
+    Ready,
+    /// Behind another message with the same key.
+    Blocked,
+    Leased,
+    /// In the delay before a retry.
+    Waiting,
+    Failed,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Status {
+    pub(crate) state: State,
+    pub(crate) attempts: u32,
+    /// The serial of the latest lease; 0 before the first.
+    pub(crate) serial: u32,
+    /// The full duration of the current lease or retry delay.
+    pub(crate) period_ms: u32,
+    /// The take that got the latest lease.
+    pub(crate) holder: Option<Arc<Holder>>,
+    /// True if the latest lease ended without an answer.
+    pub(crate) has_expired: bool,
+    /// The reason for the latest failed attempt.
+    pub(crate) reason: Option<Arc<str>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Holder {
+    pub(crate) consumer: Arc<str>,
+    /// The id of the take, plus its number of retries.
+    pub(crate) take: u64,
+}
+
+impl KeyHash {
+    pub fn of(key: &[u8]) -> Self {
+        let word = |chunk: &[u8]| chunk.iter().fold(0, |it, byte| it << 8 | u64::from(*byte));
+        let hash = key
+            .chunks(8)
+            .fold(mix(key.len() as u64), |hash, chunk| mix(hash ^ word(chunk)));
+        Self(NonZeroU64::new(hash).unwrap_or(NonZeroU64::MIN))
+    }
+}
+
+impl State {
+    pub const ALL: [Self; 5] = [
+        Self::Ready,
+        Self::Blocked,
+        Self::Leased,
+        Self::Waiting,
+        Self::Failed,
+    ];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::Blocked => "blocked",
+            Self::Leased => "leased",
+            Self::Waiting => "waiting",
+            Self::Failed => "failed",
+        }
+    }
+
+    /// Returns true if a message in this state blocks the other messages of its key.
+    pub(crate) const fn holds_key(self) -> bool {
+        matches!(self, Self::Ready | Self::Leased | Self::Waiting)
+    }
+}
+
+impl Status {
+    pub(crate) fn period(&self) -> Duration {
+        Duration::from_millis(self.period_ms.into())
+    }
+
+    pub(crate) fn set_period(&mut self, period: Duration) {
+        self.period_ms = u32::try_from(period.as_millis()).unwrap_or(u32::MAX);
+    }
+}

@@ -1,0 +1,134 @@
+//! The outputs of a queue, and the results of queries.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::{Timestamp, TopicName};
+
+use crate::{InvalidSetting, Lease, LeaseError, Message, Record, Settings, State, Token};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Output {
+    Reply {
+        token: Token,
+        result: Result<Answer, Error>,
+    },
+    /// Records to append in order. The host responds with [`Persisted`](crate::Input::Persisted) or
+    /// [`PersistFailed`](crate::Input::PersistFailed).
+    Persist(Vec<Record>),
+    /// Erases the queue from the log. The host responds as to `Persist`.
+    Erase,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    Done,
+    /// Empty if the wait ended first.
+    Leased(Vec<Grant>),
+    /// One result for each lease, in order.
+    Answered(Vec<Result<(), LeaseError>>),
+    /// The number of messages that were redriven or discarded.
+    Count(u64),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Error {
+    Setting(InvalidSetting),
+    /// The queue reads another topic.
+    WrongTopic,
+    /// The queue has leases or waiting takes.
+    InUse,
+    /// The queue is being deleted.
+    Deleted,
+    /// The request may still take effect, with the next write that succeeds.
+    NotPersisted,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Grant {
+    pub lease: Lease,
+    pub duration: Duration,
+    pub message: Message,
+    /// Counts from 1.
+    pub attempt: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Summary {
+    /// `None` before the first take.
+    pub topic: Option<TopicName>,
+    pub settings: Settings,
+    pub open: Counts,
+    pub totals: Totals,
+    pub waiting_takes: u64,
+    /// The timestamp of the first open message that has not failed.
+    pub oldest: Option<Timestamp>,
+    pub blocker: Option<Blocker>,
+}
+
+/// The number of open messages in each state.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub ready: u64,
+    pub blocked: u64,
+    pub leased: u64,
+    pub waiting: u64,
+    pub failed: u64,
+}
+
+/// Counters over the lifetime of a queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub acked: u64,
+    /// Attempts that ended with a nack.
+    pub nacked: u64,
+    /// Attempts whose lease expired.
+    pub expired: u64,
+    pub failed: u64,
+    /// Open messages whose records were deleted.
+    pub lost: u64,
+    /// A gauge of the copies in the failed topic that were neither redriven nor discarded.
+    pub in_failed_topic: u64,
+}
+
+/// The message that blocks the most others of its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Blocker {
+    pub message: Message,
+    pub blocked: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OpenMessage {
+    /// The latest lease. Its serial is 0 if the message was never delivered.
+    pub lease: Lease,
+    pub message: Message,
+    pub state: State,
+    pub attempts: u32,
+    pub consumer: Option<Arc<str>>,
+    pub reason: Option<Arc<str>>,
+    /// The time until the lease or the retry delay ends.
+    pub remaining: Option<Duration>,
+}
+
+impl Counts {
+    pub const fn of(mut self, state: State) -> u64 {
+        *self.of_mut(state)
+    }
+
+    /// Returns the number of open messages that have not failed.
+    pub const fn unfinished(&self) -> u64 {
+        self.ready + self.blocked + self.leased + self.waiting
+    }
+
+    pub(crate) const fn of_mut(&mut self, state: State) -> &mut u64 {
+        match state {
+            State::Ready => &mut self.ready,
+            State::Blocked => &mut self.blocked,
+            State::Leased => &mut self.leased,
+            State::Waiting => &mut self.waiting,
+            State::Failed => &mut self.failed,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Changes by operators, and changes of the queue's topic.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use model::{Offset, PartitionId, TopicId, TopicName};
+use wire::Cursor;
+
+use super::Queue;
+use crate::{Answer, Error, Message, MessageNumber, SettingsChange, State};
+
+impl Queue {
+    pub(super) fn bind(&mut self, topic: TopicName, start: Cursor) -> Result<Answer, Error> {
+        match &self.definition.topic {
+            Some(own) if *own != topic => return Err(Error::WrongTopic),
+            Some(_) => {}
+            None => {
+                self.definition
+                    .settings
+                    .check(Some(&topic))
+                    .map_err(Error::Setting)?;
+                self.definition.topic = Some(topic);
+                self.cursors.topic = start;
+                self.storage.require_write();
+            }
+        }
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn configure(&mut self, change: &SettingsChange) -> Result<Answer, Error> {
+        let before = &self.definition.settings;
+        let after = before
+            .changed(change, self.definition.topic.as_ref())
+            .map_err(Error::Setting)?;
+        if before.key_order && !after.key_order {
+            self.open.forget_keys();
+            self.storage.require_snapshot();
+        }
+        self.definition.settings = after;
+        self.storage.require_write();
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn redrive(&mut self, max: usize) -> Answer {
+        let failed: Vec<MessageNumber> = self
+            .open
+            .failed(MessageNumber::default())
+            .take(max)
+            .collect();
+        for number in &failed {
+            self.open.update(*number, |entry| {
+                entry.status.state = State::Ready;
+                entry.status.attempts = 0;
+            });
+        }
+        Answer::Count(failed.len() as u64)
+    }
+
+    pub(super) fn redrive_copies(
+        &mut self,
+        messages: Vec<Message>,
+        cursor: Cursor,
+        is_at_end: bool,
+    ) -> Answer {
+        let count = messages.len() as u64;
+        self.open_all(messages);
+        self.cursors.failed_topic = cursor;
+        // Retention may have deleted copies, so the gauge restarts at the end of the topic.
+        self.totals.in_failed_topic = match is_at_end {
+            true => 0,
+            false => self.totals.in_failed_topic.saturating_sub(count),
+        };
+        self.storage.require_write();
+        Answer::Count(count)
+    }
+
+    pub(super) fn discard_failed(&mut self, cursor: Cursor) -> Answer {
+        let failed: Vec<MessageNumber> = self.open.failed(MessageNumber::default()).collect();
+        failed.iter().for_each(|it| self.close(*it, false));
+        self.cursors.failed_topic = cursor;
+        self.storage.require_write();
+        Answer::Count(failed.len() as u64 + core::mem::take(&mut self.totals.in_failed_topic))
+    }
+
+    pub(super) fn reset(&mut self, cursor: Cursor) -> Result<Answer, Error> {
+        self.check_unused()?;
+        self.close_unleased(|_| true);
+        self.cursors.topic = cursor;
+        self.storage.require_snapshot();
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn check_unused(&self) -> Result<(), Error> {
+        let is_unused = self.takes.is_empty() && self.open.counts().leased == 0;
+        is_unused.then_some(()).ok_or(Error::InUse)
+    }
+
+    /// Closes the topic's messages. A new topic of the same name is read from its start.
+    pub(super) fn on_topic_deleted(&mut self, topic: TopicId) {
+        self.totals.lost += self.close_unleased(|it| it.partition.topic == topic);
+        if self.cursors.topic.topic() == topic {
+            self.cursors.topic = Cursor::awaiting();
+        }
+    }
+
+    pub(super) fn skip_done(&mut self, marks: Vec<(PartitionId, Offset)>) {
+        let cursor = &mut self.cursors.topic;
+        for (id, mark) in &marks {
+            if id.topic == cursor.topic() && cursor.position(id.index).unwrap_or_default() < *mark {
+                cursor.set(id.index, *mark);
+            }
+        }
+        let marks = BTreeMap::from_iter(marks);
+        self.close_unleased(|it| {
+            marks
+                .get(&it.partition)
+                .is_some_and(|mark| it.offset < *mark)
+        });
+    }
+}

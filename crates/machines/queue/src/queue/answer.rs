@@ -1,0 +1,147 @@
+//! Ends leases: by a worker's answer, or by expiry.
+
+use alloc::sync::Arc;
+use core::cmp::Ordering;
+use core::time::Duration;
+
+use super::Queue;
+use crate::message::Status;
+use crate::{Lease, LeaseError, MessageNumber, State, Verdict};
+
+const EXPIRED: &str = "the lease expired";
+
+impl Queue {
+    pub(super) fn answer(&mut self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {
+        let number = lease.number;
+        if lease.queue != self.definition.id {
+            return Err(LeaseError::Foreign);
+        }
+        let Some(status) = self.open.get(number).map(|it| &it.status) else {
+            return self.answer_closed(lease, verdict);
+        };
+        match lease.serial.cmp(&status.serial) {
+            Ordering::Less => return Err(LeaseError::Ended),
+            Ordering::Greater => return Err(LeaseError::Invalid),
+            Ordering::Equal => {}
+        }
+        let is_being_copied =
+            status.state == State::Failed && self.definition.settings.failed_topic.is_some();
+        match (verdict, status.state) {
+            // A late ack counts until the message is delivered again.
+            (Verdict::Ack, _) if !is_being_copied => {
+                self.close(number, true);
+                self.totals.acked += 1;
+            }
+            (
+                Verdict::Nack {
+                    delay,
+                    counts: false,
+                    ..
+                },
+                State::Leased,
+            ) => {
+                self.give_back(&[lease], delay.unwrap_or_default());
+            }
+            (Verdict::Nack { delay, reason, .. }, State::Leased) => {
+                let backoff = self.definition.settings.backoff(status.attempts, number);
+                self.totals.nacked += 1;
+                self.retry(number, delay.unwrap_or(backoff), reason.clone());
+            }
+            (Verdict::Extend { lease: duration }, State::Leased) => {
+                let duration = duration.unwrap_or_else(|| status.period());
+                // Always write, because a deposed coordinator must not confirm an extension.
+                self.open
+                    .update(number, |it| it.status.set_period(duration));
+                self.open.start_timer(number, self.now);
+            }
+            (Verdict::Reject { reason }, State::Leased) => self.fail(number, reason.clone()),
+            // Repeats of an answer that was applied.
+            (Verdict::Nack { .. }, _) | (Verdict::Reject { .. }, State::Failed)
+                if !status.has_expired => {}
+            _ => return Err(LeaseError::Ended),
+        }
+        Ok(())
+    }
+
+    /// Accepts the repeat of an ack.
+    fn answer_closed(&self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {
+        let valid = self.superseded.0.get(&lease.number);
+        if lease.number >= self.next {
+            Err(LeaseError::Invalid)
+        } else if *verdict != Verdict::Ack || valid.is_some_and(|valid| lease.serial < *valid) {
+            Err(LeaseError::Ended)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Ends leases without using an attempt.
+    pub(super) fn give_back(&mut self, leases: &[Lease], delay: Duration) {
+        for lease in leases {
+            if self.is_live(lease) {
+                self.end_lease(lease.number, delay, |it| {
+                    it.attempts = it.attempts.saturating_sub(1);
+                });
+            }
+        }
+    }
+
+    pub(super) fn is_live(&self, lease: &Lease) -> bool {
+        let status = self.open.get(lease.number).map(|it| &it.status);
+        status.is_some_and(|it| it.state == State::Leased && it.serial == lease.serial)
+    }
+
+    pub(super) fn fire_timers(&mut self) {
+        while let Some((_, number)) = self.open.first_deadline().filter(|(at, _)| *at <= self.now) {
+            if self
+                .open
+                .get(number)
+                .is_some_and(|it| it.status.state == State::Leased)
+            {
+                self.totals.expired += 1;
+                self.open.update(number, |it| it.status.has_expired = true);
+                self.retry(number, Duration::ZERO, Some(EXPIRED.into()));
+            } else {
+                self.end_lease(number, Duration::ZERO, |_| {});
+            }
+        }
+    }
+
+    /// Ends an attempt, and fails the message if it was the last.
+    fn retry(&mut self, number: MessageNumber, delay: Duration, reason: Option<Arc<str>>) {
+        let max = self.definition.settings.max_attempts;
+        match self
+            .open
+            .get(number)
+            .is_some_and(|it| it.status.attempts >= max)
+        {
+            true => self.fail(number, reason),
+            false => self.end_lease(number, delay, |it| it.reason = reason),
+        }
+    }
+
+    /// Makes a message ready after `delay`. It keeps its key meanwhile.
+    fn end_lease(
+        &mut self,
+        number: MessageNumber,
+        delay: Duration,
+        change: impl FnOnce(&mut Status),
+    ) {
+        let deadline = (!delay.is_zero()).then(|| self.now.after(delay));
+        self.open.update(number, |entry| {
+            entry.status.state = deadline.map_or(State::Ready, |_| State::Waiting);
+            entry.status.set_period(delay);
+            entry.deadline = deadline;
+            change(&mut entry.status);
+        });
+    }
+
+    fn fail(&mut self, number: MessageNumber, reason: Option<Arc<str>>) {
+        self.totals.failed += 1;
+        self.open.update(number, |entry| {
+            entry.status.state = State::Failed;
+            entry.status.reason = reason;
+            entry.deadline = None;
+        });
+    }
+}

@@ -1,0 +1,205 @@
+//! Turns changes into writes, and holds replies until their writes are on disk.
+//!
+//! Newly opened messages alone cause no write: a restored queue reads them again. After a failed write the log's state
+//! is unknown, so the next write is a snapshot.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use wire::Cursor;
+
+use super::{Cursors, Queue};
+use crate::record::{Change, Source};
+use crate::{Answer, Error, MessageNumber, Output, Record, Token};
+
+type Reply = (Token, Answer);
+
+#[derive(Debug)]
+pub(super) struct Storage {
+    /// The number of the latest write, and the parts of the state that it left in the log.
+    write: u64,
+    written_next: MessageNumber,
+    written_cursors: Cursors,
+    due: Due,
+    /// The replies that wait for the write in flight; `None` if there is no such write.
+    in_flight: Option<Vec<Reply>>,
+    /// The replies that wait for the next write.
+    held: Vec<Reply>,
+    /// True after a failed write. Only a request causes the next one, so a full disk is not retried in a loop.
+    has_failed: bool,
+    is_deleted: bool,
+}
+
+/// The write that is needed even if no message has changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Due {
+    Nothing,
+    /// A delta that includes the definition.
+    Delta,
+    Snapshot,
+}
+
+impl Storage {
+    pub(super) const fn new(
+        write: u64,
+        next: MessageNumber,
+        cursors: Cursors,
+        needs_snapshot: bool,
+    ) -> Self {
+        Self {
+            write,
+            written_next: next,
+            written_cursors: cursors,
+            due: if needs_snapshot {
+                Due::Snapshot
+            } else {
+                Due::Nothing
+            },
+            in_flight: None,
+            held: Vec::new(),
+            has_failed: false,
+            is_deleted: false,
+        }
+    }
+
+    pub(super) fn hold(&mut self, token: Token, answer: Answer) {
+        self.held.push((token, answer));
+    }
+
+    pub(super) fn require_write(&mut self) {
+        self.due = self.due.max(Due::Delta);
+    }
+
+    pub(super) const fn require_snapshot(&mut self) {
+        self.due = Due::Snapshot;
+    }
+
+    pub(super) fn delete(&mut self) {
+        self.is_deleted = true;
+        self.require_write();
+    }
+
+    pub(super) const fn is_deleted(&self) -> bool {
+        self.is_deleted
+    }
+}
+
+impl Queue {
+    /// Starts the next write, unless one is in flight.
+    pub(super) fn flush(&mut self) {
+        let storage = &mut self.storage;
+        if storage.in_flight.is_some() || storage.has_failed && storage.held.is_empty() {
+            return;
+        }
+        let held = core::mem::take(&mut storage.held);
+        if storage.due == Due::Nothing && !self.open.has_changes() {
+            return self.confirm(held);
+        }
+        storage.in_flight = Some(held);
+        let due = core::mem::replace(&mut storage.due, Due::Nothing);
+        let changed = self.open.take_changed();
+        let output = match self.storage.is_deleted {
+            true => Output::Erase,
+            false => Output::Persist(self.next_write(due, changed)),
+        };
+        self.outputs.push_back(output);
+    }
+
+    pub(super) fn on_write_ended(&mut self, is_stored: bool) {
+        let replies = self.storage.in_flight.take().unwrap_or_default();
+        self.storage.has_failed = !is_stored;
+        if is_stored {
+            return self.confirm(replies);
+        }
+        self.storage.require_snapshot();
+        // A deletion that is still held gets a write of its own.
+        self.storage.is_deleted &= !self.storage.held.is_empty();
+        for (token, answer) in replies {
+            if let Answer::Leased(grants) = answer {
+                let leases: Vec<_> = grants.iter().map(|it| it.lease).collect();
+                self.give_back(&leases, Duration::ZERO);
+            }
+            self.reply(token, Err(Error::NotPersisted));
+        }
+    }
+
+    /// Sends replies. A lease starts only now, so that a slow disk does not shorten it.
+    fn confirm(&mut self, replies: Vec<Reply>) {
+        for (token, mut answer) in replies {
+            if let Answer::Leased(grants) = &mut answer {
+                grants.retain(|it| self.is_live(&it.lease));
+                grants
+                    .iter()
+                    .for_each(|it| self.open.start_timer(it.lease.number, self.now));
+            }
+            self.reply(token, Ok(answer));
+        }
+    }
+
+    fn next_write(&mut self, due: Due, mut changed: Vec<MessageNumber>) -> Vec<Record> {
+        let is_snapshot = due == Due::Snapshot;
+        let mut changes = Vec::with_capacity(changed.len() + 4);
+        if due != Due::Nothing {
+            changes.push(Change::Definition(Arc::new(self.definition.clone())));
+        }
+        if is_snapshot {
+            self.storage.written_next = MessageNumber::default();
+            self.storage.written_cursors = Cursors::default();
+            let delivered = self.open.iter().filter(|(_, it)| it.status.serial > 0);
+            changed = delivered.map(|(number, _)| number).collect();
+            changes.extend(
+                self.superseded
+                    .0
+                    .iter()
+                    .map(|(number, serial)| Change::Superseded(*number, *serial)),
+            );
+        }
+        changes.push(Change::Counters {
+            next: self.next,
+            totals: self.totals,
+        });
+        let opened = self.open.since(core::mem::replace(
+            &mut self.storage.written_next,
+            self.next,
+        ));
+        changes.extend(opened.map(|(number, it)| Change::Opened(number, it.message)));
+        for number in changed {
+            if let Some(entry) = self.open.get(number) {
+                changes.push(Change::Status(number, entry.status.clone()));
+            } else {
+                changes.push(Change::Closed(number));
+                changes.extend(
+                    self.superseded
+                        .0
+                        .get(&number)
+                        .map(|serial| Change::Superseded(number, *serial)),
+                );
+            }
+        }
+        for source in [Source::Topic, Source::FailedTopic] {
+            let written = self.storage.written_cursors.of_mut(source);
+            write_cursor(source, self.cursors.of(source), written, &mut changes);
+        }
+        self.storage.write += 1;
+        Record::split(self.storage.write, is_snapshot, changes)
+    }
+}
+
+/// Adds the changes that turn `written` into `cursor`.
+fn write_cursor(source: Source, cursor: &Cursor, written: &mut Cursor, changes: &mut Vec<Change>) {
+    if cursor == written {
+        return;
+    }
+    let is_dropped = |(index, _): &(_, _)| cursor.position(*index).is_none();
+    if cursor.topic() != written.topic() || written.positions().iter().any(is_dropped) {
+        changes.push(Change::Topic(source, cursor.topic()));
+        *written = Cursor::awaiting();
+    }
+    let moved = cursor
+        .positions()
+        .iter()
+        .filter(|(index, at)| written.position(*index) != Some(*at));
+    changes.extend(moved.map(|(index, at)| Change::Position(source, *index, *at)));
+    written.clone_from(cursor);
+}

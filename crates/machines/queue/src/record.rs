@@ -1,0 +1,174 @@
+//! The stored form of a queue: a log of *writes*, each a list of changes.
+//!
+//! A write is a snapshot, which replaces the state, or a delta on the write before it. A long write is split into
+//! several records, and takes effect with its last one. The encoding is that of [`wire::codec`] with varints, after a
+//! version byte. The table at the end of this file gives the order of the fields.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::num::NonZeroU64;
+use core::time::Duration;
+
+use model::{Offset, PartitionIndex, TopicId, TopicName};
+use wire::codec::{Coded, DecodeError, Format};
+
+use crate::message::{Holder, Status};
+use crate::{KeyHash, Message, MessageNumber, Settings, State, Totals};
+
+const VERSION: u8 = 1;
+/// Keeps a record below 1 MiB, even with the longest names and reasons.
+const CHANGES_PER_RECORD_MAX: usize = 1024;
+
+/// One part of a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    /// Numbers the queue's writes, so that a missing one is detected.
+    pub(crate) write: u64,
+    pub(crate) is_snapshot: bool,
+    pub(crate) part: u32,
+    pub(crate) is_last: bool,
+    pub(crate) changes: Vec<Change>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Change {
+    Definition(Arc<Definition>),
+    Counters {
+        next: MessageNumber,
+        totals: Totals,
+    },
+    Opened(MessageNumber, Message),
+    Status(MessageNumber, Status),
+    Closed(MessageNumber),
+    /// The leases of a closed message below this serial are void.
+    Superseded(MessageNumber, u32),
+    /// Moves a cursor to the start of a topic.
+    Topic(Source, TopicId),
+    Position(Source, PartitionIndex, Offset),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Definition {
+    pub(crate) id: u64,
+    pub(crate) topic: Option<TopicName>,
+    pub(crate) settings: Settings,
+}
+
+/// The topics in which a queue has a cursor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Topic,
+    FailedTopic,
+}
+
+impl Record {
+    pub fn encode(&self) -> Vec<u8> {
+        Writer::with_capacity(32 * self.changes.len())
+            .u8(VERSION)
+            .put(self)
+            .finish()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Reader::new(bytes).version(VERSION)?.last()
+    }
+
+    pub(crate) fn split(write: u64, is_snapshot: bool, changes: Vec<Change>) -> Vec<Self> {
+        let (mut changes, mut records) = (changes.into_iter(), Vec::new());
+        while changes.len() > 0 {
+            let part = changes.by_ref().take(CHANGES_PER_RECORD_MAX).collect();
+            records.push(Self {
+                write,
+                is_snapshot,
+                part: records.len() as u32,
+                is_last: changes.len() == 0,
+                changes: part,
+            });
+        }
+        records
+    }
+}
+
+impl Settings {
+    pub fn encode(&self) -> Vec<u8> {
+        Writer::default().u8(VERSION).put(self).finish()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Reader::new(bytes).version(VERSION)?.last()
+    }
+}
+
+/// Decodes a record, restores a queue from it, and encodes it again. For fuzzing.
+#[doc(hidden)]
+pub fn reread(bytes: &[u8]) -> Option<Vec<u8>> {
+    let record = Record::decode(bytes).ok()?;
+    let mut loader = crate::Loader::default();
+    loader.apply(record.clone());
+    drop(
+        loader
+            .start(model::Instant::ZERO, 0)
+            .map(|queue| queue.summary()),
+    );
+    Some(record.encode())
+}
+
+#[derive(Debug)]
+struct RecordFormat;
+
+impl Format for RecordFormat {
+    const NAME: &str = "the records of queues";
+    const VARINTS: bool = true;
+}
+
+type Reader<'a> = wire::codec::Reader<'a, RecordFormat>;
+type Writer = wire::codec::Writer<RecordFormat>;
+
+wire::coded! { RecordFormat:
+    struct Record { write, is_snapshot, part, is_last, changes }
+    enum Change {
+        1 => Definition(definition),
+        2 => Counters { next, totals },
+        3 => Opened(number, message),
+        4 => Status(number, status),
+        5 => Closed(number),
+        6 => Superseded(number, serial),
+        7 => Topic(source, topic),
+        8 => Position(source, partition, offset),
+    }
+    struct Definition { id, topic, settings }
+    struct Settings {
+        lease, max_attempts, retry, retry_max, key_order, failed_topic, paused, max_open
+        => |it| it.check(None).is_ok()
+    }
+    struct Totals { acked, nacked, expired, failed, lost, in_failed_topic }
+    struct MessageNumber { 0 }
+    struct Message { partition, offset, key, bytes, timestamp }
+    struct Status { state, attempts, serial, period_ms, holder, has_expired, reason }
+    enum State { 0 => Ready, 1 => Blocked, 2 => Leased, 3 => Waiting, 4 => Failed }
+    struct Holder { consumer, take }
+    enum Source { 0 => Topic, 1 => FailedTopic }
+}
+
+/// Encoded as milliseconds.
+impl Coded<RecordFormat> for Duration {
+    fn write(&self, to: &mut Writer) {
+        to.put(&u64::try_from(self.as_millis()).unwrap_or(u64::MAX));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.get().map(Self::from_millis)
+    }
+}
+
+/// Encoded as 8 bytes.
+impl Coded<RecordFormat> for KeyHash {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.0.get().to_be_bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let hash = NonZeroU64::new(u64::from_be_bytes(from.get()?));
+        hash.map(Self).ok_or_else(|| from.invalid("key hash"))
+    }
+}
