@@ -10,6 +10,7 @@ mod configuration;
 mod gate;
 mod groups;
 mod publish;
+mod queues;
 mod read;
 mod topics;
 mod writer;

@@ -6,10 +6,10 @@ use seglog::StoreError;
 use thiserror::Error;
 
 macro_rules! codes {
-    ($name:ident $(, $inner:pat => $by:ident)? { $($variant:pat => $code:ident;)* }) => {
+    ($name:ident $(, $inner:pat => $by:ident)* { $($variant:pat => $code:ident;)* }) => {
         impl $name {
             pub const fn code(&self) -> model::ErrorCode {
-                match self { $($inner => $by.code(),)? $($variant => model::ErrorCode::$code,)* }
+                match self { $($inner => $by.code(),)* $($variant => model::ErrorCode::$code,)* }
             }
         }
     };
@@ -20,6 +20,7 @@ mod causes;
 mod denied;
 mod node;
 mod outage;
+mod queue;
 mod trim;
 
 pub use self::access::AccessError;
@@ -31,6 +32,7 @@ pub use self::denied::{
 };
 pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
 pub use self::outage::Outage;
+pub use self::queue::QueueError;
 pub use self::trim::TrimError;
 
 macro_rules! from_shared_causes {
@@ -271,8 +273,10 @@ pub enum GroupError {
     NotDurable(Outage),
     #[error(transparent)]
     Fetch(#[from] FetchError),
+    #[error(transparent)]
+    Queue(#[from] QueueError),
 }
-codes!(GroupError, Self::Fetch(inner) => inner {
+codes!(GroupError, Self::Fetch(inner) => inner, Self::Queue(inner) => inner {
     Self::InvalidName => InvalidGroupName;
     Self::Unknown { .. } => UnknownGroup;
     Self::NotMember { .. } => NotAMember;

@@ -30,6 +30,7 @@ mod missing_topic;
 mod poll;
 mod predecessor;
 mod progress;
+mod queues;
 mod route;
 mod slot;
 mod survey;
@@ -49,8 +50,10 @@ pub(crate) use self::log::GROUPS_TOPIC;
 pub(crate) use self::member::check_name;
 pub(crate) use self::progress::Progress;
 pub use self::progress::reread_progress;
+use self::queues::QueueServices;
 use crate::gossip::Gossip;
 use crate::node::Node;
+use crate::publish::PublishService;
 use crate::read::ReadService;
 use crate::remote::Remote;
 use crate::replicate::Replication;
@@ -66,6 +69,7 @@ pub(crate) struct Groups {
     read: Arc<ReadService>,
     pub(crate) coordinators: Coordinators,
     progress: Arc<Progress>,
+    queue_services: Arc<QueueServices>,
     pub(crate) visits: ConsumerActivity,
 }
 
@@ -77,10 +81,20 @@ impl Groups {
         replication: Arc<Replication>,
         gossip: Arc<Gossip>,
         read: Arc<ReadService>,
+        publish: Arc<PublishService>,
     ) -> Arc<Self> {
+        let progress = Arc::new(Progress::new(Arc::clone(&gossip.progress_changed)));
         Arc::new(Self {
             coordinators: Coordinators::default(),
-            progress: Arc::new(Progress::new(Arc::clone(&gossip.progress_changed))),
+            queue_services: Arc::new(QueueServices {
+                node: Arc::clone(&node),
+                topics: Arc::clone(&topics),
+                read: Arc::clone(&read),
+                publish,
+                progress: Arc::clone(&progress),
+                bytes: 0.into(),
+            }),
+            progress,
             visits: ConsumerActivity::default(),
             node,
             remote,

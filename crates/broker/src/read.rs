@@ -34,7 +34,7 @@ use futures_util::future::FusedFuture;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, sleep_until};
 
-pub(crate) use self::decode::Decoder;
+pub(crate) use self::decode::{Decoder, detached};
 pub(crate) use self::output::Output;
 pub(crate) use self::progress::Read;
 use self::progress::next_response;

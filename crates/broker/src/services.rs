@@ -120,6 +120,7 @@ impl Services {
             replication.clone(),
             gossip.clone(),
             read.clone(),
+            publish.clone(),
         );
         let reconciler = Arc::new(Reconciler {
             node: node.clone(),

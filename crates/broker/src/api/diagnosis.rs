@@ -47,6 +47,9 @@ impl GroupReport {
     /// Returns the timestamp of the group's oldest uncommitted record. `None` without lag, or if any partition that may
     /// have lag could not be read.
     pub fn oldest_unread(&self) -> Option<Timestamp> {
+        if let Some(oldest) = self.group.queue.as_ref().and_then(|it| it.oldest) {
+            return Some(oldest);
+        }
         let behind = self.group.positions().filter(|it| it.lag != Some(0));
         // `None` sorts first, so one unknown timestamp makes the result unknown.
         behind.map(|it| self.oldest_unread_at(it)).min().flatten()
@@ -58,9 +61,14 @@ impl GroupReport {
 }
 
 impl GroupDescription {
-    /// Returns the total lag, or `None` if the lag of any partition is unknown.
+    /// Returns the total lag, or `None` if the lag of any partition is unknown. A queue's lag includes its open
+    /// messages that have not failed.
     pub fn lag(&self) -> Option<u64> {
-        self.positions().map(|position| position.lag).sum()
+        let open = self.queue.as_ref().map_or(0, |it| it.open.unfinished());
+        self.positions()
+            .map(|position| position.lag)
+            .chain([Some(open)])
+            .sum()
     }
 
     pub(crate) fn positions(&self) -> impl Iterator<Item = &GroupCommit> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::{NodeId, Offset, PartitionIndex, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
-use super::{Polled, Start};
+use super::{Polled, QueueDescription, Start};
 
 /// A request to join a group. Membership is static: a consumer that rejoins under the same name replaces its old self.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,6 +112,8 @@ pub struct GroupDescription {
     pub uncommitted: Vec<GroupCommit>,
     /// The time of the last commit, as remembered by the nodes that the group's clients connect to.
     pub committed: Option<Timestamp>,
+    /// Set if the group is a queue.
+    pub queue: Option<Box<QueueDescription>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -208,6 +208,16 @@ impl Client {
     pub(super) fn visible_group(&self, mut group: GroupDescription) -> GroupDescription {
         group.commits = self.visible(group.commits, |it| Resource::Topic(&it.topic));
         group.uncommitted = self.visible(group.uncommitted, |it| Resource::Topic(&it.topic));
+        if let Some(queue) = &mut group.queue {
+            let is_hidden =
+                |name: &mut model::TopicName| !self.may(Operation::Describe, Resource::Topic(name));
+            if queue.topic.take_if(is_hidden).is_some() {
+                (queue.blocker, queue.copy_error) = (None, None);
+            }
+            if queue.settings.failed_topic.take_if(is_hidden).is_some() {
+                queue.copy_error = None;
+            }
+        }
         for GroupMember { partitions, .. } in &mut group.members {
             *partitions = self.visible(std::mem::take(partitions), |it| Resource::Topic(&it.0));
         }

@@ -64,6 +64,8 @@ pub enum PermissionError {
     /// Omits the topic, whose name the client may not see.
     #[error("the client lacks the right 'read' on the topic of this cursor")]
     CursorTopic,
+    #[error("this request needs the right to read the queue's topic")]
+    QueueTopic,
     #[error(
         "a token cannot set the password of its own user; log in with the password, or ask another administrator"
     )]

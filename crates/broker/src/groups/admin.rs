@@ -23,7 +23,11 @@ impl Coordinator {
         let Some(Ok(Answer::List(list))) = self.call_now(Request::List) else {
             return Vec::new();
         };
-        list.into_iter().map(|summary| summary.group).collect()
+        let queues = self.queues.all().into_iter().map(|it| it.name.clone());
+        list.into_iter()
+            .map(|summary| summary.group)
+            .chain(queues)
+            .collect()
     }
 }
 
@@ -34,6 +38,9 @@ impl Groups {
         group: &str,
     ) -> Result<(), GroupError> {
         let group = name::<GroupName>(group)?;
+        if let Some(queue) = coordinator.queues.get(&group) {
+            return self.delete_queue(&queue).await;
+        }
         let ledger = coordinator.ledgers.of(&group);
         let exclusive = ledger.commits.write().await;
         let deleted = coordinator.call(Request::DeleteGroup(group.clone())).await;
@@ -90,6 +97,9 @@ impl Groups {
         group: &str,
     ) -> Result<GroupDescription, GroupError> {
         let group = name::<GroupName>(group)?;
+        if let Some(queue) = coordinator.queues.get(&group) {
+            return Ok(queue.describe());
+        }
         let description = match coordinator.call_now(Request::Describe(group.clone())) {
             Some(Ok(Answer::Description(description))) => description,
             Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
@@ -128,6 +138,7 @@ impl Groups {
             commits,
             uncommitted: Vec::new(),
             committed: None,
+            queue: None,
         })
     }
 
@@ -139,6 +150,9 @@ impl Groups {
         start: &Start,
     ) -> Result<GroupDescription, GroupError> {
         let group = new_name::<GroupName>(group)?;
+        if let Some(queue) = coordinator.queues.get(&group) {
+            return self.reset_queue(&queue, topic, start).await;
+        }
         self.group(coordinator, group.as_str())?;
         let first = self
             .read
@@ -218,7 +232,7 @@ fn first_used_offset(topic: &Topic, index: PartitionIndex) -> Offset {
 
 /// Estimates the encoded size of a description.
 pub(super) const fn size_estimate(group: &GroupDescription) -> usize {
-    64 + 300 * (group.members.len() + group.commits.len())
+    64 + 300 * (group.members.len() + group.commits.len() + 4 * group.queue.is_some() as usize)
 }
 
 const fn state(state: StateName) -> &'static str {

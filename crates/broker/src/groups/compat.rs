@@ -10,7 +10,7 @@ use bytes::Bytes;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use seglog::{Store, StoreError};
 
-use super::log::{batches, replay_log};
+use super::log::{batches, decode, encode, replay_log};
 
 /// Returns the id of the legacy groups log, which is the same in every data directory.
 pub(crate) const fn legacy_log() -> PartitionId {
@@ -33,7 +33,9 @@ pub(crate) fn migrate_legacy_groups(
     }
     let mut latest: BTreeMap<Bytes, StateRecord> = BTreeMap::new();
     let read = replay_log(store, legacy_log(), |record| {
+        let record = decode(&record)?;
         latest.insert(record.key(), record);
+        Ok(())
     });
     read.map_err(StoreError::Damaged)?;
     latest.retain(|_, record| record.value().is_some());
@@ -55,7 +57,7 @@ fn fill(
     records: impl Iterator<Item = StateRecord>,
 ) -> Result<(), StoreError> {
     let invalid = |error: &dyn std::fmt::Display| StoreError::Invalid(error.to_string());
-    let batches = batches(now, records).map_err(|error| invalid(&error))?;
+    let batches = batches(now, records.map(|it| encode(&it))).map_err(|error| invalid(&error))?;
     if batches.is_empty() {
         return Ok(());
     }

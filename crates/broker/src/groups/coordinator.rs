@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use ::groups::{Answer, Input, Output, Request, StateRecord, Ticket, Token};
+use ::groups::{Answer, CommitRequest, Input, Join, Output, Request, StateRecord, Ticket, Token};
 use model::LeaderEpoch;
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
@@ -16,9 +16,12 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 use super::Progress;
 use super::duplicate_names::DuplicateNames;
 use super::handover::Ledgers;
-use super::log::{Log, PendingBatch};
+use super::log::{Log, PendingBatch, encode};
+use super::queues::Queues;
 use super::slot::ConsumerSlots;
+use crate::error::QueueError;
 use crate::node::Node;
+use crate::remote::GroupRequest;
 use crate::topic::Topic;
 
 /// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
@@ -26,12 +29,13 @@ use crate::topic::Topic;
 pub(crate) struct Coordinator {
     epoch: LeaderEpoch,
     pub(super) machine: Mutex<Machine>,
+    pub(super) queues: Queues,
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
     pub(super) ledgers: Ledgers,
     pub(super) duplicate_names: DuplicateNames,
     pub(super) node: Arc<Node>,
-    pub(super) log: Log,
+    pub(super) log: Arc<Log>,
     /// Offsets in gossip topics, shared with the coordinators on other nodes.
     pub(super) progress: Arc<Progress>,
     /// Limits the number of committed positions that are not yet on disk.
@@ -80,8 +84,9 @@ type MachineResponse = Result<Answer, ::groups::Error>;
 impl Coordinator {
     pub(super) fn new(
         coordinator: ::groups::Coordinator,
+        queues: Queues,
         epoch: LeaderEpoch,
-        log: Log,
+        log: Arc<Log>,
         node: Arc<Node>,
         progress: Arc<Progress>,
     ) -> Self {
@@ -97,6 +102,7 @@ impl Coordinator {
                 writes,
                 is_stopped: false,
             }),
+            queues,
             slots: ConsumerSlots::default(),
             ledgers: Ledgers::default(),
             duplicate_names: DuplicateNames::default(),
@@ -128,11 +134,29 @@ impl Coordinator {
             name: topic.agreed().name.clone(),
             count,
         });
+        if count == 0 {
+            self.queues.on_topic_deleted(topic.id);
+        }
         self.slots.notify_all();
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.machine.lock().coordinator.group_count()
+        self.queues.all().len() + self.machine.lock().coordinator.group_count()
+    }
+
+    /// Rejects a consumer's request if its group is a queue.
+    pub(super) fn check_kind(&self, request: &GroupRequest) -> Result<(), QueueError> {
+        use GroupRequest::{Classic, Delete, Describe, Queue, Reset};
+        let is_allowed = matches!(
+            request,
+            Queue(_) | Describe { .. } | Reset { .. } | Delete { .. } | Classic(_)
+        );
+        let is_queue =
+            |name| self.queues.get(&name).is_some() || self.progress.queue(&name).is_some();
+        match is_allowed || !request.group().parse().is_ok_and(is_queue) {
+            true => Ok(()),
+            false => Err(QueueError::IsQueue),
+        }
     }
 
     pub(crate) fn stop(&self) {
@@ -141,6 +165,7 @@ impl Coordinator {
         machine.answers.clear();
         drop(machine);
         self.task.stopped.send_replace(true);
+        self.queues.stop();
         self.slots.notify_all();
     }
 
@@ -189,6 +214,13 @@ impl Coordinator {
         if machine.is_stopped {
             return receiver;
         }
+        if let Request::Join(Join { group, .. }) | Request::Commit(CommitRequest { group, .. }) =
+            &request
+            && self.queues.get(group).is_some()
+        {
+            let _ = answer.send(Err(::groups::Error::InconsistentProtocol));
+            return receiver;
+        }
         machine.last_token += 1;
         let token = Token(machine.last_token);
         let pending = PendingRequest {
@@ -235,7 +267,7 @@ impl Coordinator {
         let batches = self.log.append(
             &*self.node.store,
             self.node.clock.wall(),
-            records.into_iter(),
+            records.iter().map(encode),
         );
         machine.in_flight += 1;
         let _ = machine.writes.send(SubmittedWrite { ticket, batches });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::groups::{CoordinatorLoader, Options};
+use ::groups::Options;
 use futures_util::future::join_all;
 use model::{LeaderEpoch, PartitionId, PartitionIndex, TopicId, TopicName};
 use parking_lot::RwLock;
@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::fallback::FALLBACK_PARTITION;
-use super::log::{Log, replay_log};
+use super::log::{Loaders, Log, replay_log};
+use super::queues::Queues;
 use crate::api::SilentCoordinator;
 use crate::error::{GroupError, Outage};
 use crate::replica::Replica;
@@ -228,7 +229,10 @@ impl Groups {
 
     pub(super) fn restored(
         &self,
-        mut records: CoordinatorLoader,
+        Loaders {
+            groups: mut records,
+            queues,
+        }: Loaders,
         inventory: &Inventory,
         epoch: LeaderEpoch,
         log: Log,
@@ -252,8 +256,11 @@ impl Groups {
             self.known_topics(inventory),
             |topic| catalog.is_deleted(topic),
         );
+        let log = Arc::new(log);
+        let queues = Queues::restored(Arc::clone(&self.queue_services), Arc::clone(&log), queues);
         Arc::new(Coordinator::new(
             coordinator,
+            queues,
             epoch,
             log,
             Arc::clone(&self.node),
@@ -261,11 +268,11 @@ impl Groups {
         ))
     }
 
-    async fn replay_groups(&self, id: PartitionId) -> Result<(CoordinatorLoader, u64), String> {
+    async fn replay_groups(&self, id: PartitionId) -> Result<(Loaders, u64), String> {
         loop {
             let read = self.node.on_disk(move |store| {
-                let mut records = CoordinatorLoader::new();
-                let read = replay_log(store, id, |record| records.apply(record))?;
+                let mut records = Loaders::default();
+                let read = replay_log(store, id, |record| records.apply(&record))?;
                 Ok::<_, String>((records, read))
             });
             let (records, read) = read.await.map_err(|error| error.to_string())??;

@@ -8,7 +8,6 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::groups::CoordinatorLoader;
 use catalog::PartitionState;
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
@@ -16,11 +15,13 @@ use tokio::time::sleep;
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
-use super::log::Log;
+use super::log::{Loaders, Log};
+use super::queues::is_fallback_lease;
 use super::route::partition_of;
 use crate::environment::Cluster;
 use crate::error::{GroupError, Outage};
 use crate::remote::GroupRequest;
+use crate::remote::message::queues::QueueRequest;
 use crate::topics::internal::GROUPS_ID;
 
 /// The pseudo partition of `__groups` that addresses the fallback coordinator.
@@ -50,6 +51,13 @@ impl Groups {
             GroupRequest::Unsubscribe { .. } => {
                 self.topics.gossip_topics().iter().any(|it| it.is_listed())
             }
+            GroupRequest::Queue(request) => match &**request {
+                QueueRequest::Take(take, _) => is_found(&take.topic),
+                QueueRequest::Answer(answer) => {
+                    answer.leases.iter().any(|it| is_fallback_lease(it))
+                }
+                _ => false,
+            },
             GroupRequest::Describe { .. }
             | GroupRequest::Reset { .. }
             | GroupRequest::Delete { .. }
@@ -91,12 +99,7 @@ impl Groups {
             return Ok(known);
         }
         let epoch = LeaderEpoch(0);
-        let groups = self.restored(
-            CoordinatorLoader::new(),
-            &inventory,
-            epoch,
-            Log::discarding(),
-        );
+        let groups = self.restored(Loaders::default(), &inventory, epoch, Log::discarding());
         self.coordinators.begin(FALLBACK_PARTITION, &groups);
         tracing::info!(
             "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"

@@ -139,5 +139,6 @@ pub(super) fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
     let held = group.members.iter().flat_map(|member| &member.partitions);
     let held = held.map(|(topic, _)| topic.clone());
     let committed = group.commits.iter().map(|commit| commit.topic.clone());
-    held.chain(committed).collect()
+    let queued = group.queue.as_ref().and_then(|queue| queue.topic.clone());
+    held.chain(committed).chain(queued).collect()
 }

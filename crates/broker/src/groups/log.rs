@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
-use ::groups::StateRecord;
+use ::groups::{CoordinatorLoader, StateRecord};
 use model::limits::BATCH_BYTES_DEFAULT;
-use model::{LeaderEpoch, Offset, PartitionId, Record, Timestamp};
+use model::{Instant, LeaderEpoch, Offset, PartitionId, Record, Timestamp};
 use seglog::{ReadError, Store};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use wire::{Batch, BatchBuilder, BatchError};
 
 use super::growth::LogGrowth;
+use super::queues::{QueueLoaders, is_queue_record};
 use crate::api::Acks;
 use crate::replica::{AppendOutcome, Replica};
 
@@ -27,10 +28,26 @@ pub(super) struct ReplaySummary {
     pub(super) damaged: Vec<Offset>,
 }
 
+/// The groups and the queues of a log that is being replayed.
+#[derive(Debug, Default)]
+pub(super) struct Loaders {
+    pub(super) groups: CoordinatorLoader,
+    pub(super) queues: QueueLoaders,
+}
+
+impl Loaders {
+    pub(super) fn apply(&mut self, record: &Record) -> Result<(), String> {
+        match is_queue_record(record) {
+            true => self.queues.apply(record),
+            false => decode(record).map(|it| self.groups.apply(it)),
+        }
+    }
+}
+
 pub(super) fn replay_log(
     store: &dyn Store,
     id: PartitionId,
-    mut take: impl FnMut(StateRecord),
+    mut take: impl FnMut(Record) -> Result<(), String>,
 ) -> Result<ReplaySummary, String> {
     let mut damaged = Vec::new();
     let bounds = store.bounds(id).map_err(|error| error.to_string())?;
@@ -59,7 +76,7 @@ pub(super) fn replay_log(
 fn read_batch(
     batch: &Batch,
     start: Offset,
-    take: &mut impl FnMut(StateRecord),
+    take: &mut impl FnMut(Record) -> Result<(), String>,
 ) -> Result<(), String> {
     let records = compress::records(batch).map_err(|error| error.to_string())?;
     for item in records {
@@ -67,9 +84,7 @@ fn read_batch(
         if offset < start {
             continue;
         }
-        let key = record.key.unwrap_or_default();
-        let decoded = StateRecord::decode(&key, record.value.as_deref());
-        take(decoded.map_err(|error| error.to_string())?);
+        take(record)?;
     }
     Ok(())
 }
@@ -79,6 +94,8 @@ pub(super) struct Log {
     /// `None` for the fallback coordinator, which persists nothing.
     replica: Option<Arc<Replica>>,
     pub(super) growth: LogGrowth,
+    /// Wakes the coordinator's task when the writes of queues have made a rewrite due.
+    pub(super) rewrite_due: Notify,
 }
 
 /// An append that is in flight, or was rejected.
@@ -106,6 +123,7 @@ impl Log {
         Self {
             replica: Some(replica),
             growth: LogGrowth::new(bytes),
+            rewrite_due: Notify::new(),
         }
     }
 
@@ -113,6 +131,7 @@ impl Log {
         Self {
             replica: None,
             growth: LogGrowth::new(0),
+            rewrite_due: Notify::new(),
         }
     }
 
@@ -131,6 +150,12 @@ impl Log {
         end.unwrap_or_default()
     }
 
+    pub(super) fn request_rewrite_if_due(&self, now: Instant) {
+        if self.growth.wants_rewrite(now) {
+            self.rewrite_due.notify_one();
+        }
+    }
+
     pub(crate) fn moved_start(&self, start: Offset) {
         if let Some(partition) = &self.replica {
             partition.moved_start(start);
@@ -141,7 +166,7 @@ impl Log {
         &self,
         store: &dyn Store,
         now: Timestamp,
-        records: impl Iterator<Item = StateRecord>,
+        records: impl Iterator<Item = Record>,
     ) -> Vec<PendingBatch> {
         let Some(replica) = &self.replica else {
             return Vec::new();
@@ -168,7 +193,7 @@ impl Log {
 
 pub(super) fn batches(
     now: Timestamp,
-    records: impl Iterator<Item = StateRecord>,
+    records: impl Iterator<Item = Record>,
 ) -> Result<Vec<Batch>, BatchError> {
     let mut built = Vec::new();
     let mut builder = BatchBuilder::new(now);
@@ -176,12 +201,30 @@ pub(super) fn batches(
         if builder.size() > BATCH_BYTES_DEFAULT {
             built.extend(std::mem::replace(&mut builder, BatchBuilder::new(now)).build());
         }
-        builder.push(&Record {
-            key: Some(record.key()),
-            value: record.value(),
-            ..Record::default()
-        })?;
+        builder.push(&record)?;
     }
     built.extend(builder.build());
     Ok(built)
+}
+
+pub(super) async fn committed(batches: Vec<PendingBatch>) -> Result<(), String> {
+    let mut result = Ok(());
+    for batch in batches {
+        let committed = batch.committed().await;
+        result = result.and(committed);
+    }
+    result
+}
+
+pub(super) fn encode(record: &StateRecord) -> Record {
+    Record {
+        key: Some(record.key()),
+        value: record.value(),
+        ..Record::default()
+    }
+}
+
+pub(super) fn decode(record: &Record) -> Result<StateRecord, String> {
+    let key = record.key.as_deref().unwrap_or_default();
+    StateRecord::decode(key, record.value.as_deref()).map_err(|error| error.to_string())
 }

@@ -5,6 +5,7 @@
 //! partition heals, the higher commit wins: one side or the other has processed all records before it.
 
 mod catch_up;
+mod queues;
 mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use wire::Batch;
 pub use self::record::reread_progress;
 use super::Groups;
 use super::commit::Positions;
+use super::queues::SharedQueue;
 use crate::api::TopicSettings;
 use crate::remote::version::VERSION_OF_COMPACTION;
 use crate::revision::RevisionWatcher;
@@ -53,6 +55,7 @@ type GroupOffsets = BTreeMap<PartitionId, GroupOffset>;
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     groups: Mutex<BTreeMap<GroupName, GroupOffsets>>,
+    queues: Mutex<BTreeMap<GroupName, SharedQueue>>,
     /// Groups with local changes that are not written to `__progress` yet.
     unwritten: Mutex<BTreeSet<GroupName>>,
     /// The next offset to read in each log of `__progress`.
@@ -176,6 +179,9 @@ impl Progress {
         let records = compress::records(batch).into_iter().flatten();
         let records = records.filter_map(|item| Some(item.ok()?.1));
         for record in records {
+            if self.learn_queue(&record).is_some() {
+                continue;
+            }
             let group = record
                 .key
                 .as_deref()
@@ -273,8 +279,11 @@ impl Groups {
                 value: Some(record::encode(&logs.unwrap_or_default())),
                 ..Record::default()
             };
-            let appended = self.gossip.append_internal(&topic, &record).await;
-            appended.map_err(|error| error.to_string())?;
+            // The definition comes first: a node that has only offsets takes the group for a consumer group.
+            for record in self.progress.queue_record(group).iter().chain([&record]) {
+                let appended = self.gossip.append_internal(&topic, record).await;
+                appended.map_err(|error| error.to_string())?;
+            }
         }
         Ok(())
     }

@@ -17,10 +17,10 @@ use super::coordinator::Coordinator;
 use super::{FALLBACK_PARTITION, GROUPS_TOPIC, Groups, legacy_log};
 use crate::api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
 use crate::environment::ProposeError;
-use crate::error::{FetchError, GroupError, Outage};
+use crate::error::{FetchError, GroupError, Outage, QueueError};
 use crate::node::budget::ResponseMemory;
 use crate::remote::message::{GroupRequest, GroupResponse, PartitionEpoch, RequestKind, Response};
-use crate::remote::version::VERSION_OF_KAFKA;
+use crate::remote::version::{VERSION_OF_KAFKA, VERSION_OF_QUEUES};
 use crate::remote::{Remote, RpcError, no_leader, unexpected_response};
 use crate::topics::change::creation;
 use crate::topics::internal::GROUPS_ID;
@@ -62,16 +62,19 @@ impl Groups {
             };
             let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_TIMEOUT);
             match answer {
-                Err(GroupError::CoordinatorUnavailable(_) | GroupError::NotDurable(_))
-                    if started < until
-                        && (self.has_next_coordinator(request.group())
-                            || self.fallback_for(&request).is_some()) =>
+                Err(
+                    GroupError::CoordinatorUnavailable(_)
+                    | GroupError::NotDurable(_)
+                    | GroupError::Queue(QueueError::NotStored),
+                ) if started < until
+                    && (self.has_next_coordinator(request.group())
+                        || self.fallback_for(&request).is_some()) =>
                 {
                     retry_until = Some(until);
                     let mut changes = self.node.cluster.changes();
                     changes.mark_unchanged();
                     let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
-                    request.shorten_wait(started.elapsed());
+                    request.prepare_retry(started.elapsed());
                 }
                 Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
                     if retry_until.is_some() && request.is_removal() =>
@@ -135,7 +138,9 @@ impl Groups {
         match location.map_err(unavailable)? {
             Location::Local(_) => Ok(self.node.id()),
             Location::Remote { node, .. } => {
-                self.remote.check_classic(node).map_err(unavailable)?;
+                self.remote
+                    .check_version(node, VERSION_OF_KAFKA)
+                    .map_err(unavailable)?;
                 Ok(node)
             }
         }
@@ -189,7 +194,11 @@ impl Groups {
             }
             self.local_coordinator(index).await?
         };
+        groups.check_kind(&request)?;
         Ok(match request {
+            GroupRequest::Queue(request) => {
+                Box::pin(self.serve_queue(&groups, *request, memory)).await?
+            }
             GroupRequest::Poll(poll) => {
                 self.answer_poll(&groups, poll, None.into(), memory).await?
             }
@@ -382,8 +391,7 @@ impl Remote {
         })
     }
 
-    fn check_classic(&self, node: NodeId) -> Result<(), RpcError> {
-        let version = VERSION_OF_KAFKA;
+    fn check_version(&self, node: NodeId, version: u8) -> Result<(), RpcError> {
         match self.has_announced(node, version) {
             true => Ok(()),
             false => Err(RpcError::Unavailable(Outage::UnknownVersion {
@@ -406,8 +414,10 @@ impl Remote {
         else {
             return Err(no_leader());
         };
-        if matches!(request, GroupRequest::Classic(_)) {
-            self.check_classic(node)?;
+        match request {
+            GroupRequest::Classic(_) => self.check_version(node, VERSION_OF_KAFKA)?,
+            GroupRequest::Queue(_) => self.check_version(node, VERSION_OF_QUEUES)?,
+            _ => {}
         }
         let max_wait = request.wait() + COORDINATOR_TIMEOUT.min(self.request_timeout(node) * 2);
         // Earlier releases do not understand the newer poll requests. Retry with an older one, which may redeliver

@@ -7,9 +7,10 @@ use std::time::Duration;
 use ::groups::{Input, Ticket};
 use model::Offset;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 use super::coordinator::{Coordinator, SubmittedWrite};
-use super::log::PendingBatch;
+use super::log::{PendingBatch, committed, encode};
 use crate::blocking::unblock;
 
 const IDLE_SLEEP: Duration = Duration::from_secs(3600);
@@ -20,13 +21,19 @@ impl Coordinator {
             return;
         };
         let mut stopped = self.task.stopped.subscribe();
-        loop {
-            tokio::select! {
-                biased;
-                _ = stopped.wait_for(|stopped| *stopped) => return,
-                () = self.handle_next(&mut written) => {}
+        let groups = async {
+            loop {
+                self.handle_next(&mut written).await;
             }
+        };
+        let mut queue_tasks = JoinSet::new();
+        tokio::select! {
+            biased;
+            _ = stopped.wait_for(|stopped| *stopped) => {}
+            () = self.queues.drive(&mut queue_tasks) => {}
+            () = groups => {}
         }
+        queue_tasks.shutdown().await;
     }
 
     async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<SubmittedWrite>) {
@@ -36,6 +43,7 @@ impl Coordinator {
             () = self.task.deadline_moved.notified() => {}
             () = tokio::time::sleep(self.until_deadline().min(IDLE_SLEEP)) => self.feed(Input::Tick),
             Some(write) = written.recv() => self.report(write).await,
+            () = self.log.rewrite_due.notified() => {}
         }
         if self.log.growth.wants_rewrite(self.node.now()) {
             self.rewrite(written).await;
@@ -72,7 +80,9 @@ impl Coordinator {
             self.report(write).await;
         }
         let (first, pending) = self.write_all();
-        let rewritten = match committed(pending).await {
+        let (groups, queues) =
+            tokio::join!(biased; committed(pending), self.queues.write_snapshots());
+        let rewritten = match groups.and_then(|()| queues.map_err(|error| error.to_string())) {
             Ok(()) => self.delete_before(first).await,
             Err(why) => Err(why),
         };
@@ -85,13 +95,13 @@ impl Coordinator {
         }
     }
 
-    /// Appends the live state, then the held writes. Returns the offset at which the state starts, which is the
-    /// committed end because no write is in flight.
+    /// Appends the live state, then the held writes. Returns the committed end before the state, up to which
+    /// the log can be deleted.
     fn write_all(&self) -> (Offset, Vec<PendingBatch>) {
         let mut machine = self.machine.lock();
         let first = self.log.end();
         self.log.growth.begin_rewrite();
-        let live = machine.coordinator.live_records();
+        let live = machine.coordinator.live_records().map(|it| encode(&it));
         let pending = self
             .log
             .append(&*self.node.store, self.node.clock.wall(), live);
@@ -117,13 +127,4 @@ impl Coordinator {
             Err(_) => Err("the node is stopping".to_owned()),
         }
     }
-}
-
-async fn committed(batches: Vec<PendingBatch>) -> Result<(), String> {
-    let mut result = Ok(());
-    for batch in batches {
-        let committed = batch.committed().await;
-        result = result.and(committed);
-    }
-    result
 }

@@ -268,7 +268,8 @@ impl Decoder {
     }
 }
 
-fn detached(record: &Record) -> Record {
+/// Returns a copy that pins no read buffer.
+pub(crate) fn detached(record: &Record) -> Record {
     let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let header = |header: &Header| Header {
         name: copy(&header.name),

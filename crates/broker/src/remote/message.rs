@@ -21,6 +21,7 @@ pub(crate) mod monitoring;
 pub(crate) mod origin;
 mod preconditions;
 pub(crate) mod profile;
+pub(crate) mod queues;
 pub(crate) mod receipt;
 mod replication;
 mod size;

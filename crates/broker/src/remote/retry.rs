@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::message::queues::QueueRequest;
 use super::message::{GroupRequest, RequestKind};
 
 impl RequestKind {
@@ -59,9 +60,19 @@ impl RequestKind {
 }
 
 impl GroupRequest {
-    pub(crate) fn shorten_wait(&mut self, waited: Duration) {
-        if let Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) = self {
-            poll.wait = poll.wait.saturating_sub(waited);
+    /// Turns the request into its retry, after an attempt that took `waited`.
+    pub(crate) fn prepare_retry(&mut self, waited: Duration) {
+        match self {
+            Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
+                poll.wait = poll.wait.saturating_sub(waited);
+            }
+            Self::Queue(request) => {
+                if let QueueRequest::Take(take, id) = &mut **request {
+                    take.wait = take.wait.saturating_sub(waited);
+                    id.retries += 1;
+                }
+            }
+            _ => {}
         }
     }
 }

@@ -7,6 +7,7 @@ use model::limits::GROUP_STALL_TIME;
 use model::{PartitionIndex, Timestamp, TopicName};
 
 use crate::api::{Finding, GroupCommit, GroupDescription, GroupMember};
+use crate::groups::queues;
 use crate::remote::message::survey::StalledPartition;
 
 pub(super) struct Evidence<'a> {
@@ -31,6 +32,10 @@ type Owners<'a> = BTreeMap<(&'a TopicName, PartitionIndex), &'a GroupMember>;
 impl<'a> Evidence<'a> {
     /// Returns the findings, most important first.
     pub(super) fn findings(mut self) -> Vec<Finding> {
+        if let Some(queue) = &self.group.queue {
+            let unavailable = self.partition_unavailable().into_iter();
+            return unavailable.chain(queues::findings(queue)).collect();
+        }
         if self.group.members.is_empty() {
             let findings = [self.partition_unavailable(), self.no_members()];
             return findings.into_iter().flatten().collect();

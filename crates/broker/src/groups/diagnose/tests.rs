@@ -68,6 +68,7 @@ fn findings(change: fn(&mut Case)) -> Vec<Finding> {
             commits: vec![position("t", 0), position("t", 1)],
             uncommitted: Vec::new(),
             committed: None,
+            queue: None,
         },
         stalls: Vec::new(),
         backlog_seconds: 600,

@@ -46,7 +46,7 @@ impl Groups {
     }
 
     /// Pulls the progress of all nodes that have become reachable again. Returns false if there are none.
-    async fn pull_from_returned_nodes(&self) -> bool {
+    pub(in crate::groups) async fn pull_from_returned_nodes(&self) -> bool {
         let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
             return false;
         };

@@ -68,20 +68,23 @@ const STATES: [&str; 4] = [
     "completing_rebalance",
     "stable",
 ];
+/// Added to the state's tag if the description of a queue follows.
+const QUEUE_FLAG: u8 = 0x80;
 
 impl Coded<Rpc> for GroupDescription {
     fn write(&self, to: &mut Writer) {
         let state = STATES.iter().position(|state| *state == self.state);
         to.put(&self.name)
-            .u8(state.unwrap_or(0) as u8)
+            .u8(state.unwrap_or(0) as u8 | self.queue.as_ref().map_or(0, |_| QUEUE_FLAG))
             .put(&self.generation)
             .put(&self.members)
-            .put(&self.commits);
+            .put(&self.commits)
+            .items(&self.queue);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (name, tag) = (from.get()?, from.u8()?);
-        let state = STATES.get(usize::from(tag));
+        let state = STATES.get(usize::from(tag & !QUEUE_FLAG));
         Ok(Self {
             name,
             state: state.ok_or_else(|| from.unknown("GroupState", tag))?,
@@ -90,6 +93,7 @@ impl Coded<Rpc> for GroupDescription {
             commits: from.get()?,
             uncommitted: Vec::new(),
             committed: None,
+            queue: (tag & QUEUE_FLAG != 0).then(|| from.get()).transpose()?,
         })
     }
 }

@@ -67,6 +67,7 @@ wire::coded! { Rpc:
         8 => NotDurable(why),
         9 => Fetch(error),
         10 => CoordinatorUnavailable(why),
+        11 => Queue(error),
     }
     enum BatchError {
         1 => Truncated { needed, found },

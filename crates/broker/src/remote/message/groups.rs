@@ -7,6 +7,7 @@ use model::{Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use super::classic::{ClassicRequest, ClassicResponse};
+use super::queues::{QueueRequest, QueueResponse};
 use crate::api::{
     Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
     Start,
@@ -53,6 +54,8 @@ pub(crate) enum GroupRequest {
     PollWith(GroupPoll, MemberOptions),
     /// Supported from version 13 on.
     Classic(Box<ClassicRequest>),
+    /// Supported from version 14 on.
+    Queue(Box<QueueRequest>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -62,6 +65,7 @@ pub(crate) enum GroupResponse {
     Polled(GroupPolled),
     Described(GroupDescription),
     Classic(Box<ClassicResponse>),
+    Queue(Box<QueueResponse>),
 }
 
 impl GroupRequest {
@@ -87,6 +91,7 @@ impl GroupRequest {
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => &poll.group,
             Self::Commit(commit) => &commit.group,
             Self::Classic(request) => request.group().as_str(),
+            Self::Queue(request) => request.group(),
             Self::Unsubscribe { group, .. }
             | Self::Describe { group }
             | Self::Reset { group, .. }
@@ -94,11 +99,14 @@ impl GroupRequest {
         }
     }
 
-    pub(crate) const fn may_create_group(&self) -> bool {
+    pub(crate) fn may_create_group(&self) -> bool {
         match self {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
             // Only a coordinator gives these requests their precise errors.
             Self::Classic(_) => true,
+            Self::Queue(request) => {
+                matches!(**request, QueueRequest::Take(..) | QueueRequest::Create(_))
+            }
             // A member's commit implies that the group exists.
             Self::Commit(commit) => commit.consumer.is_none(),
             _ => false,
@@ -136,6 +144,9 @@ impl GroupRequest {
             // The other members have this long to rejoin.
             Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
             Self::Classic(request) => request.wait(),
+            Self::Queue(request) if let QueueRequest::Take(take, _) = &**request => {
+                take.wait.min(POLL_TIMEOUT_MAX)
+            }
             _ => Duration::ZERO,
         }
     }
@@ -171,7 +182,7 @@ impl GroupResponse {
     }
 }
 
-const fn wrong_response() -> GroupError {
+pub(crate) const fn wrong_response() -> GroupError {
     GroupError::CoordinatorUnavailable(Outage::UnexpectedGroupResponse)
 }
 
@@ -187,6 +198,7 @@ wire::coded! { Rpc:
         8 => PollAfter(poll, after),
         9 => PollWith(poll, options),
         98 => Classic(request),
+        100 => Queue(request),
     }
     enum GroupResponse {
         1 => Done,
@@ -194,5 +206,6 @@ wire::coded! { Rpc:
         3 => Polled(polled),
         4 => Described(description),
         98 => Classic(response),
+        100 => Queue(response),
     }
 }

@@ -350,6 +350,7 @@ pub(super) fn group_description() -> impl Strategy<Value = GroupDescription> {
                 commits,
                 uncommitted: Vec::new(),
                 committed: None,
+                queue: None,
             },
         )
 }

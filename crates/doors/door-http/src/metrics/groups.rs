@@ -124,6 +124,7 @@ mod tests {
             commits: commits.collect(),
             uncommitted: Vec::new(),
             committed: None,
+            queue: None,
         }
     }
 

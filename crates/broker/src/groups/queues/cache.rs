@@ -1,0 +1,52 @@
+//! The records that a queue has read ahead, so that their first delivery needs no second read.
+
+use std::collections::BTreeMap;
+
+use model::Record;
+use queue::MessageNumber;
+
+use crate::read::detached;
+
+const BYTES_MAX: usize = 4 << 20;
+/// The approximate memory of a cached record, apart from its contents.
+const OVERHEAD_BYTES: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct RecordCache {
+    records: BTreeMap<MessageNumber, Record>,
+    bytes: usize,
+}
+
+impl RecordCache {
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Stores a copy, which pins no read buffer. Evicts the oldest records: if a queue reads further, those are blocked.
+    pub(super) fn insert(&mut self, number: MessageNumber, record: &Record) {
+        if cost(record) > BYTES_MAX {
+            return;
+        }
+        self.bytes += cost(record);
+        self.records.insert(number, detached(record));
+        while self.bytes > BYTES_MAX
+            && let Some((_, evicted)) = self.records.pop_first()
+        {
+            self.bytes -= cost(&evicted);
+        }
+    }
+
+    pub(super) fn take(&mut self, number: MessageNumber) -> Option<Record> {
+        let record = self.records.remove(&number)?;
+        self.bytes -= cost(&record);
+        Some(record)
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::default();
+    }
+}
+
+fn cost(record: &Record) -> usize {
+    record.size() + OVERHEAD_BYTES
+}

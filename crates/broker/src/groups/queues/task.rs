@@ -1,0 +1,100 @@
+//! A queue's background task: reports write outcomes, runs timers, reads the topic, and copies failed messages.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use queue::{Input, Output};
+use tokio::time::sleep;
+
+use super::QueueHost;
+use crate::groups::log::committed;
+
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval at which a queue shares its progress in a gossip topic.
+const GOSSIP_INTERVAL: Duration = Duration::from_millis(250);
+
+impl QueueHost {
+    /// Runs until the queue stops, and returns it.
+    pub(super) async fn drive(self: Arc<Self>) -> Arc<Self> {
+        tokio::select! {
+            biased;
+            _ = self.signals.stopped.wait() => {}
+            () = self.report_writes() => {}
+            () = self.run_timers() => {}
+            () = self.read_ahead() => {}
+            () = self.copy_failed_messages() => {}
+            () = self.keep_up() => {}
+        }
+        self
+    }
+
+    async fn report_writes(&self) {
+        loop {
+            self.signals.write_submitted.notified().await;
+            let Some(write) = self.state.lock().write.take() else {
+                continue;
+            };
+            match committed(write.batches).await {
+                Ok(()) if write.erases => return self.end_deletion(),
+                Ok(()) => self.feed(Input::Persisted),
+                Err(why) => {
+                    tracing::warn!(queue = %self.name, why, "could not persist the state of a queue");
+                    self.feed(Input::PersistFailed);
+                }
+            }
+            self.log.request_rewrite_if_due(self.services.node.now());
+        }
+    }
+
+    /// Stops the queue before the deletion is confirmed, so that a successor of the same name never meets its writes.
+    fn end_deletion(&self) {
+        let mut state = self.state.lock();
+        let _ = self.signals.stopped.set(());
+        self.handle(&mut state, Input::Persisted);
+        while let Some(Output::Reply { token, result }) = state.queue.poll() {
+            state.reply(token, result);
+        }
+        drop(state);
+        self.stop();
+    }
+
+    async fn run_timers(&self) {
+        loop {
+            let deadline = self.update(|state| {
+                self.handle(state, Input::Tick);
+                state.armed = state.queue.deadline();
+                state.armed
+            });
+            let due = async {
+                match deadline {
+                    Some(deadline) => sleep(deadline.since(self.services.node.now())).await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.signals.deadline_moved.notified() => {}
+                () = due => {}
+            }
+        }
+    }
+
+    /// Frees the cache of an idle queue, shares progress, and lets the reader use memory that other queues have freed.
+    async fn keep_up(&self) {
+        loop {
+            let is_gossip = self.update(|state| {
+                if !state.reader.has_workers(self.services.node.now()) {
+                    state.cache.clear();
+                }
+                self.exchange_marks(state)
+            });
+            sleep(if is_gossip {
+                GOSSIP_INTERVAL
+            } else {
+                UPKEEP_INTERVAL
+            })
+            .await;
+        }
+    }
+}
