@@ -8,6 +8,7 @@ mod configuration;
 mod diagnosis;
 mod groups;
 mod health;
+mod ids;
 mod lists;
 mod node_set;
 mod progress;
@@ -40,6 +41,8 @@ pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
+pub use self::ids::{ID_HEADER, ID_WINDOW, set_id};
+pub(crate) use self::ids::{check_id, id_of, is_id};
 pub use self::lists::*;
 pub use self::node_set::NodeSet;
 pub use self::progress::*;
@@ -251,8 +254,8 @@ pub struct Extent {
 #[derive(Debug, Clone)]
 pub struct Publish {
     pub topic: TopicName,
-    /// The partition for all records. With `None`, records are partitioned by key, and keyless ones by the sticky
-    /// partitioner.
+    /// The partition for all records. With `None`, records are partitioned by key, and keyless ones by their
+    /// [id](ID_HEADER) or else by the sticky partitioner.
     pub partition: Option<PartitionIndex>,
     pub records: Vec<Record>,
 }
@@ -320,7 +323,7 @@ pub struct Receipt {
     /// The nodes of those disks. Empty if a node of an earlier release accepted the record.
     pub nodes: NodeSet,
     pub timestamp: Timestamp,
-    /// True for a retry that was recognised by producer id and sequence number, and not stored again.
+    /// True for a retry that was recognised by its message id or its producer's sequence number, and not stored again.
     pub duplicate: bool,
 }
 
@@ -338,7 +341,7 @@ impl Receipt {
 pub struct Published {
     /// In the order of the records; empty with [`Acks::None`].
     pub receipts: Vec<Option<Receipt>>,
-    /// The reason why some records have no receipt.
+    /// The reason why some records have no receipt. It is [`PublishError::IdReused`] only if that applies to all of them.
     pub refusal: Option<PublishError>,
 }
 

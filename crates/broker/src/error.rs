@@ -35,6 +35,9 @@ pub use self::outage::Outage;
 pub use self::queue::QueueError;
 pub use self::trim::TrimError;
 
+/// The maximum size of a message id.
+pub const ID_BYTES_MAX: usize = 1024;
+
 macro_rules! from_shared_causes {
     ($($name:ident as $base:ident),*) => {$(
         impl From<Denied> for $name {
@@ -143,6 +146,16 @@ pub enum PublishError {
     Fenced,
     #[error("out of order: the next sequence number of this producer is {expected}, not {given}")]
     OutOfOrder { expected: i32, given: i32 },
+    #[error("a message has at most one id, of 1 to {max} bytes (the limit is fixed)", max = ID_BYTES_MAX)]
+    InvalidId,
+    #[error(
+        "this id was just used for a message with another key, value or headers; this message was not stored; give each message its own id"
+    )]
+    IdReused,
+    #[error(
+        "the node's memory for recent message ids is full; this message was not stored; try again when older ids have expired, or give the node more memory"
+    )]
+    TooManyIds,
     #[error("only {acknowledged} of {of} records are on disk: {cause}")]
     Partial {
         acknowledged: usize,
@@ -173,6 +186,9 @@ codes!(PublishError, Self::Topic(inner) => inner {
     Self::Undecodable { .. } => Undecodable;
     Self::Fenced => ProducerFenced;
     Self::OutOfOrder { .. } => OutOfOrderSequence;
+    Self::InvalidId => InvalidRequest;
+    Self::IdReused => IdReused;
+    Self::TooManyIds => Busy;
     Self::Partial { .. } => PartlyPublished;
     Self::LeaderUnavailable(_) | Self::Superseded => LeaderUnavailable;
     Self::OutcomeUnknown(_) => OutcomeUnknown;

@@ -10,12 +10,14 @@
 //! | `awaited` | each subscription that waits for its topic or its node |
 //! | `provisional` | each gossip topic that was created without a majority |
 //! | `producers` | each partition that an idempotent producer has written to: a [snapshot](SavedProducers) |
+//! | `id_windows` | each partition that has had message ids: the offset from which a restart rebuilds them |
 //! | `lifetime` | the node: its [run time and downtime](crate::ages) |
 //! | `ages` | each non-empty partition of a user topic: its [age marks](SavedAges) |
 //!
 //! The catalog defines which topics exist; `topics` and `held` record which parts of them this node has created.
 //! `PRAGMA user_version` is the schema version. SQLite blocks, so async code calls it through [`Metadata::run`].
 
+mod id_windows;
 mod profiles;
 pub(crate) mod provisional;
 pub(crate) mod rows;
@@ -215,10 +217,10 @@ impl Metadata {
         })
     }
 
-    /// Removes partitions with their producer snapshots and age marks.
+    /// Removes partitions with their producer snapshots, id windows and age marks.
     pub(crate) fn release(&self, partitions: &[PartitionId]) -> rusqlite::Result<()> {
         self.change(|change| {
-            for table in ["held", "producers", "ages"] {
+            for table in ["held", "producers", "id_windows", "ages"] {
                 let delete = format!("DELETE FROM {table} WHERE topic = ?1 AND partition = ?2");
                 let mut delete = change.prepare(&delete)?;
                 for PartitionId { topic, index } in partitions {
@@ -234,6 +236,7 @@ impl Metadata {
             change.execute("DELETE FROM topics WHERE id = ?1", [id.as_bytes()])?;
             change.execute("DELETE FROM held WHERE topic = ?1", [id.as_bytes()])?;
             change.execute("DELETE FROM producers WHERE topic = ?1", [id.as_bytes()])?;
+            change.execute("DELETE FROM id_windows WHERE topic = ?1", [id.as_bytes()])?;
             change.execute("DELETE FROM ages WHERE topic = ?1", [id.as_bytes()])?;
             Ok(())
         })

@@ -73,6 +73,8 @@ impl Restorer {
         let saved = metadata
             .saved_producers()
             .map_err(read("reading producers"))?;
+        let id_windows = metadata.id_windows();
+        let id_windows = id_windows.map_err(read("reading message id windows"))?;
         let ages = metadata.ages().map_err(read("reading ages"))?;
         let provisional = metadata
             .unresolved_provisional()
@@ -88,6 +90,7 @@ impl Restorer {
             inventory: Inventory {
                 rows,
                 saved_producers: saved.collect(),
+                id_windows,
                 is_import_due: was_standalone(owner.cluster),
                 undropped: BTreeSet::new(),
                 slots: 0,

@@ -11,6 +11,7 @@ pub(crate) mod check;
 mod commit_checks;
 mod forward;
 mod gossiped;
+mod ids;
 pub(crate) mod producer_ids;
 mod republish;
 mod retries;
@@ -32,12 +33,13 @@ use self::gossiped::{drained, is_drained};
 use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
 use crate::access::Permit;
-use crate::api::{Acks, Publish, Published, Receipt};
+use crate::api::{Acks, Publish, Published, Receipt, check_id};
 use crate::error::{PublishError, StoreFailure, TopicError, TopicRef};
 use crate::gossip::Gossip;
 use crate::node::Node;
 use crate::partition::Partition;
 use crate::remote::{Remote, too_late};
+use crate::replica::ids::marker::{is_marked, unmark};
 use crate::replica::{AppendOutcome, Replica, is_deposed};
 use crate::topic::Topic;
 use crate::topics::Topics;
@@ -108,8 +110,25 @@ impl PublishService {
         if publish.records.is_empty() {
             return Err(PublishError::Empty);
         }
+        let mut has_ids = false;
+        for record in &publish.records {
+            has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
+        }
         let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
-        let checked = &self.check(&topic, acks).await?;
+        match has_ids {
+            true => Box::pin(self.publish_with_ids(&topic, publish, acks, permit)).await,
+            false => self.publish_to(&topic, publish, acks, permit).await,
+        }
+    }
+
+    async fn publish_to(
+        &self,
+        topic: &Arc<Topic>,
+        publish: Publish,
+        acks: Acks,
+        permit: Permit<'_>,
+    ) -> Result<Published, PublishError> {
+        let checked = &self.check(topic, acks).await?;
         let now = checked.time(self.node.time());
         let (batches, entries) =
             build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
@@ -118,13 +137,19 @@ impl PublishService {
         let outcomes = self.append_all(checked, batches).await;
         let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
         // Report the first error, but prefer one that says that records may have been written.
-        let refusal = refusals.min_by_key(|it| !matches!(it, PublishError::OutcomeUnknown(_)));
+        let refusal = refusals.min_by_key(|it| match it {
+            PublishError::OutcomeUnknown(_) => 0,
+            // A reused id concerns one record, and must not hide an error that a retry can overcome.
+            PublishError::IdReused => 2,
+            _ => 1,
+        });
         if acks == Acks::None {
             let (receipts, refusal) = (Vec::new(), refusal.cloned());
             return Ok(Published { receipts, refusal });
         }
         let mut receipts: Vec<_> = entries.iter().map(|it| it.receipt(&outcomes)).collect();
-        if let Some(last) = receipts.iter().flatten().next_back() {
+        // The last record may be a repeat of an earlier one.
+        if let Some(last) = receipts.iter().flatten().max_by_key(|it| it.offset) {
             let nodes = self.until_spread(checked, last, 1).await?;
             receipts
                 .iter_mut()
@@ -135,7 +160,7 @@ impl PublishService {
             (Some(cause), Some(rest))
                 if *cause == PublishError::Superseded || is_drained(cause) =>
             {
-                let predecessor = (*cause == PublishError::Superseded).then_some(&topic);
+                let predecessor = (*cause == PublishError::Superseded).then_some(topic);
                 let published =
                     Box::pin(self.publish_rest(predecessor, rest, &mut receipts, acks, permit));
                 published.await.err()
@@ -155,6 +180,7 @@ impl PublishService {
         permit: Permit<'_>,
     ) -> Result<Option<Receipt>, PublishError> {
         check_flags(&batch)?;
+        let batch = unmark(batch)?;
         let topic = match id {
             Some(id) if self.topics.any_by_id(id).is_none() && self.topics.is_merged(id).await => {
                 let meant = PartitionId { topic: id, index };
@@ -244,7 +270,10 @@ impl PublishService {
             for (index, batch) in batches {
                 if let Route::OtherNode(topic) = &checked.route {
                     let taken = Box::pin(self.append_elsewhere(topic, batch, checked.acks));
-                    outcomes.push(Ok(taken.await?));
+                    outcomes.push(match taken.await {
+                        Err(PublishError::IdReused) => Err(PublishError::IdReused),
+                        taken => Ok(taken?),
+                    });
                 } else {
                     let partition = checked.partition(index)?;
                     accepted.push((
@@ -317,7 +346,10 @@ impl PublishService {
             false => self.check_replicas(replica, acks)?,
         }
         // This may write to `hark.db`. Do it before reserving memory that other partitions need too.
-        if batch.header().producer.is_some() {
+        let has_id = is_marked(&batch);
+        if has_id {
+            self.topics.note_ids(replica).await?;
+        } else if batch.header().producer.is_some() {
             self.topics.note_producer(replica, &batch).await?;
         }
         let memory = self.node.budget.reserve_local(batch.bytes().len()).await?;
@@ -331,6 +363,8 @@ impl PublishService {
         }
         match replica.append(&*self.node.store, batch, acks, memory) {
             Ok(answer) => Ok(answer),
+            // No failure: this is how a predecessor says that it does not know the id.
+            Err(PublishError::Superseded) if has_id => Err(PublishError::Superseded),
             Err(refusal) => {
                 self.count_refusal();
                 Err(Box::pin(self.confirm_refusal(replica, refusal)).await)

@@ -37,7 +37,7 @@ use tokio::time::{Instant, timeout};
 
 pub(crate) use self::answer::ReservedResponse;
 use self::append::AppendQueues;
-pub(crate) use self::append::too_late;
+pub(crate) use self::append::{is_idempotent, too_late};
 use self::failover::Suspects;
 pub(crate) use self::fetches::{FetchSize, Fetches};
 pub(crate) use self::message::{

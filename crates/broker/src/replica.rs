@@ -9,6 +9,7 @@
 //! holder of `log` rolls it back.
 
 mod first_sequences;
+pub(crate) mod ids;
 pub(crate) mod origin;
 mod outcome;
 pub(crate) mod partial;
@@ -30,16 +31,18 @@ use wire::Batch;
 use wire::batch::Producer;
 
 use self::first_sequences::FirstSequences;
+use self::ids::IdTable;
+use self::ids::marker::Fingerprint;
 use self::origin::{GrownLogs, Origin};
 pub(crate) use self::outcome::AppendOutcome;
-use self::outcome::Outcomes;
+use self::outcome::{Original, Outcomes};
 use self::partial::PartialBatchCache;
-use self::producers::{ProducerTable, Remembered, Verdict};
+use self::producers::{ProducerTable, Verdict};
 pub(crate) use self::skipped::SkippedOffsets;
 use self::tail::TailCache;
 use crate::ages::AgeMarks;
 use crate::api::Acks;
-use crate::error::{Outage, PublishError, StoreFailure, TopicError, TopicRef};
+use crate::error::{Outage, PublishError};
 use crate::node::counts::Counts;
 use crate::waiters::Waiters;
 
@@ -70,6 +73,8 @@ pub(crate) struct Snapshot {
     pub(crate) has_producers: AtomicBool,
     /// The bytes appended since the last snapshot.
     pub(crate) unsaved_bytes: AtomicU64,
+    /// The offset from which a restart rebuilds the message ids; `None` if the partition never had any.
+    pub(crate) id_window_start: Mutex<Option<Offset>>,
 }
 
 /// The log's bounds and size, readable without a lock.
@@ -101,6 +106,8 @@ pub(crate) struct RecoveredState {
     pub(crate) bytes: u64,
     /// `None` if no idempotent producer has ever written to the partition.
     pub(crate) producers: Option<ProducerTable>,
+    pub(crate) ids: IdTable,
+    pub(crate) id_window_start: Option<Offset>,
     pub(crate) skipped: SkippedOffsets,
     pub(crate) marks: AgeMarks,
 }
@@ -131,6 +138,7 @@ struct Log {
     /// The first offset of the latest origin epoch begun here, and the log's end before it.
     epoch_start: Option<(Offset, Offset)>,
     producers: ProducerTable,
+    ids: IdTable,
     /// Set if producers may have written to a predecessor of this topic.
     first_sequences: Option<FirstSequences>,
     /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
@@ -156,6 +164,7 @@ impl Replica {
             snapshot: Snapshot {
                 has_producers: AtomicBool::new(held.producers.is_some()),
                 unsaved_bytes: AtomicU64::new(0),
+                id_window_start: Mutex::new(held.id_window_start),
             },
             cache,
             marks: Mutex::new(held.marks),
@@ -165,6 +174,7 @@ impl Replica {
                 next: held.bounds.end,
                 epoch_start: None,
                 producers: held.producers.unwrap_or_default(),
+                ids: held.ids,
                 first_sequences: context.follows_others.then(FirstSequences::default),
                 attempt: 0,
             }),
@@ -319,7 +329,7 @@ impl Replica {
         acks: Acks,
         budget: impl Send + Sync + 'static,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
-        let budget = Arc::new(budget);
+        let (budget, id) = (Arc::new(budget), Fingerprint::of(&batch));
         let mut log = self.log.lock();
         loop {
             self.apply_losses(&mut log);
@@ -328,7 +338,11 @@ impl Replica {
                 return Err(deposed());
             }
             let attempt = log.attempt;
-            let judged = check_producer(&log, &batch, self.is_origin_log());
+            let judged = match id.map(|id| log.ids.find(id)) {
+                Some(Err(PublishError::IdReused)) => return Ok(self.reused_id()),
+                Some(found) => Ok(found?),
+                None => check_producer(&log, &batch, self.is_origin_log()),
+            };
             // A closed replica still answers retries of batches that it accepted.
             if self.context.closed.load(Ordering::SeqCst) && !matches!(judged, Ok(Some(_))) {
                 return Err(PublishError::Superseded);
@@ -340,11 +354,18 @@ impl Replica {
                     None => continue,
                 }
             }
+            if id.is_some() && !log.ids.has_room() {
+                return Err(PublishError::TooManyIds);
+            }
             // Assign the offset while the buffer is unshared, which avoids a copy.
             batch = batch.placed_at(log.next, self.leader_epoch());
             match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
                 Err(AppendError::OutOfOrder { .. }) if self.apply_losses(&mut log) > attempt => {}
-                result => return result.map_err(|it| PublishError::from_append(it, self.id)),
+                Err(error) => return Err(PublishError::from_append(error, self.id)),
+                Ok(outcome) => {
+                    id.inspect(|id| log.ids.record(*id, &batch.header()));
+                    return Ok(outcome);
+                }
             }
         }
     }
@@ -421,14 +442,17 @@ fn check_producer(
     log: &Log,
     batch: &Batch,
     is_origin_log: bool,
-) -> Result<Option<Remembered>, PublishError> {
+) -> Result<Option<Original>, PublishError> {
     let header = batch.header();
     let Some(producer) = header.producer else {
         return Ok(None);
     };
     match log.producers.check(producer, header.record_count) {
         Verdict::Append => Ok(None),
-        Verdict::Duplicate(original) => Ok(Some(original)),
+        Verdict::Duplicate(original) => Ok(Some(Original {
+            offset: original.base_offset,
+            timestamp: original.timestamp,
+        })),
         Verdict::Fenced => Err(PublishError::Fenced),
         Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
             Ok(None)
@@ -445,25 +469,6 @@ fn check_producer(
         Verdict::OutOfOrder { expected, given } => {
             let (expected, given) = (expected.to_wire(), given.to_wire());
             Err(PublishError::OutOfOrder { expected, given })
-        }
-    }
-}
-
-impl PublishError {
-    fn from_append(error: AppendError, partition: PartitionId) -> Self {
-        match error {
-            AppendError::Full => Self::Full,
-            AppendError::TooLarge { bytes, bytes_max } => Self::TooLarge {
-                size: bytes,
-                max: bytes_max,
-            },
-            AppendError::Stopped(why) => Self::store_failed(why),
-            AppendError::NoPartition => {
-                Self::Topic(TopicError::Unknown(TopicRef::Id(partition.topic)))
-            }
-            AppendError::OutOfOrder { expected, given } => {
-                Self::Stopped(StoreFailure::Misplaced { given, expected })
-            }
         }
     }
 }

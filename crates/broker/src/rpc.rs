@@ -64,7 +64,9 @@ impl Services {
         if self.node.is_closed()
             && !matches!(
                 request,
-                RequestKind::Follow { .. } | RequestKind::Producers { .. }
+                RequestKind::Follow { .. }
+                    | RequestKind::Producers { .. }
+                    | RequestKind::IdWindow { .. }
             )
         {
             return stopping().into();
@@ -212,6 +214,9 @@ impl Services {
             }
             RequestKind::Producers { topic, partition } => {
                 self.replication.serve_producers(topic, partition).into()
+            }
+            RequestKind::IdWindow { topic, partition } => {
+                self.replication.serve_id_window(topic, partition).into()
             }
             RequestKind::Take { topic, batch, acks } => {
                 let taken = Box::pin(self.publish.append_for_drained(topic, batch, acks)).await;

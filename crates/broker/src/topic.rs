@@ -30,6 +30,8 @@ pub(crate) struct Topic {
     pub(crate) id: TopicId,
     pub(crate) name: TopicName,
     pub(crate) created: Timestamp,
+    /// The time at which this node opened the topic.
+    pub(crate) opened: tokio::time::Instant,
     pub(crate) partitions: Partitions,
     kind: Kind,
     me: NodeId,
@@ -79,6 +81,7 @@ impl Topic {
             id: agreed.id,
             name,
             created: agreed.created,
+            opened: tokio::time::Instant::now(),
             partitions: partitions.collect(),
             kind,
             me,

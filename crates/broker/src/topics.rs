@@ -5,6 +5,7 @@ pub(crate) mod chain;
 pub(crate) mod change;
 mod configuration;
 mod expected;
+mod id_windows;
 pub(crate) mod internal;
 pub(crate) mod last_known;
 pub(crate) mod lookup;

@@ -301,6 +301,8 @@ mod tests {
     use wire::BatchBuilder;
 
     use super::*;
+    use crate::environment::SystemClock;
+    use crate::replica::ids::{IdPool, IdTable};
     use crate::replica::partial::PartialBatchCache;
     use crate::replica::tail::TailCache;
     use crate::replica::{Cache, Context, RecoveredState};
@@ -320,6 +322,8 @@ mod tests {
             },
             bytes: 0,
             producers: None,
+            ids: IdTable::new(IdPool::new(Arc::new(SystemClock::new()), 0)),
+            id_window_start: None,
             skipped: Default::default(),
             marks: Default::default(),
         };

@@ -80,7 +80,7 @@ ALTER TABLE node ADD COLUMN opened INTEGER NOT NULL DEFAULT 1;
 ";
 
 /// Added without a new schema version: older releases ignore these tables, so a rollback stays possible.
-const AGES: &str = "
+const OPTIONAL_TABLES: &str = "
 CREATE TABLE IF NOT EXISTS lifetime (
     one INTEGER PRIMARY KEY CHECK (one = 1),
     lived BLOB NOT NULL
@@ -89,6 +89,12 @@ CREATE TABLE IF NOT EXISTS ages (
     topic BLOB NOT NULL CHECK (length(topic) = 16),
     partition INTEGER NOT NULL,
     marks BLOB NOT NULL,
+    PRIMARY KEY (topic, partition)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS id_windows (
+    topic BLOB NOT NULL CHECK (length(topic) = 16),
+    partition INTEGER NOT NULL,
+    start INTEGER NOT NULL,
     PRIMARY KEY (topic, partition)
 ) STRICT, WITHOUT ROWID;
 ";
@@ -115,17 +121,18 @@ pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateD
             }));
         }
     }
-    with_step("adding the tables for record ages", add_ages(&mut database))?;
+    with_step("adding tables", add_optional_tables(&mut database))?;
     Ok(database)
 }
 
-fn add_ages(database: &mut StateDb) -> rusqlite::Result<()> {
-    let query = "SELECT count(*) FROM sqlite_master WHERE name IN ('lifetime', 'ages')";
+fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
+    let query =
+        "SELECT count(*) FROM sqlite_master WHERE name IN ('lifetime', 'ages', 'id_windows')";
     let known: i64 = database
         .connection()
         .query_row(query, [], |row| row.get(0))?;
-    if known < 2 {
-        database.change(|change| change.execute_batch(AGES))?;
+    if known < 3 {
+        database.change(|change| change.execute_batch(OPTIONAL_TABLES))?;
     }
     Ok(())
 }

@@ -7,9 +7,10 @@ use model::{PartitionIndex, Record, Timestamp};
 use wire::{Batch, BatchBuilder, BatchError};
 
 use super::check::CheckedPublish;
-use crate::api::{Publish, Receipt};
+use crate::api::{Publish, Receipt, id_of};
 use crate::error::PublishError;
 use crate::replica::AppendOutcome;
+use crate::replica::ids::marker::mark;
 
 pub(super) type PartitionBatch = (PartitionIndex, Batch);
 
@@ -24,7 +25,10 @@ impl Entry {
         let of_batch = outcomes.get(self.batch)?.as_ref().ok()?.clone();
         Some(Receipt {
             offset: of_batch.offset.saturating_add(self.index.into()),
-            timestamp: self.timestamp,
+            timestamp: match of_batch.duplicate {
+                true => of_batch.timestamp,
+                false => self.timestamp,
+            },
             ..of_batch
         })
     }
@@ -38,10 +42,22 @@ pub(super) fn build(
 ) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
     let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
     let mut entries = Vec::with_capacity(publish.records.len());
-    let (mut open, mut full) = (BTreeMap::new(), Vec::new());
+    let (mut open, mut full, mut alone) = (BTreeMap::new(), Vec::new(), Vec::new());
     for record in &publish.records {
         let partition = checked.choose(publish.partition, record, &mut spread)?;
-        let (size, number) = (size_at_most(record), open.len() + full.len());
+        let (size, number) = (size_at_most(record), open.len() + full.len() + alone.len());
+        let timestamp = record.timestamp.unwrap_or(now);
+        if id_of(record).is_some() {
+            // Close the partition's open batch, so that later records cannot overtake this one.
+            full.extend(open.remove(&partition).map(|it| (partition, it)));
+            alone.push((number, partition, with_id(record, now, max)?));
+            entries.push(Entry {
+                batch: number,
+                index: 0,
+                timestamp,
+            });
+            continue;
+        }
         let new = || (number, BatchBuilder::with_capacity(now, size, max));
         let current = open.entry(partition).or_insert_with(new);
         let count = current.1.record_count() as usize;
@@ -52,15 +68,23 @@ pub(super) fn build(
         entries.push(Entry {
             batch: *batch,
             index: builder.record_count(),
-            timestamp: record.timestamp.unwrap_or(now),
+            timestamp,
         });
         builder.push(record).map_err(|error| unfit(error, max))?;
     }
-    full.extend(open);
-    full.sort_unstable_by_key(|(_, (number, _))| *number);
-    let built = full.into_iter();
-    let built = built.filter_map(|(partition, (_, builder))| Some((partition, builder.build()?)));
+    let shared = full.into_iter().chain(open);
+    let mut built = alone;
+    built.extend(shared.filter_map(|(index, (number, it))| Some((number, index, it.build()?))));
+    built.sort_unstable_by_key(|(number, ..)| *number);
+    let built = built.into_iter().map(|(_, index, batch)| (index, batch));
     Ok((built.collect(), entries))
+}
+
+/// Builds the batch of a record with an id. It holds no other record, so that the leader can drop a repeat as a whole.
+pub(super) fn with_id(record: &Record, now: Timestamp, max: usize) -> Result<Batch, PublishError> {
+    let mut builder = BatchBuilder::with_capacity(now, size_at_most(record), max);
+    builder.push(record).map_err(|error| unfit(error, max))?;
+    Ok(mark(&builder.build().ok_or(PublishError::Empty)?)?)
 }
 
 /// Reports a record above the format's size limit like one above the topic's limit.

@@ -16,6 +16,7 @@ use super::check::check_flags;
 use super::successor::with_derived_producer;
 use crate::api::{Acks, Receipt};
 use crate::error::{Outage, PublishError};
+use crate::replica::ids::marker::unmark;
 use crate::topic::Topic;
 
 /// A shorter timeout would fail appends to healthy partitions, because every replica syncs.
@@ -37,9 +38,10 @@ impl PublishService {
     pub(crate) async fn append_to_chain(
         &self,
         topic: &Arc<Topic>,
-        append: ChainAppend<'_>,
+        mut append: ChainAppend<'_>,
     ) -> Result<Option<Receipt>, PublishError> {
         check_flags(&append.batch)?;
+        append.batch = unmark(append.batch)?;
         let appended = self.append_to_current(Arc::clone(topic), &append);
         let needs_followers = matches!(append.acks, Acks::Usual | Acks::All);
         if !(needs_followers && topic.needs_leaders() && topic.has_copies()) {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use wire::{Batch, BatchError, Spread};
 
 use super::PublishService;
-use crate::api::Acks;
+use crate::api::{Acks, id_of};
 use crate::error::{InvalidSetting, PublishError, TopicError};
 use crate::gossip::RequiredDisks;
 use crate::partition::Partition;
@@ -146,15 +146,15 @@ impl<'a> CheckedPublish<'a> {
         })
     }
 
-    /// Chooses a record's partition: the requested one, else by key, else the next one that has a leader.
+    /// Chooses a record's partition: the requested one, else by key, else by id, else the next one that has a leader.
     pub(super) fn choose(
         &self,
         requested: Option<PartitionIndex>,
         record: &Record,
         spread: &mut Spread,
     ) -> Result<PartitionIndex, PublishError> {
-        let topic = self.topic;
-        Ok(match (&self.route, requested, &record.key) {
+        let (topic, key) = (self.topic, record.key.as_ref().or_else(|| id_of(record)));
+        Ok(match (&self.route, requested, key) {
             (Route::OtherNode(_), ..) => PartitionIndex(0),
             (_, Some(index), _) => self.partition(index)?.index,
             (Route::OwnLog { own, .. }, None, _) => *own,

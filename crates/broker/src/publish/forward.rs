@@ -10,6 +10,7 @@ use crate::api::{Acks, Receipt};
 use crate::error::PublishError;
 use crate::partition::Partition;
 use crate::partition::senders::IdLease;
+use crate::remote::is_idempotent;
 use crate::replica::{AppendOutcome, deposed};
 use crate::topic::Topic;
 
@@ -47,6 +48,7 @@ impl PublishService {
         let original = Box::new(batch.clone());
         let (batch, sent) = match options.acks {
             Acks::None => (batch, None),
+            _ if is_idempotent(&batch) => (batch, None),
             _ => partition.senders.attach(batch, || self.producer_ids.next()),
         };
         let outcome = self
@@ -75,7 +77,7 @@ impl PublishService {
             Ok(receipt) => return Ok(receipt),
             Err(error) => error,
         };
-        let is_idempotent = as_sent.header().producer.is_some();
+        let can_retry = is_idempotent(&as_sent);
         match error {
             // An earlier batch with this node's producer id was lost. This one was not written, so resend it.
             PublishError::OutOfOrder { .. } if has_forwarding_id => {
@@ -85,7 +87,7 @@ impl PublishService {
             PublishError::LeaderUnavailable(_) if self.is_next(topic, partition) => {
                 self.take_over(topic, partition, batch, options).await
             }
-            PublishError::OutcomeUnknown(_) if is_idempotent && self.is_next(topic, partition) => {
+            PublishError::OutcomeUnknown(_) if can_retry && self.is_next(topic, partition) => {
                 match self.take_over(topic, partition, as_sent, options).await {
                     Ok(receipt) => Ok(Receipt {
                         // If this node added the producer id, the publisher sent the batch only once.

@@ -165,7 +165,11 @@ impl PublishService {
                 {
                     return Err(error);
                 }
-                Err(error @ (PublishError::Superseded | PublishError::Partial { .. })) => {
+                Err(
+                    error @ (PublishError::Superseded
+                    | PublishError::Partial { .. }
+                    | PublishError::TooManyIds),
+                ) => {
                     return Err(error);
                 }
                 Err(error)

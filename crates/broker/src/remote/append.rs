@@ -26,6 +26,7 @@ use super::{Remote, RpcError, unexpected_response};
 use crate::api::{Acks, Receipt};
 use crate::error::{Outage, PublishError};
 use crate::node::round_trip;
+use crate::replica::ids::marker::is_marked;
 use crate::replica::{AppendOutcome, is_deposed};
 
 /// A batch with less time left is not sent, because the response would come too late.
@@ -178,8 +179,8 @@ impl Remote {
         outcomes
     }
 
-    /// Retries batches of unknown outcome if they have a producer id, which lets the leader deduplicate them. The
-    /// outcome of other batches stays unknown.
+    /// Retries batches of unknown outcome if they have a producer id or a message id, which lets the leader deduplicate
+    /// them. The outcome of other batches stays unknown.
     async fn resolve_unknown(
         &self,
         to: AppendTarget,
@@ -396,8 +397,8 @@ impl AppendQueues {
     }
 }
 
-fn is_idempotent(batch: &Batch) -> bool {
-    batch.header().producer.is_some()
+pub(crate) fn is_idempotent(batch: &Batch) -> bool {
+    batch.header().producer.is_some() || is_marked(batch)
 }
 
 fn was_deposed(outcome: &AppendOutcome) -> bool {

@@ -192,6 +192,11 @@ pub(crate) enum RequestKind {
         topic: TopicId,
         partition: PartitionEpoch,
     },
+    /// Returns the start of a partition's window of message ids, for a follower that catches up.
+    IdWindow {
+        topic: TopicId,
+        partition: PartitionEpoch,
+    },
     /// Lists the consumers of a group that have connected to the receiver.
     Visits {
         group: String,
@@ -307,6 +312,8 @@ pub(crate) enum Response {
         table: Bytes,
         up_to: Offset,
     },
+    /// The offset before which all message ids have expired.
+    IdWindow(Offset),
     Visits(Vec<Visit>),
     /// The origin log and receipt of a batch appended for a drained node.
     TakenFor {
@@ -382,6 +389,7 @@ wire::coded! { Rpc:
         21 => Logs { topic },
         22 => Seek { topic, partition, key, before },
         23 => Producers { topic, partition },
+        135 => IdWindow { topic, partition },
         24 => Visits { group },
         25 => Take { topic, batch, acks },
         80 => AppendWithNodes { topic, partition, batches, acks },
@@ -424,6 +432,7 @@ wire::coded! { Rpc:
         21 => Logs(logs),
         22 => Further(before),
         23 => Producers { table, up_to },
+        135 => IdWindow(start),
         24 => Visits(visits),
         25 => TakenFor { taken, copies },
         80 => Receipts(outcomes),

@@ -10,6 +10,7 @@ use wire::Batch;
 use super::message::{
     ChangedReplica, FollowedReplica, PartitionEpoch, ReplicaUpdate, RequestKind, Response, Session,
 };
+use super::version::VERSION_OF_QUEUES;
 use super::{Remote, RpcError, unexpected};
 
 /// The timeout of a call, in addition to its long-poll wait.
@@ -58,6 +59,25 @@ impl Remote {
             Ok(Response::Producers { table, up_to }) => Ok(Some((table, up_to))),
             Ok(Response::Refused(_)) => Ok(None),
             Ok(_) => Err(format!("node {leader} leads {topic}/{index} no longer")),
+            Err(error) => Err(RpcError::into_text(error)),
+        }
+    }
+
+    /// Returns the offset before which the leader's message ids have expired.
+    pub(crate) async fn id_window_start(
+        &self,
+        leader: NodeId,
+        PartitionId { topic, index }: PartitionId,
+        epoch: LeaderEpoch,
+    ) -> Result<Offset, String> {
+        if self.cluster.catalog().version() < VERSION_OF_QUEUES {
+            return Ok(Offset::ZERO);
+        }
+        let partition = PartitionEpoch { index, epoch };
+        let request = RequestKind::IdWindow { topic, partition };
+        match self.request_raw(leader, 0, request, CALL_TIMEOUT).await {
+            Ok(Response::IdWindow(start)) => Ok(start),
+            Ok(_) => Err(format!("node {leader} no longer leads {topic}/{index}")),
             Err(error) => Err(RpcError::into_text(error)),
         }
     }

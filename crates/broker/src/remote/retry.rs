@@ -19,6 +19,7 @@ impl RequestKind {
             | Self::Seek { .. }
             | Self::Batches { .. }
             | Self::Producers { .. }
+            | Self::IdWindow { .. }
             | Self::Pull { .. }
             | Self::Await { .. }
             | Self::Logs { .. }

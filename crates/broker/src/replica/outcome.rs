@@ -3,18 +3,17 @@
 //! The store reports local writes in order on its own thread, and followers report theirs through fetches. A failed
 //! write is only recorded here; the next holder of `log` rolls it back.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 
-use model::{Instant, NodeId, Offset, Timestamp};
+use model::{Instant, NodeId, Offset, PartitionId, Timestamp};
 use seglog::AppendError;
 use tokio::sync::oneshot;
 use wire::{Batch, BatchHeader};
 
-use super::producers::Remembered;
 use super::{Log, Replica};
 use crate::api::{Acks, NodeSet, Receipt};
-use crate::error::{Outage, PublishError};
+use crate::error::{Outage, PublishError, StoreFailure, TopicError, TopicRef};
 
 /// The cause for batches that were uncommitted when leadership moved.
 pub(super) const MOVED: &Outage = &Outage::LeaderChanged;
@@ -26,17 +25,18 @@ pub(super) struct Outcomes {
     pub(super) replica: replica::Replica,
     /// The attempt and first offset of failed writes that are not rolled back yet.
     lost_from: Option<(u64, Offset)>,
-    /// Retries of batches whose local write is still in flight. They share the original's outcome.
-    retries: Vec<Retry>,
+    /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
+    /// and offset are the key.
+    retries: BTreeMap<(u64, Offset), Vec<oneshot::Sender<AppendOutcome>>>,
     /// Locally durable batches that are not committed yet, in offset order.
     waiting: VecDeque<PendingBatch>,
 }
 
-#[derive(Debug)]
-struct Retry {
-    attempt: u64,
-    base: Offset,
-    reply: oneshot::Sender<AppendOutcome>,
+/// The stored batch that a retry repeats.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Original {
+    pub(crate) offset: Offset,
+    pub(crate) timestamp: Timestamp,
 }
 
 #[derive(Debug)]
@@ -254,13 +254,14 @@ impl Replica {
     pub(super) fn follow(
         &self,
         log: &Log,
-        original: Remembered,
+        original: Original,
     ) -> Option<oneshot::Receiver<AppendOutcome>> {
         let (reply, receiver) = oneshot::channel();
         let mut guard = self.outcomes.lock();
         let outcomes = &mut *guard;
-        let base = original.base_offset;
-        let mut waiting = outcomes.waiting.iter_mut();
+        let base = original.offset;
+        let at = outcomes.waiting.partition_point(|it| it.end <= base);
+        let waiting = outcomes.waiting.get_mut(at);
         if base < self.end() {
             let nodes: NodeSet = outcomes
                 .replica
@@ -273,16 +274,13 @@ impl Replica {
                 ..self.receipt(base, original.timestamp)
             };
             let _ = reply.send(Ok(receipt));
-        } else if let Some(waiting) = waiting.find(|it| it.receipt.offset == base) {
+        } else if let Some(waiting) = waiting.filter(|it| it.receipt.offset == base) {
             waiting.retries.push(reply);
         } else if outcomes.lost_from.is_some_and(|lost| lost.0 == log.attempt) {
             return None;
         } else {
-            outcomes.retries.push(Retry {
-                attempt: log.attempt,
-                base,
-                reply,
-            });
+            let retries = outcomes.retries.entry((log.attempt, base));
+            retries.or_default().push(reply);
         }
         Some(receiver)
     }
@@ -299,6 +297,7 @@ impl Replica {
             let end = epoch_start.map_or(from, |(_, previous_end)| previous_end);
             log.next = log.next.min(end);
             log.producers.roll_back(from);
+            log.ids.roll_back(from);
             log.attempt += 1;
         }
         log.attempt
@@ -324,18 +323,35 @@ impl Outcomes {
         Self {
             replica,
             lost_from: None,
-            retries: Vec::new(),
+            retries: BTreeMap::new(),
             waiting: VecDeque::new(),
         }
     }
 
     fn take_retries(&mut self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<AppendOutcome>> {
-        let of_it = |retry: &mut Retry| retry.attempt == attempt && retry.base == base;
-        let taken = self.retries.extract_if(.., of_it);
-        taken.map(|retry| retry.reply).collect()
+        self.retries.remove(&(attempt, base)).unwrap_or_default()
     }
 }
 
 fn next_of(header: &BatchHeader) -> Offset {
     header.last_offset.saturating_add(1)
+}
+
+impl PublishError {
+    pub(super) fn from_append(error: AppendError, partition: PartitionId) -> Self {
+        match error {
+            AppendError::Full => Self::Full,
+            AppendError::TooLarge { bytes, bytes_max } => Self::TooLarge {
+                size: bytes,
+                max: bytes_max,
+            },
+            AppendError::Stopped(why) => Self::store_failed(why),
+            AppendError::NoPartition => {
+                Self::Topic(TopicError::Unknown(TopicRef::Id(partition.topic)))
+            }
+            AppendError::OutOfOrder { expected, given } => {
+                Self::Stopped(StoreFailure::Misplaced { given, expected })
+            }
+        }
+    }
 }

@@ -10,6 +10,7 @@ use seglog::{ReadError, Store, StoreError};
 use tokio::sync::oneshot;
 use wire::Batch;
 
+use super::ids::marker::Fingerprint;
 use super::producers::ProducerTable;
 use super::{Log, Replica};
 
@@ -51,7 +52,8 @@ impl Replica {
         attempt: u64,
     ) -> Option<WriteCompletion> {
         let header = batch.header();
-
+        // In a gossip topic, only the node that accepted a message remembers its id.
+        let id = (!self.is_origin_log()).then(|| Fingerprint::of(&batch));
         let (reply, receiver) = oneshot::channel();
         let this = Arc::clone(self);
         // Cache batches of an origin log, because readers and other nodes will want them soon.
@@ -73,6 +75,7 @@ impl Replica {
         log.next = header.last_offset.saturating_add(1);
         log.last_epoch = Some(header.leader_epoch);
         log.producers.record(&header, self.end());
+        id.flatten().inspect(|id| log.ids.record(*id, &header));
         Some(receiver)
     }
 
@@ -187,8 +190,10 @@ impl Replica {
             // The table may hold batches that only this replica had. Without it, producers may continue at any sequence
             // number.
             log.producers = ProducerTable::lacking();
+            log.ids.roll_back(Offset::ZERO);
         } else {
             log.producers.roll_back(bounds.end);
+            log.ids.roll_back(bounds.end);
         }
         self.cache.tail.clear();
         self.marks.lock().cut(bounds.end);

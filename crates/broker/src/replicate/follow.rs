@@ -4,6 +4,7 @@
 //! replicas, and one for replicas that are catching up. The batches of all partitions in a response are written
 //! together, so one sync makes them durable and the next request acknowledges them all.
 
+mod ids;
 mod producers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use crate::remote::{
     Session,
 };
 use crate::replica::Replica;
+use crate::replica::ids::marker::is_marked;
 use crate::revision::RevisionWatcher;
 use crate::topic::Topic;
 
@@ -407,6 +409,11 @@ impl Replication {
                     replica.heard_committed(epoch, part.committed);
                     let noted = self.topics.note_producer(&replica, batch).await;
                     noted.map_err(|error| error.to_string())?;
+                }
+                if batches.iter().any(is_marked) {
+                    replica.heard_committed(epoch, part.committed);
+                    self.prepare_for_ids((leader, epoch), &replica, catches_up)
+                        .await?;
                 }
                 if catches_up && !batches.is_empty() {
                     replica.marks.lock().source_node = Some(leader);

@@ -163,6 +163,13 @@ impl Replication {
         Response::Producers { table, up_to }
     }
 
+    pub(crate) fn serve_id_window(&self, topic: TopicId, partition: PartitionEpoch) -> Response {
+        match self.led_in(topic, partition) {
+            Some(replica) => Response::IdWindow(replica.id_window_start()),
+            None => not_leader(&self.node, None),
+        }
+    }
+
     fn led_in(&self, topic: TopicId, led: PartitionEpoch) -> Option<Arc<Replica>> {
         let topic = self.topics.any_by_id(topic)?;
         let partition = topic.partition(led.index)?;

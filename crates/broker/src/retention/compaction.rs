@@ -74,6 +74,8 @@ impl Retention {
             .duration_of(topic, COMPACTION_LAG)
             .filter(|lag| !lag.is_zero());
         let aged = lag.map_or(Offset::MAX, |lag| self.older_than(log, lag));
+        // A restart rebuilds the recent message ids from their records.
+        let aged = aged.min(log.oldest_id().unwrap_or(Offset::MAX));
         let parts = self.finished_parts(log, aged).await?;
         let finished = parts.last().map_or(Offset::ZERO, |part| part.offsets.end);
         let finished = std::mem::replace(&mut state.finished, finished).min(finished);

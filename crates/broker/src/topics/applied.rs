@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{PartitionId, TopicId};
+use model::{Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 
 use super::Topics;
@@ -34,6 +34,8 @@ pub(crate) struct Inventory {
     pub(crate) rows: BTreeMap<TopicId, TopicRow>,
     /// The producer snapshots of partitions that are not open yet.
     pub(crate) saved_producers: BTreeMap<PartitionId, SavedProducers>,
+    /// The saved windows of message ids, for partitions that are not open yet.
+    pub(crate) id_windows: BTreeMap<PartitionId, Offset>,
     /// True while topics from this node's standalone time have yet to be imported into the catalog.
     pub(crate) is_import_due: bool,
     /// Deleted topics whose local data remains, because updating `hark.db` failed.

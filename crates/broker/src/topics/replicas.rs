@@ -13,12 +13,14 @@ use wire::Batch;
 
 use super::Topics;
 use super::applied::Inventory;
+use super::id_windows::replay_ids;
 use crate::ages::AgeMarks;
 use crate::blocking::unblock;
 use crate::error::{StoreFailure, TopicError};
 use crate::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
 use crate::node::Node;
 use crate::node::counts::Counts;
+use crate::replica::ids::{IdPool, IdTable};
 use crate::replica::origin::GrownLogs;
 use crate::replica::partial::{NodeBatchCache, PartialBatchCache};
 use crate::replica::producers::ProducerTable;
@@ -41,6 +43,7 @@ pub(crate) struct ReplicaResources {
     pub(crate) grown: Arc<GrownLogs>,
     fresh_bytes: Arc<AtomicUsize>,
     partial: Arc<Mutex<NodeBatchCache>>,
+    ids: Arc<IdPool>,
     runtime: Handle,
 }
 
@@ -67,8 +70,9 @@ struct OpenPlan {
     /// New partitions that this node leads, with their leader epochs.
     led: Vec<(PartitionId, LeaderEpoch)>,
     now: Timestamp,
-    /// The partitions to open, with their producer snapshots.
-    open: Vec<(PartitionId, Option<SavedProducers>)>,
+    /// The partitions to open, with their producer snapshots and the starts of their id windows.
+    open: Vec<(PartitionId, Option<SavedProducers>, Option<Offset>)>,
+    ids: Arc<IdPool>,
 }
 
 impl Topics {
@@ -95,6 +99,7 @@ impl Topics {
         for (index, held) in held {
             let id = topic.partition_id(index);
             inventory.saved_producers.remove(&id);
+            inventory.id_windows.remove(&id);
             self.open_replica(topic, id, held);
         }
         Ok(())
@@ -117,7 +122,8 @@ impl Topics {
         let new: Vec<PartitionIndex> = new.collect();
         let open = mine.iter().map(|index| {
             let id = topic.partition_id(*index);
-            (id, inventory.saved_producers.get(&id).cloned())
+            let producers = inventory.saved_producers.get(&id).cloned();
+            (id, producers, inventory.id_windows.get(&id).copied())
         });
         let now = self.node.time();
         let lost_at = restart_offset(topic.created, now);
@@ -138,6 +144,7 @@ impl Topics {
             led: led.collect(),
             now,
             open: open.collect(),
+            ids: Arc::clone(&self.shared.ids),
             row: TopicRow {
                 id: topic.id,
                 name: topic.name.clone(),
@@ -200,6 +207,10 @@ impl Topics {
                 .lock()
                 .push(Arc::downgrade(&replica));
         }
+        if replica.snapshot.id_window_start.lock().is_some() {
+            let with_ids = &self.snapshots.with_ids;
+            with_ids.lock().push(Arc::downgrade(&replica));
+        }
         replica.require(topic.in_sync_min());
         if let Some(partition) = topic.partition(id.index) {
             partition.attach_replica(replica, self.node.now());
@@ -240,10 +251,11 @@ impl OpenPlan {
             metadata.mark_applied(self.row.id).map_err(noted)?;
         }
         let open = self.open.into_iter();
-        let found = open.map(|(id, saved)| {
+        let found = open.map(|(id, saved, id_window_start)| {
+            let ids = (IdTable::new(Arc::clone(&self.ids)), id_window_start);
             Ok((
                 id.index,
-                find(store, id, saved, self.duplicates.as_deref())?,
+                find(store, id, saved, ids, self.duplicates.as_deref())?,
             ))
         });
         found.collect()
@@ -263,6 +275,7 @@ fn find(
     store: &dyn Store,
     id: PartitionId,
     saved: Option<SavedProducers>,
+    (mut ids, id_window_start): (IdTable, Option<Offset>),
     duplicates: Option<&Duplicates>,
 ) -> Result<RecoveredState, Failure> {
     let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
@@ -271,6 +284,11 @@ fn find(
         Some(saved) => Some(replay(store, bounds, &saved)?),
         None => None,
     };
+    // A window beyond the log's end belongs to another log.
+    let id_window_start = id_window_start.filter(|start| *start <= bounds.end);
+    if let Some(start) = id_window_start {
+        replay_ids(store, (id, bounds), start, &mut ids).map_err(|error| unreadable(id, &error))?;
+    }
     let skipped = match duplicates {
         Some(duplicates) => {
             let replayed = duplicates.replay(store, id, bounds);
@@ -283,6 +301,8 @@ fn find(
         bounds,
         bytes,
         producers,
+        ids,
+        id_window_start,
         skipped,
         marks: AgeMarks::default(),
     })
@@ -353,6 +373,7 @@ impl ReplicaResources {
             replication: Arc::default(),
             fresh_bytes: Arc::default(),
             partial: Arc::default(),
+            ids: IdPool::new(Arc::clone(&node.clock), node.options.memory.limit.bytes),
             runtime: Handle::current(),
         }
     }

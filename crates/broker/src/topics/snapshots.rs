@@ -25,6 +25,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Snapshots {
     /// The replicas that idempotent producers write to.
     pub(super) replicas: Mutex<Vec<Weak<Replica>>>,
+    /// The replicas that have had message ids.
+    pub(super) with_ids: Mutex<Vec<Weak<Replica>>>,
     /// The bytes that a restart would have to replay.
     unsaved_bytes: AtomicU64,
     save_now: Notify,
@@ -40,6 +42,7 @@ impl Topics {
                 () = sleep(SAVE_INTERVAL) => {}
             }
             self.save_producers().await;
+            self.advance_id_windows().await;
         }
     }
 

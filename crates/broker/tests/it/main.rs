@@ -26,6 +26,7 @@ mod groups;
 mod groups_log;
 mod growth;
 mod idempotence;
+mod ids;
 mod importing;
 mod interest;
 mod listeners;

@@ -10,6 +10,7 @@ mod failover;
 mod follower_reads;
 mod forwarding;
 mod groups;
+mod ids;
 mod leadership;
 mod minority;
 mod pending_write;

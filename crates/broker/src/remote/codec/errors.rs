@@ -41,6 +41,9 @@ wire::coded! { Rpc:
         12 => LeaderUnavailable(why),
         13 => OutcomeUnknown(why),
         14 => Superseded,
+        20 => InvalidId,
+        21 => IdReused,
+        22 => TooManyIds,
     }
     enum FetchError {
         1 => UnknownTopic(name),

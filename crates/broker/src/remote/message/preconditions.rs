@@ -41,6 +41,7 @@ impl RequestKind {
             | Self::Ages { .. }
             | Self::Follow { .. }
             | Self::Producers { .. }
+            | Self::IdWindow { .. }
             | Self::Ended { .. }
             | Self::Understands { .. }
             | Self::Batches { .. }

@@ -67,6 +67,9 @@ pub(super) fn publish_error() -> impl Strategy<Value = PublishError> {
         batch_error().prop_map(PublishError::Invalid),
         text().prop_map(|why| PublishError::Undecodable { why }),
         Just(PublishError::Fenced),
+        Just(PublishError::InvalidId),
+        Just(PublishError::IdReused),
+        Just(PublishError::TooManyIds),
         (any::<i32>(), any::<i32>())
             .prop_map(|(expected, given)| PublishError::OutOfOrder { expected, given }),
         (0..9_usize, 0..9_usize, text()).prop_map(|(acknowledged, of, cause)| {

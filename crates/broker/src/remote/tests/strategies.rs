@@ -67,6 +67,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         ])
         .prop_map(Response::Stage),
         (bytes(), offset()).prop_map(|(table, up_to)| Response::Producers { table, up_to }),
+        offset().prop_map(Response::IdWindow),
         (either((index(), place()), publish_error()), any::<u16>())
             .prop_map(|(taken, copies)| Response::TakenFor { taken, copies }),
     ]
@@ -153,6 +154,7 @@ fn request_kind() -> impl Strategy<Value = RequestKind> {
             }
         }),
         (topic(), led()).prop_map(|(topic, partition)| RequestKind::Producers { topic, partition }),
+        (topic(), led()).prop_map(|(topic, partition)| RequestKind::IdWindow { topic, partition }),
         super::survey::request().prop_map(RequestKind::Survey),
         text().prop_map(|group| RequestKind::Visits { group }),
         Just(RequestKind::Time),

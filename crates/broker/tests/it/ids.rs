@@ -1,0 +1,266 @@
+//! A record with a message id is stored once.
+
+use std::time::Duration;
+
+use broker::{
+    Acks, Broker, ID_BYTES_MAX, ID_HEADER, ID_WINDOW, NewTopic, Publish, PublishError, Receipt,
+    set_id,
+};
+use futures_util::future::join3;
+use model::{Header, Mode, NodeId, PartitionId, PartitionIndex, Record, TopicName};
+use seglog::{AppendError, Reader as _, Store as _};
+
+use crate::cluster::{Hub, until_applied};
+use crate::gossip::{Reader, cluster_with};
+use crate::memory::MemoryStore;
+use crate::node::{
+    AppendAcked, Engine, Node, eventually, offset, on_both_engines, options, record, texts, time,
+    topic,
+};
+
+on_both_engines!(ids_survive_a_restart);
+
+pub(crate) fn with_id(id: &str, text: &str) -> Record {
+    let mut record = record(text);
+    set_id(&mut record, Some(id.to_owned().into())).unwrap();
+    record
+}
+
+pub(crate) async fn send(
+    broker: &Broker,
+    topic: &TopicName,
+    record: Record,
+) -> Result<Receipt, PublishError> {
+    let published = broker.publish(Publish::new(topic, vec![record]), Acks::Usual);
+    Ok(published.await?.remove(0))
+}
+
+/// Returns the offset of a receipt, and whether it is for a repeat.
+pub(crate) fn place(receipt: Result<Receipt, PublishError>) -> (u64, bool) {
+    let receipt = receipt.unwrap();
+    (receipt.offset.get(), receipt.duplicate)
+}
+
+#[tokio::test]
+async fn a_repeat_gets_the_first_receipt_whatever_the_clocks_say() {
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let name = node.topic("t", 8).await;
+    let at = |millis| Record {
+        timestamp: Some(time(millis)),
+        ..with_id("a", "one")
+    };
+    let first = send(&node.broker, &name, at(5)).await.unwrap();
+    assert!(!first.duplicate);
+    node.clock.pass(ID_WINDOW - Duration::from_secs(60));
+    node.clock.set(1 << 42);
+    for millis in [5, 1 << 43, 0] {
+        let again = send(&node.broker, &name, at(millis)).await.unwrap();
+        let expected = Receipt {
+            duplicate: true,
+            ..first.clone()
+        };
+        assert_eq!(again, expected);
+    }
+    let other = send(&node.broker, &name, with_id("a", "two")).await;
+    assert_eq!(other, Err(PublishError::IdReused));
+    assert_eq!(texts(&node.read_all(&name).await), ["one"]);
+
+    node.clock.pass(Duration::from_secs(90));
+    let later = send(&node.broker, &name, with_id("a", "two")).await;
+    assert_eq!(place(later), (1, false));
+}
+
+#[tokio::test]
+async fn one_publish_may_mix_repeats_reused_ids_and_plain_records() {
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let name = node.topic("t", 1).await;
+    let records = vec![
+        record("0"),
+        with_id("a", "1"),
+        record("2"),
+        with_id("a", "1"),
+        with_id("a", "other"),
+        with_id("b", "3"),
+        record("4"),
+    ];
+    let publish = Publish::new(&name, records);
+    let published = node.broker.publish_each(publish, Acks::Usual).await;
+    let published = published.unwrap();
+    assert_eq!(published.refusal, Some(PublishError::IdReused));
+    let places = published.receipts.into_iter();
+    let places: Vec<_> = places.map(|it| it.map(|it| place(Ok(it)))).collect();
+    let new = |offset| Some((offset, false));
+    let expected = [
+        new(0),
+        new(1),
+        new(2),
+        Some((1, true)),
+        None,
+        new(3),
+        new(4),
+    ];
+    assert_eq!(places, expected);
+    assert_eq!(
+        texts(&node.read_all(&name).await),
+        ["0", "1", "2", "3", "4"]
+    );
+}
+
+#[tokio::test]
+async fn an_invalid_id_is_refused() {
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let name = node.topic("t", 1).await;
+    let long = "x".repeat(ID_BYTES_MAX + 1);
+    for ids in [
+        &[None][..],
+        &[Some("")],
+        &[Some(long.as_str())],
+        &[Some("a"); 2],
+    ] {
+        let header = |id: &Option<&str>| Header {
+            name: ID_HEADER.into(),
+            value: id.map(|id| id.to_owned().into()),
+        };
+        let record = Record {
+            headers: ids.iter().map(header).collect(),
+            ..record("v")
+        };
+        let refused = send(&node.broker, &name, record).await;
+        assert_eq!(refused, Err(PublishError::InvalidId));
+    }
+    assert!(node.read_all(&name).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_repeats_share_the_outcome_and_a_failed_write_frees_the_id() {
+    let store = MemoryStore::new();
+    let node = Node::on_memory(&store).await;
+    let name = node.topic("t", 1).await;
+    // Later publishes reach the store on their first poll.
+    place(send(&node.broker, &name, with_id("first", "0")).await);
+    for failure in [Some(AppendError::Full), None] {
+        store.hold();
+        let finish = async {
+            eventually("one write is queued", || store.queued() == 1).await;
+            store.fail_with(failure.clone());
+            store.release();
+        };
+        let publish = || send(&node.broker, &name, with_id("a", "1"));
+        let (first, second, ()) = join3(publish(), publish(), finish).await;
+        store.fail_with(None);
+        if failure.is_some() {
+            assert_eq!([first, second], [const { Err(PublishError::Full) }; 2]);
+        } else {
+            let mut places = [place(first), place(second)];
+            places.sort_unstable();
+            assert_eq!(places, [(1, false), (1, true)]);
+        }
+    }
+    assert_eq!(texts(&node.read_all(&name).await), ["0", "1"]);
+}
+
+async fn ids_survive_a_restart(engine: Engine) {
+    let node = Node::new(engine).await;
+    let name = node.topic("t", 1).await;
+    node.send(&name, &["before"]).await;
+    place(send(&node.broker, &name, with_id("a", "1")).await);
+    let node = node.reopen(engine).await.reopen(engine).await;
+    let again = send(&node.broker, &name, with_id("a", "1")).await;
+    assert_eq!(place(again), (1, true));
+    let other = send(&node.broker, &name, with_id("a", "2")).await;
+    assert_eq!(other, Err(PublishError::IdReused));
+}
+
+#[tokio::test]
+async fn a_full_table_refuses_new_ids_and_forgets_none() {
+    let mut small = options();
+    small.memory.limit.bytes = 32 << 10;
+    let node = Node::on(MemoryStore::new(), small).await;
+    let name = node.topic("t", 1).await;
+    let records = (0..200).map(|id| with_id(&id.to_string(), "v")).collect();
+    let publish = Publish::new(&name, records);
+    let published = node.broker.publish_each(publish, Acks::Usual).await;
+    let refusal = published.unwrap().refusal.unwrap();
+    assert_eq!(refusal.code().as_str(), "busy");
+    let oldest = send(&node.broker, &name, with_id("0", "v")).await;
+    assert_eq!(place(oldest), (0, true));
+    node.send(&name, &["without an id"]).await;
+    node.clock.pass(ID_WINDOW * 2);
+    assert!(!place(send(&node.broker, &name, with_id("199", "v")).await).1);
+}
+
+#[tokio::test]
+async fn raw_batches_are_never_deduplicated_by_id() {
+    let store = MemoryStore::new();
+    let node = Node::on_memory(&store).await;
+    let name = node.topic("t", 1).await;
+    place(send(&node.broker, &name, with_id("a", "1")).await);
+    let has_records = |id: &PartitionId| store.bounds(*id).unwrap().end == offset(1);
+    let id = store.partitions().into_iter().find(has_records).unwrap();
+    let fetched = store.read(id, offset(0), 1).unwrap().remove(0);
+    let copy = node.topic("copy", 1).await;
+    for expected in 0..2 {
+        let appended = node.broker.append_acked(&copy, id.index, fetched.clone());
+        assert_eq!(place(appended.await), (expected, false));
+    }
+    let published = send(&node.broker, &copy, with_id("a", "1")).await;
+    assert_eq!(place(published), (2, false));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeats_are_recognised_after_changes_of_partitions_and_mode() {
+    let (hub, nodes) = Hub::without_balancer(2).await;
+    let (name, broker) = (topic("t"), &nodes[0].broker);
+    let new = NewTopic {
+        partitions: Some(2),
+        ..NewTopic::named(name.clone())
+    };
+    broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
+    let mut first: Vec<(PartitionIndex, u64)> = Vec::new();
+    for step in 0..4 {
+        match step {
+            1 => drop(broker.repartition(&name, 3).await.unwrap()),
+            2 => drop(broker.switch_mode(&name, Mode::Gossip, None).await.unwrap()),
+            3 => drop(broker.switch_mode(&name, Mode::Leader, None).await.unwrap()),
+            _ => {}
+        }
+        hub.until_switched(&nodes).await;
+        let records = (0..first.len() + 4).map(|id| with_id(&id.to_string(), "v"));
+        let receipts = broker.publish(Publish::new(&name, records.collect()), Acks::Usual);
+        for (id, receipt) in receipts.await.unwrap().into_iter().enumerate() {
+            let place = (receipt.partition, receipt.offset.get());
+            assert_eq!(receipt.duplicate, id < step * 4, "{id} in step {step}");
+            match first.get(id) {
+                Some(first) => assert_eq!(place, *first),
+                None => first.push(place),
+            }
+        }
+        let other = send(broker, &name, with_id("0", "other")).await;
+        assert_eq!(other, Err(PublishError::IdReused));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_a_gossip_topic_the_accepting_node_knows_the_id_without_a_majority() {
+    let (hub, nodes, name) = cluster_with(2, 2).await;
+    hub.move_to_minority(NodeId(1));
+    let (at, _) = place(send(&nodes[1].broker, &name, with_id("a", "1")).await);
+    let again = send(&nodes[1].broker, &name, with_id("a", "1")).await;
+    assert_eq!(place(again), (at, true));
+    hub.return_to_majority(NodeId(1));
+    Reader::default().read_all(&nodes[0].broker, &name, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_an_older_release_blocks_ids() {
+    let hub = Hub::new(1);
+    hub.register(NodeId(0));
+    hub.register_older(NodeId(1));
+    hub.fence(NodeId(1), true);
+    let node = hub.start(NodeId(0), options()).await;
+    send(&node.broker, &topic("t"), record("0")).await.unwrap();
+    let refused = send(&node.broker, &topic("t"), with_id("a", "1")).await;
+    let why = refused.unwrap_err().to_string();
+    assert!(why.contains("an older release"), "{why}");
+}

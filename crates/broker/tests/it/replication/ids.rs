@@ -1,0 +1,85 @@
+//! Message ids across failovers.
+
+use broker::{PublishError, Receipt};
+use model::NodeId;
+
+use super::Replicas;
+use crate::cluster::until_applied;
+use crate::ids::{place, send, with_id};
+use crate::node::{eventually, options};
+use crate::progress::until;
+
+impl Replicas {
+    /// Publishes until the outcome is final, as a client with an id may.
+    async fn send_id(
+        &self,
+        through: NodeId,
+        id: &str,
+        text: &str,
+    ) -> Result<Receipt, PublishError> {
+        let publish =
+            async || send(&self.node(through).broker, &self.name, with_id(id, text)).await;
+        until(publish, |it| {
+            !it.as_ref().is_err_and(|it| it.code().is_transient())
+        })
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_leader_knows_the_ids_even_if_it_has_just_caught_up() {
+    let cluster = Replicas::new(2, Some(2), options()).await;
+    until_applied(&cluster.nodes).await;
+    let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
+    assert_eq!(place(cluster.send_id(next, "live", "0").await).0, 0);
+    cluster.set_down(next, true);
+    assert_eq!(place(cluster.send_id(old, "missed", "1").await).0, 1);
+    cluster.set_down(next, false);
+    cluster.until_converged().await;
+
+    cluster.set_down(old, true);
+    assert_eq!(place(cluster.send_id(next, "live", "0").await), (0, true));
+    assert_eq!(place(cluster.send_id(next, "missed", "1").await), (1, true));
+    let other = cluster.send_id(next, "live", "other").await;
+    assert_eq!(other, Err(PublishError::IdReused));
+    assert_eq!(cluster.read(next).await, ["0", "1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_truncated_record_takes_its_id_with_it() {
+    let cluster = Replicas::new(2, Some(2), options()).await;
+    until_applied(&cluster.nodes).await;
+    let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
+    place(cluster.send_id(old, "kept", "0").await);
+    cluster.until_converged().await;
+    cluster.hub.cut(old, true);
+    tokio::select! {
+        biased;
+        outcome = cluster.send_id(old, "lost", "never committed") => panic!("{outcome:?}"),
+        () = eventually("the old leader has written it", || cluster.stored(old).len() == 2) => {}
+    }
+    cluster.hub.fence(old, true);
+    assert_eq!(place(cluster.send_id(next, "instead", "1").await).0, 1);
+    cluster.set_down(old, false);
+    cluster.until_converged().await;
+
+    cluster.set_down(next, true);
+    assert_eq!(place(cluster.send_id(old, "lost", "2").await).0, 2);
+    assert_eq!(place(cluster.send_id(old, "instead", "1").await), (1, true));
+    assert_eq!(cluster.read(old).await, ["0", "1", "2"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarding_node_retries_a_record_whose_response_was_lost() {
+    let cluster = Replicas::new(2, Some(2), options()).await;
+    until_applied(&cluster.nodes).await;
+    let through = cluster.other_than(cluster.leader());
+    cluster.hub.reroute_answers(cluster.leader(), 1);
+    let sent = send(
+        &cluster.node(through).broker,
+        &cluster.name,
+        with_id("a", "once"),
+    );
+    assert_eq!(place(sent.await).0, 0);
+    assert_eq!(cluster.read(through).await, ["once"]);
+}
