@@ -53,9 +53,15 @@ pub struct PublishRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
     pub key: Option<String>,
+    /// The message id, of up to 1,024 bytes: a string, or other JSON such as a number. A repeat within five minutes gets
+    /// the first receipt, and is not stored. Readers see the id as the header `hark-id`.
+    #[serde(default, deserialize_with = "owned_text_or_null")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
+    pub id: Option<String>,
     #[serde(default, skip_serializing_if = "Headers::is_empty")]
     pub headers: Headers,
-    /// The target partition. If omitted, the key selects it; messages without a key are spread.
+    /// The target partition. If omitted, the key selects it; messages without a key or id are spread.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u32>,
     /// The message's creation time. Defaults to the node's current time.
@@ -88,6 +94,11 @@ pub struct PublishLine<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
     pub key: Option<Cow<'a, str>>,
+    /// The message id: a string, or other JSON such as a number.
+    #[serde(default, borrow, deserialize_with = "text_or_null")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
+    pub id: Option<Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Headers::is_empty")]
     pub headers: Headers,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -125,7 +136,7 @@ pub struct Receipt {
     )]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<u16>"))]
     pub nodes: Arc<[u16]>,
-    /// True if this was a retry of a batch that is already stored.
+    /// True if this was a retry of a message or batch that is already stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
 }
@@ -183,6 +194,9 @@ pub struct BulkReceipt {
     pub topic: String,
     /// The number of messages.
     pub count: u64,
+    /// The number of those messages whose id was known, so that they were not stored again. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplicates: Option<u64>,
     /// The offsets of the messages in each partition.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<PartitionReceipt>,

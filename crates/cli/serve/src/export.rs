@@ -205,6 +205,7 @@ fn print(out: &mut Out, topic: &TopicName, delivered: &Delivered, is_text: bool)
         topic: Some(topic.as_str().into()),
         message: record.message,
         key: record.key,
+        id: None,
         headers: record.headers,
         partition: None,
         timestamp: Some(record.timestamp),

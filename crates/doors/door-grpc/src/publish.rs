@@ -188,12 +188,14 @@ impl TryFrom<PublishRequest> for Message {
             name: header.name.into(),
             value: header.value,
         });
-        let record = Record {
+        let mut record = Record {
             key: request.key,
             value: request.message,
             headers: headers.collect(),
             timestamp: timestamp.transpose()?,
         };
+        let id = (!request.id.is_empty()).then(|| request.id.into());
+        broker::set_id(&mut record, id)?;
         let partition = request.partition.map(PartitionIndex);
         Ok(Self {
             topic,
@@ -214,6 +216,7 @@ fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
         epoch: receipt.leader_epoch.0,
         copies: receipt.copies.into(),
         nodes: receipt.nodes.iter().map(|node| node.0.into()).collect(),
+        duplicate: receipt.duplicate,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The publish routes: one message as JSON, one as raw bytes, or many as NDJSON.
 
 mod bulk;
+mod idempotency_key;
 mod lines;
 #[cfg(test)]
 mod tests;
@@ -12,13 +13,14 @@ pub(crate) use lines::{Chunk, LineBuffer};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use broker::{Acks, Publish};
+use broker::{Acks, Publish, set_id};
 use http_api::{BulkReceipt, PublishRequest};
 use listener_http::BodyReader;
 use memory::Hold;
 use model::{ErrorCode, PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
+use self::idempotency_key::IdempotencyKey;
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
 use crate::error::HttpError;
@@ -67,11 +69,13 @@ pub(crate) struct PublishQuery {
 pub(crate) async fn publish(
     door: Door,
     Query(query): Query<PublishQuery>,
+    IdempotencyKey(id): IdempotencyKey,
     Json(request, memory): Json<PublishRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
     let partition = request.partition.map(PartitionIndex);
-    let record = request_record(request)?;
+    let mut record = request_record(request)?;
+    set_id(&mut record, id)?;
     let acks = query.acks.into();
     respond_to_one(&door, topic, partition, record, memory, acks).await
 }
@@ -93,6 +97,7 @@ pub(crate) async fn records(
     door: Door,
     Topic(topic): Topic,
     Query(query): Query<RecordsQuery>,
+    IdempotencyKey(id): IdempotencyKey,
     request: Request,
 ) -> Reply {
     let (parts, body) = request.into_parts();
@@ -106,16 +111,22 @@ pub(crate) async fn records(
             let message = "NDJSON lines carry their own keys: leave out 'key'";
             return Err(HttpError::new(ErrorCode::InvalidQuery, message));
         }
+        if id.is_some() {
+            let message =
+                "Idempotency-Key names one message: give each NDJSON line an 'id' instead";
+            return Err(HttpError::new(ErrorCode::InvalidRequest, message));
+        }
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;
         return Box::pin(bulk::publish_lines(&door, topic, partition, acks, reader)).await;
     }
     let limit = door.limits().body_bytes_max;
     let (value, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
-    let record = Record {
+    let mut record = Record {
         key: query.key.map(Into::into),
         value: Some(value),
         ..Record::default()
     };
+    set_id(&mut record, id)?;
     respond_to_one(&door, topic, partition, record, memory, acks).await
 }
 
@@ -138,6 +149,7 @@ pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
     let accepted = BulkReceipt {
         topic: topic.to_string(),
         count,
+        duplicates: None,
         partitions: Vec::new(),
     };
     reply::json(StatusCode::ACCEPTED, &accepted)

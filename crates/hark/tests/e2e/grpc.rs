@@ -170,6 +170,30 @@ async fn a_message_comes_back_as_it_was_through_grpc_and_http() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_with_an_id_is_stored_once() {
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let with_id = |id: &str, text: &str| PublishRequest {
+        id: id.to_owned(),
+        ..message("t", text)
+    };
+    let hark = Hark::of(&node);
+    for is_repeat in [false, true] {
+        let receipt = hark.publish(with_id("a", "0")).await.unwrap();
+        assert_eq!((receipt.offset, receipt.duplicate), (0, is_repeat));
+    }
+    let long = "x".repeat(2000);
+    let sent = [("a", "other"), ("b", "1"), (&long, "2"), ("b", "1")];
+    let outcomes = publish_all(&hark, sent.map(|(id, text)| with_id(id, text)).to_vec()).await;
+    let place = |it: Result<Receipt, String>| it.map(|it| (it.offset, it.duplicate));
+    let (reused, invalid) = (
+        Err("id_reused".to_owned()),
+        Err("invalid_request".to_owned()),
+    );
+    let expected = [reused, Ok((1, false)), invalid, Ok((1, true))];
+    assert_eq!(Vec::from_iter(outcomes.into_iter().map(place)), expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     create(

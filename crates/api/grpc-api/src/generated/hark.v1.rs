@@ -25,6 +25,9 @@ pub struct PublishRequest {
     /// topics.
     #[prost(string, tag = "7")]
     pub acks: ::prost::alloc::string::String,
+    /// The message id, of up to 1,024 bytes. A repeat within five minutes gets the first receipt, and is not stored.
+    #[prost(string, tag = "8")]
+    pub id: ::prost::alloc::string::String,
 }
 /// A message header. A name may occur more than once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -57,6 +60,9 @@ pub struct Receipt {
     /// The ids of those replicas' nodes, sorted. Empty if a node of an earlier release accepted the message.
     #[prost(uint32, repeated, tag = "8")]
     pub nodes: ::prost::alloc::vec::Vec<u32>,
+    /// True if a message with this id was already stored. The receipt is then that of the stored message.
+    #[prost(bool, tag = "9")]
+    pub duplicate: bool,
 }
 /// The result for one message of a publish stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

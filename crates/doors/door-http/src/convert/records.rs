@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use broker::{Assignment, Gap, GapReason, Unavailable};
+use broker::{Assignment, Gap, GapReason, Unavailable, set_id};
 use bytes::Bytes;
 use http_api::{
     Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
@@ -23,12 +23,14 @@ pub(crate) fn request_record(request: PublishRequest) -> Result<Record, HttpErro
         .map(|key| decode("key", Bytes::from(key), request.key_encoding));
     let message = request.message;
     let value = message.map(|text| decode("message", Bytes::from(text), request.message_encoding));
-    Ok(Record {
+    let mut record = Record {
         key: key.transpose()?,
         value: value.transpose()?,
         headers: headers(request.headers)?,
         timestamp: timestamp(request.timestamp)?,
-    })
+    };
+    set_id(&mut record, request.id.map(Bytes::from))?;
+    Ok(record)
 }
 
 /// Converts an NDJSON line to a record. Strings that the line borrows from `block` become slices of it, without a copy.
@@ -37,12 +39,14 @@ pub(crate) fn line_record(line: PublishLine<'_>, block: &Bytes) -> Result<Record
         text.map(|text| decode(name, bytes_of(text, block), encoding))
             .transpose()
     };
-    Ok(Record {
+    let mut record = Record {
         key: field("key", line.key, line.key_encoding)?,
         value: field("message", line.message, line.message_encoding)?,
         headers: headers(line.headers)?,
         timestamp: timestamp(line.timestamp)?,
-    })
+    };
+    set_id(&mut record, line.id.map(|id| bytes_of(id, block)))?;
+    Ok(record)
 }
 
 fn bytes_of(text: Cow<'_, str>, block: &Bytes) -> Bytes {

@@ -39,9 +39,10 @@ fn binary(description: &str) -> Value {
 #[rustfmt::skip]
 fn publish() -> Vec<Operation> {
     let accepted = "Accepted, but not yet on disk. Only with `acks=0`.";
+    let id = "The id of a single message, quoted or not. A repeat within five minutes gets the first receipt.";
     vec![
         op("POST /publish", "publish", "Publish one message")
-            .query::<PublishQuery>().body::<PublishRequest>()
+            .query::<PublishQuery>().request_header("Idempotency-Key", "acks", id).body::<PublishRequest>()
             .ok::<Receipt>("The message is on disk.").status::<BulkReceipt>(202, accepted),
         op("POST /topics/{topic}/records", "publishRecords", "Publish raw bytes, or many messages as NDJSON")
             .describe(&[
@@ -49,7 +50,7 @@ fn publish() -> Vec<Operation> {
                 "An error response says how many leading lines are on disk; later lines may be stored too.",
                 "The content type may also be `ndjson`, `jsonl` or `x-jsonlines`.",
             ])
-            .query::<RecordsQuery>()
+            .query::<RecordsQuery>().request_header("Idempotency-Key", "acks", id)
             .body_as(OCTETS, binary("One message. Every content type other than NDJSON is treated this way."))
             .body_as("application/x-ndjson", reference::<PublishLine<'_>>())
             .ok_either::<Receipt, BulkReceipt>("On disk: a `Receipt` for raw bytes, a `BulkReceipt` for NDJSON.")

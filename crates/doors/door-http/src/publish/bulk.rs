@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::{Acks, Publish, PublishError, Receipt};
+use broker::{Acks, Publish, PublishError, Published, Receipt};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http_api::{BulkReceipt, PartitionReceipt};
@@ -157,6 +157,7 @@ impl BulkPublisher<'_> {
 struct ChunkResult {
     last_line: u64,
     records: u64,
+    duplicates: u64,
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
 
@@ -169,6 +170,7 @@ async fn send(
     let mut done = ChunkResult {
         last_line: chunk.next_line() - 1,
         records: chunk.records.values().map(|it| it.len() as u64).sum(),
+        duplicates: 0,
         ranges: BTreeMap::new(),
     };
     let largest_line = chunk.largest_line();
@@ -178,15 +180,37 @@ async fn send(
             partition,
             records,
         };
-        door.client().publish(publish, acks)
+        let id_lines = chunk.id_lines.get(&partition);
+        async move {
+            let refused = |error| refusal(error, largest_line);
+            let Some(id_lines) = id_lines else {
+                return door.client().publish(publish, acks).await.map_err(refused);
+            };
+            let published = door.client().publish_each(publish, acks).await;
+            receipts_with_ids(published.map_err(refused)?, id_lines)
+        }
     });
     for outcome in join_all(publishes).await {
-        let receipts = outcome.map_err(|error| refusal(error, largest_line))?;
-        for receipt in &receipts {
+        for receipt in &outcome? {
+            done.duplicates += u64::from(receipt.duplicate);
             extend(&mut done.ranges, &range(receipt));
         }
     }
     Ok(done)
+}
+
+/// Reports a reused id with its line. As a partial failure, it would invite a retry that can never succeed.
+fn receipts_with_ids(
+    Published { receipts, refusal }: Published,
+    id_lines: &[(usize, u64)],
+) -> Result<Vec<Receipt>, HttpError> {
+    let Some(error) = refusal else {
+        return Ok(receipts.into_iter().flatten().collect());
+    };
+    let is_reused = error == PublishError::IdReused;
+    let mut lines = id_lines.iter();
+    let first = lines.find(|(at, _)| is_reused && receipts.get(*at) == Some(&None));
+    Err(HttpError::from(error).at_line(first.map(|(_, line)| *line), 0))
 }
 
 /// Converts a publish error. For "record too large", names the line of the chunk's largest record.
@@ -201,6 +225,7 @@ struct Acknowledged {
     /// The number of leading lines that are acknowledged.
     lines: u64,
     records: u64,
+    duplicates: u64,
     has_failed: bool,
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
@@ -220,6 +245,7 @@ impl Acknowledged {
         let done = done.inspect_err(|_| self.has_failed = true)?;
         self.lines = done.last_line;
         self.records += done.records;
+        self.duplicates += done.duplicates;
         for range in done.ranges.values() {
             extend(&mut self.ranges, range);
         }
@@ -230,6 +256,7 @@ impl Acknowledged {
         BulkReceipt {
             topic: topic.to_string(),
             count: self.ranges.values().map(|range| range.count).sum(),
+            duplicates: (self.duplicates > 0).then_some(self.duplicates),
             partitions: self.ranges.into_values().collect(),
         }
     }

@@ -70,6 +70,8 @@ impl LineBuffer {
 pub(crate) struct Chunk {
     /// The records by requested partition, in line order.
     pub(crate) records: BTreeMap<Option<PartitionIndex>, Vec<Record>>,
+    /// The line numbers of the records that have an id, by their place in `records`.
+    pub(super) id_lines: BTreeMap<Option<PartitionIndex>, Vec<(usize, u64)>>,
     pub(super) bytes: usize,
     /// The total size of the records. It exceeds `bytes` if headers repeat a long name.
     pub(super) record_bytes: usize,
@@ -85,6 +87,7 @@ impl Chunk {
     pub(crate) const fn new(first_line: u64) -> Self {
         Self {
             records: BTreeMap::new(),
+            id_lines: BTreeMap::new(),
             bytes: 0,
             record_bytes: 0,
             first_line,
@@ -155,7 +158,12 @@ impl Chunk {
         let size = record.size();
         self.record_bytes += size;
         self.largest = self.largest.max((size, self.next_line()));
-        let records = self.records.entry(named.or(partition)).or_default();
+        let (partition, number) = (named.or(partition), self.next_line());
+        let records = self.records.entry(partition).or_default();
+        if record.headers.iter().any(|it| it.name == broker::ID_HEADER) {
+            let id_lines = self.id_lines.entry(partition).or_default();
+            id_lines.push((records.len(), number));
+        }
         records.push(record);
         Ok(())
     }

@@ -21,6 +21,7 @@ mod console;
 mod cross_site;
 mod groups;
 mod half_closed;
+mod ids;
 mod large;
 mod lists;
 mod many_partitions;

@@ -63,6 +63,17 @@ async fn a_socket_resumes_from_a_cursor() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_with_an_id_is_stored_once() {
+    let node = node().await;
+    node.create(json!({"name": "t"})).await;
+    let message = json!({"topic": "t", "message": "a", "id": "1"});
+    node.post_ok("/publish", message.clone()).await;
+    let mut socket = open(&node, "/topics/t/ws").await;
+    send(&mut socket, message).await;
+    assert_eq!(next(&mut socket).await["receipt"]["duplicate"], true);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn receipts_and_refusals_come_in_order() {
     let node = node().await;
     node.publish("other", "m").await;

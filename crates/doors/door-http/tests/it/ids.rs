@@ -1,0 +1,102 @@
+//! Message ids: `Idempotency-Key` and `id`.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::node::{Node, execute, messages, node};
+
+const RECORDS: &str = "/topics/t/records";
+const NDJSON: (&str, &str) = ("content-type", "application/x-ndjson");
+
+async fn post(node: &Node, path: &str, headers: &[(&str, &str)], body: &str) -> (u16, Value) {
+    let mut request = node.request(Method::POST, path).body(body.to_owned());
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    execute(request).await
+}
+
+const fn key(value: &str) -> (&str, &str) {
+    ("Idempotency-Key", value)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_way_to_name_an_id_finds_the_first_receipt() {
+    let node = node().await;
+    node.create(json!({"name": "t", "partitions": 4})).await;
+    let (_, mut first) = post(&node, RECORDS, &[key(r#"a"1"#)], "m").await;
+    assert_eq!(first.get("duplicate"), None);
+    first["duplicate"] = true.into();
+    let (plain, with_id) = (
+        r#"{"topic":"t","message":"m"}"#,
+        r#"{"topic":"t","message":"m","id":"a\"1"}"#,
+    );
+    let with_header = r#"{"topic":"t","message":"m","headers":{"hark-id":"a\"1"}}"#;
+    let quoted = [key(r#""a\"1""#)];
+    for (path, headers, body) in [
+        (RECORDS, &quoted[..], "m"),
+        ("/publish", &quoted, plain),
+        ("/publish", &quoted, with_id),
+        ("/publish", &[], with_id),
+        ("/publish", &[], with_header),
+    ] {
+        assert_eq!(
+            post(&node, path, headers, body).await,
+            (200, first.clone()),
+            "{body}"
+        );
+    }
+    let (status, refusal) = post(&node, RECORDS, &quoted, "other").await;
+    assert_eq!(
+        (status, &refusal["error"]["code"]),
+        (409, &json!("id_reused"))
+    );
+    let polled = node.get_ok("/poll?topic=t&from=earliest").await;
+    assert_eq!(messages(&polled), ["m"]);
+    assert_eq!(polled["records"][0]["headers"], json!({"hark-id": "a\"1"}));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invalid_id_is_refused() {
+    let node = node().await;
+    let long = "x".repeat(broker::ID_BYTES_MAX + 1);
+    for (path, headers, body) in [
+        (RECORDS, &[key("")][..], "m"),
+        (RECORDS, &[key("\"\"")], "m"),
+        (RECORDS, &[key("\"open")], "m"),
+        (RECORDS, &[key("\"a\", \"b\"")], "m"),
+        (RECORDS, &[key("a"), key("b")], "m"),
+        (RECORDS, &[key(&long)], "m"),
+        (RECORDS, &[key("a"), NDJSON], r#"{"message":"m"}"#),
+        (RECORDS, &[NDJSON], r#"{"message":"m","id":""}"#),
+        (
+            "/publish",
+            &[key("a")],
+            r#"{"topic":"t","message":"m","id":"b"}"#,
+        ),
+    ] {
+        let (_, refusal) = post(&node, path, headers, body).await;
+        assert_eq!(
+            refusal["error"]["code"], "invalid_request",
+            "{headers:?} {body}"
+        );
+    }
+    assert_eq!(node.get("/admin/topics/t").await.0, 404);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lines_count_their_repeats_and_name_a_reused_id() {
+    let node = node().await;
+    let line = |id: u32| format!("{{\"message\":\"m\",\"id\":{}}}\n", id % 1000);
+    let body: String = (0..1500).map(line).collect();
+    for duplicates in [500, 1500] {
+        let (_, receipt) = post(&node, RECORDS, &[NDJSON], &body).await;
+        let range = json!({"partition": 0, "count": 1500, "first_offset": 0, "last_offset": 999});
+        let expected =
+            json!({"topic": "t", "count": 1500, "duplicates": duplicates, "partitions": [range]});
+        assert_eq!(receipt, expected);
+    }
+    let body = format!("{}\n{{\"message\":\"other\",\"id\":\"7\"}}\n", line(1));
+    let (status, refusal) = post(&node, RECORDS, &[NDJSON], &body).await;
+    assert_eq!((status, &refusal["error"]["line"]), (409, &json!(3)));
+}
