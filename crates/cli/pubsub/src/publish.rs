@@ -7,6 +7,7 @@
 //! input (a thread) ─► batcher: a batch for each partition ─► sender ─► node ─► progress
 //! ```
 
+mod id_field;
 mod input;
 mod json;
 mod lines;
@@ -20,7 +21,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use hark_client::{Acks, Client, Error, ProducerBuilder, Receipt};
+use hark_client::{Acks, Client, Error, Message, ProducerBuilder, Receipt};
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, Record, TopicName};
 use terminal::advice;
@@ -58,6 +59,17 @@ pub struct PublishArgs {
     /// Separator between key and message in each line of standard input (`\t` for a tab).
     #[arg(long, env = "HARK_PUB_KEY_SEPARATOR", value_name = "TEXT")]
     key_separator: Option<String>,
+    /// Id of the message: a repeat within five minutes gets the first receipt, and is not stored.
+    #[arg(long, env = "HARK_PUB_ID", conflicts_with_all = ["id_field", "seal"])]
+    id: Option<String>,
+    /// Take the id of each message from this field of its JSON object.
+    #[arg(
+        long,
+        env = "HARK_PUB_ID_FIELD",
+        value_name = "NAME",
+        conflicts_with = "seal"
+    )]
+    id_field: Option<String>,
     /// Publish the lines of any input, and keep their bytes. Otherwise a byte order mark at the
     /// start and carriage returns at line ends are removed, and UTF-16 becomes UTF-8.
     #[arg(long, env = "HARK_PUB_RAW", value_parser = BoolishValueParser::new())]
@@ -140,6 +152,9 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
     };
     match message {
         Some(message) => publish_one(&topic, message, &args, sealing, context).await,
+        None if args.id.is_some() => Err(Failure::usage(
+            "--id names one message; for lines of standard input use --id-field, and for all of it --file -",
+        )),
         None => {
             let line_options = line_options(&args)?;
             let lines = input::read(stdin(), line_options);
@@ -188,19 +203,34 @@ async fn publish_one(
             "--key-separator is for lines of standard input; use --key",
         ));
     }
-    let producer = args.producer(topic, &context.client, sealing.as_ref());
-    let producer = producer.connect().await.map_err(|it| failure(topic, it))?;
     let record = Record {
         key: args.key.clone().map(Bytes::from),
         value: Some(message),
         headers: headers(args),
         timestamp: None,
     };
+    let in_field = args
+        .id_field
+        .as_ref()
+        .map(|name| id_field::id_in(&record, name));
+    let in_field = in_field
+        .transpose()
+        .map_err(|why| Failure::new(Exit::Refused, why))?;
+    let message = match in_field.or_else(|| args.id.clone()) {
+        Some(id) => Message::from(record).id(id),
+        None => Message::from(record),
+    };
+    let producer = args.producer(topic, &context.client, sealing.as_ref());
+    let producer = producer.connect().await.map_err(|it| failure(topic, it))?;
     let receipt = producer
-        .send(record)
+        .send(message)
         .await
         .map_err(|it| failure(topic, it))?;
-    context.out.show(&receipt, || receipt_line(&receipt))?;
+    // Without an id, a duplicate is only this command's own retry.
+    let is_repeat = receipt.duplicate && (args.id.is_some() || args.id_field.is_some());
+    context
+        .out
+        .show(&receipt, || receipt_line(&receipt, is_repeat))?;
     context.out.flush()
 }
 
@@ -215,11 +245,14 @@ fn failure(topic: &TopicName, error: Error) -> Failure {
     }
 }
 
-fn receipt_line(receipt: &Receipt) -> Table {
+fn receipt_line(receipt: &Receipt, is_repeat: bool) -> Table {
     let mut table = Table::default();
     table.row([format!(
-        "published to {}, partition {}, offset {}",
-        receipt.topic, receipt.partition, receipt.offset
+        "{}published to {}, partition {}, offset {}",
+        if is_repeat { "already " } else { "" },
+        receipt.topic,
+        receipt.partition,
+        receipt.offset
     )]);
     table
 }

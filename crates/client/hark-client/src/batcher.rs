@@ -4,6 +4,8 @@
 //! lone record is sent at once. Only full batches are pipelined: the server appends them in sequence order and
 //! deduplicates retries.
 
+mod with_id;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use thiserror::Error;
 use wire::batch::Producer;
 use wire::{BatchBuilder, BatchError, Spread};
 
+pub(crate) use self::with_id::publish_body;
 use super::ranges::Ranges;
 
 /// The size at which a batch is full. Only a batch with a single record may be larger.
@@ -55,6 +58,9 @@ pub enum RecordError {
     /// No encryption key could be generated for the batch.
     #[error("cannot seal it: {0}")]
     Unsealed(#[from] RecipientsError),
+    /// Sealing gives other bytes each time, so the server could not recognise a repeat.
+    #[error("a sealed message cannot have an id [{code}]", code = ErrorCode::InvalidRequest)]
+    SealedWithId,
 }
 
 /// The unacknowledged records of one producer, grouped into batches by partition.
@@ -80,6 +86,8 @@ struct PartitionQueue {
     /// Whether a batch was acknowledged. Until then nothing is pipelined, because the server accepts any sequence
     /// number from a new producer.
     is_known: bool,
+    /// Whether the batch in flight has a message id, and so no sequence number that keeps its order.
+    is_exclusive: bool,
     /// The size of the last batch, used to preallocate the next one.
     last_bytes: usize,
 }
@@ -97,12 +105,14 @@ struct OpenBatch {
 pub struct ClosedBatch {
     /// The destination partition.
     pub partition: PartitionIndex,
-    /// The batch in wire format.
+    /// The batch in wire format, or JSON if it has an id.
     pub bytes: Bytes,
     /// The numbers that the caller gave its records, such as input line numbers.
     pub lines: Arc<Ranges>,
     /// The total size of the payloads.
     pub message_bytes: usize,
+    /// Whether this is a single record with a message id.
+    pub has_id: bool,
 }
 
 impl Batcher {
@@ -163,7 +173,8 @@ impl Batcher {
             queue.close(partition);
         }
         queue.in_flight += 1;
-        queue.full.pop_front()
+        let batch = queue.full.pop_front();
+        batch.inspect(|batch| queue.is_exclusive = batch.has_id)
     }
 
     /// Records a batch as acknowledged, which lets its partition send another.
@@ -175,7 +186,7 @@ impl Batcher {
                 "acknowledged a batch that was not sent"
             );
             queue.in_flight -= 1;
-            queue.is_known = true;
+            queue.is_known |= !closed.has_id;
         }
     }
 
@@ -201,6 +212,7 @@ impl PartitionQueue {
             full: VecDeque::new(),
             in_flight: 0,
             is_known: false,
+            is_exclusive: false,
             last_bytes: 0,
         }
     }
@@ -213,7 +225,10 @@ impl PartitionQueue {
     fn is_ready(&self, all: bool) -> bool {
         match self.in_flight {
             0 => !self.full.is_empty() || (all && self.open.is_some()),
-            in_flight => self.is_known && in_flight < IN_FLIGHT_MAX && !self.full.is_empty(),
+            in_flight => {
+                let has_sequence = self.full.front().is_some_and(|next| !next.has_id);
+                self.is_known && !self.is_exclusive && in_flight < IN_FLIGHT_MAX && has_sequence
+            }
         }
     }
 
@@ -263,6 +278,7 @@ impl PartitionQueue {
             bytes: batch.bytes().clone(),
             lines: Arc::new(lines),
             message_bytes,
+            has_id: false,
         });
         self.full.extend(closed);
     }
@@ -286,10 +302,14 @@ impl OpenBatch {
             ..record.clone()
         });
         let record = sealed.as_ref().unwrap_or(record);
-        self.builder.push(record).map_err(|error| match error {
-            BatchError::TooLarge { bytes } => RecordError::TooLarge { bytes, max },
-            error => error.into(),
-        })
+        self.builder.push(record).map_err(|error| unfit(error, max))
+    }
+}
+
+fn unfit(error: BatchError, max: usize) -> RecordError {
+    match error {
+        BatchError::TooLarge { bytes } => RecordError::TooLarge { bytes, max },
+        error => error.into(),
     }
 }
 

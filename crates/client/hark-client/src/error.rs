@@ -49,6 +49,7 @@ impl Error {
             Self::InvalidTopicName(_) => Some(ErrorCode::InvalidTopicName),
             Self::InvalidMessage(RecordError::TooLarge { .. }) => Some(ErrorCode::MessageTooLarge),
             Self::InvalidMessage(RecordError::Invalid(_)) => Some(ErrorCode::InvalidBatch),
+            Self::InvalidMessage(RecordError::SealedWithId) => Some(ErrorCode::InvalidRequest),
             Self::Undecodable { .. } => Some(ErrorCode::Undecodable),
             _ => self.call_error()?.code(),
         }

@@ -13,7 +13,10 @@ use crate::CallError;
 /// A message to publish. Strings and byte vectors convert into a message without key or headers.
 #[derive(Debug, Clone)]
 #[must_use]
-pub struct Message(pub(crate) Record);
+pub struct Message {
+    pub(crate) record: Record,
+    pub(crate) id: Option<String>,
+}
 
 /// A message that a consumer has received.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +39,7 @@ pub struct ReceivedMessage {
 impl Message {
     /// Creates a message with this payload.
     pub fn new(value: impl Into<Bytes>) -> Self {
-        Self(Record {
+        Self::from(Record {
             value: Some(value.into()),
             ..Record::default()
         })
@@ -44,18 +47,26 @@ impl Message {
 
     /// Creates a message without a payload, which deletes its key from a compacted topic.
     pub fn tombstone(key: impl Into<Bytes>) -> Self {
-        Self(Record::default()).key(key)
+        Self::from(Record::default()).key(key)
     }
 
     /// Sets the key. Messages with the same key go to the same partition, and so stay in order.
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
-        self.0.key = Some(key.into());
+        self.record.key = Some(key.into());
+        self
+    }
+
+    /// Sets the message id. A repeat within five minutes, by any producer, gets the first receipt and is not stored.
+    ///
+    /// Each such message takes a request of its own, and cannot be sealed.
+    pub fn id(mut self, id: impl Into<String>) -> Self {
+        self.id = Some(id.into());
         self
     }
 
     /// Adds a header.
     pub fn header(mut self, name: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        self.0.headers.push(Header {
+        self.record.headers.push(Header {
             name: name.into(),
             value: Some(value.into()),
         });
@@ -64,14 +75,14 @@ impl Message {
 
     /// Sets the creation time, in milliseconds since 1970. The default, also for a negative time, is the time of sending.
     pub fn timestamp_ms(mut self, millis: i64) -> Self {
-        self.0.timestamp = Timestamp::from_millis(millis);
+        self.record.timestamp = Timestamp::from_millis(millis);
         self
     }
 }
 
 impl From<Record> for Message {
     fn from(record: Record) -> Self {
-        Self(record)
+        Self { record, id: None }
     }
 }
 

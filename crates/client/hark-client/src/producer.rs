@@ -148,9 +148,10 @@ impl Producer {
     /// Queues a message without waiting for its receipt, which lets one task fill large batches. Waits only while the
     /// buffer of 32 MiB is full. If the future is dropped before it completes, the message is not queued.
     pub async fn enqueue(&self, message: impl Into<Message>) -> PendingReceipt {
-        let Message(mut record) = message.into();
+        let Message { mut record, id } = message.into();
         record.timestamp = record.timestamp.or_else(now);
-        let bytes = (record.size() + MESSAGE_OVERHEAD_BYTES).min(BUFFER_BYTES as usize) as u32;
+        let bytes = record.size() + id.as_ref().map_or(0, String::len) + MESSAGE_OVERHEAD_BYTES;
+        let bytes = bytes.min(BUFFER_BYTES as usize) as u32;
         let permit = Arc::clone(&self.buffer).acquire_many_owned(bytes).await;
         let (receipt, pending) = oneshot::channel();
         let reply = Reply {
@@ -159,7 +160,7 @@ impl Producer {
             first_error: Arc::clone(&self.first_error),
             _permit: permit.ok(),
         };
-        if let Err(unsent) = self.queue.send(Queued { record, reply }) {
+        if let Err(unsent) = self.queue.send(Queued { record, id, reply }) {
             unsent.0.reply.send(Err(Error::Stopped));
         }
         PendingReceipt(pending)

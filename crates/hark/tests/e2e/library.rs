@@ -57,6 +57,35 @@ async fn join(client: &Client) -> GroupConsumer {
 }
 
 #[tokio::test]
+async fn messages_with_ids_keep_their_order_and_a_reused_id_fails_alone() {
+    let (_dir, _node, client) = start().await;
+    let producer = create(&client, 1).await;
+    let with_id = |id: &str, text: &'static str| Message::new(text).id(id);
+    let sent = [
+        Message::new("0"),
+        with_id("a", "1"),
+        with_id("a", "other"),
+        Message::new("2"),
+        with_id("a", "1"),
+        with_id("b", "3"),
+    ];
+    let (mut pending, mut outcomes) = (Vec::new(), Vec::new());
+    for message in sent {
+        pending.push(producer.enqueue(message).await);
+    }
+    for receipt in pending {
+        outcomes.push(
+            soon(receipt)
+                .await
+                .map(|it| it.offset)
+                .map_err(|it| it.code()),
+        );
+    }
+    let reused = Err(Some(ErrorCode::IdReused));
+    assert_eq!(outcomes, [Ok(0), Ok(1), reused, Ok(2), Ok(1), Ok(3)]);
+}
+
+#[tokio::test]
 async fn keys_headers_and_tombstones_arrive_unchanged() {
     let (_dir, _node, client) = start().await;
     let producer = create(&client, 1).await;

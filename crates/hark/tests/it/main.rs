@@ -20,6 +20,7 @@ mod exec;
 mod failed_topic;
 mod forming;
 mod guards;
+mod ids;
 mod kafka_ports;
 mod load;
 mod local;

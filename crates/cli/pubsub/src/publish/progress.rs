@@ -143,6 +143,7 @@ mod tests {
         let mut lines = Ranges::default();
         numbers.iter().for_each(|&number| lines.insert(number));
         ClosedBatch {
+            has_id: false,
             partition: PartitionIndex(0),
             bytes: Bytes::new(),
             lines: Arc::new(lines),

@@ -22,6 +22,7 @@ use terminal::units::Size;
 use tokio::sync::mpsc::Receiver;
 
 use super::PublishArgs;
+use super::id_field::id_in;
 use super::input::Chunk;
 use super::progress::Progress;
 use crate::sealing::SealingKeys;
@@ -140,6 +141,7 @@ async fn send_all(
         producer: &producer,
         batcher,
         sealing,
+        id_field: args.id_field.as_deref(),
         in_flight: FuturesUnordered::new(),
         lines,
         read: 0,
@@ -165,6 +167,7 @@ struct Sender<'a> {
     producer: &'a BatchSender,
     batcher: Batcher,
     sealing: Option<SealingKeys>,
+    id_field: Option<&'a str>,
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
     read: u64,
@@ -242,11 +245,14 @@ impl Sender<'_> {
                 timestamp: record.timestamp.or(timestamp),
                 ..record
             };
-            let pushed = self.batcher.push(line, &record);
-            pushed.map_err(|unfit| {
-                let why = advice::unfit(self.topic.as_str(), &unfit);
-                Failure::new(Exit::Refused, format!("line {line} of the input: {why}"))
-            })?;
+            let refused =
+                |why| Failure::new(Exit::Refused, format!("line {line} of the input: {why}"));
+            let id = self.id_field.map(|name| id_in(&record, name));
+            let pushed = match id.transpose().map_err(refused)? {
+                Some(id) => self.batcher.push_with_id(line, &record, &id),
+                None => self.batcher.push(line, &record),
+            };
+            pushed.map_err(|unfit| refused(advice::unfit(self.topic.as_str(), &unfit)))?;
             self.read = line;
         }
         Ok(())

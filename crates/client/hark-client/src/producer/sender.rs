@@ -5,12 +5,13 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
+use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic, Receipt};
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::batcher::{BatchSettings, ClosedBatch};
+use crate::batcher::{BatchSettings, ClosedBatch, publish_body};
 use crate::{Backoff, CallError, Client, ErrorCode, Request};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -165,9 +166,9 @@ impl BatchSender {
         let in_flight = InFlightGuard::new(self, batch);
         loop {
             let tried = Instant::now();
-            let answer: Result<BatchReceipt, CallError> = match self.may_hedge.load(Relaxed) {
-                true => self.client.call_hedged(&request).await,
-                false => self.client.ask(&request).await,
+            let answer = match batch.has_id {
+                true => self.call(&request).await.map(of_one_record),
+                false => self.call::<BatchReceipt>(&request).await,
             };
             let error = match answer {
                 Ok(receipt) => {
@@ -202,12 +203,25 @@ impl BatchSender {
         self.stopped.store(true, Relaxed);
     }
 
+    async fn call<T: DeserializeOwned + Send>(&self, request: &Request) -> Result<T, CallError> {
+        match self.may_hedge.load(Relaxed) {
+            true => self.client.call_hedged(request).await,
+            false => self.client.ask(request).await,
+        }
+    }
+
     fn request(&self, batch: &ClosedBatch) -> Request {
-        Request::post(&["topics", &self.topic.name, "batches"])
+        let topic = &self.topic;
+        let request = match batch.has_id {
+            true => Request::post(&["publish"])
+                .body("application/json", publish_body(&topic.name, batch)),
+            false => Request::post(&["topics", &topic.name, "batches"])
+                .query("partition", batch.partition)
+                .query("topic_id", &topic.id)
+                .body("application/octet-stream", batch.bytes.clone()),
+        };
+        request
             .query_opt("acks", self.acks.as_ref().map(|Acks(acks)| acks))
-            .query("partition", batch.partition)
-            .query("topic_id", &self.topic.id)
-            .body("application/octet-stream", batch.bytes.clone())
             .with_timeout(RESPONSE_TIMEOUT)
     }
 
@@ -243,6 +257,13 @@ impl<'a> InFlightGuard<'a> {
 impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         self.producer.in_flight.lock().remove(&self.batch);
+    }
+}
+
+const fn of_one_record(receipt: Receipt) -> BatchReceipt {
+    BatchReceipt {
+        last_offset: receipt.offset,
+        receipt,
     }
 }
 

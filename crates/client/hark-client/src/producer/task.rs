@@ -11,13 +11,14 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::{BatchSender, DeliveryError, ProducerBuilder};
 use crate::batcher::{Batcher, ClosedBatch};
-use crate::{Error, Receipt};
+use crate::{Error, ErrorCode, Receipt};
 
 const IN_FLIGHT_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Queued {
     pub record: Record,
+    pub id: Option<String>,
     pub reply: Reply,
 }
 
@@ -95,6 +96,11 @@ fn not_sent(cause: &Error) -> Error {
     }
 }
 
+fn is_about_id(failure: &DeliveryError) -> bool {
+    use ErrorCode::{IdReused, InvalidRequest};
+    matches!(failure.error.code(), Some(IdReused | InvalidRequest))
+}
+
 impl Session {
     /// Sends batches until one fails or the queue is closed and empty.
     async fn run(&mut self, sender: &BatchSender, queue: &mut mpsc::UnboundedReceiver<Queued>) {
@@ -122,9 +128,13 @@ impl Session {
         }
     }
 
-    fn push(&mut self, Queued { record, reply }: Queued) {
+    fn push(&mut self, Queued { record, id, reply }: Queued) {
         self.last_number += 1;
-        match self.batcher.push(self.last_number, &record) {
+        let pushed = match id {
+            Some(id) => self.batcher.push_with_id(self.last_number, &record, &id),
+            None => self.batcher.push(self.last_number, &record),
+        };
+        match pushed {
             Ok(()) => drop(self.replies.insert(self.last_number, reply)),
             Err(error) => reply.send(Err(error.into())),
         }
@@ -146,6 +156,10 @@ impl Session {
                         ..receipt.clone()
                     }));
                 }
+            }
+            // The server rejected only this message, which leaves no gap in the sequence numbers.
+            Err(failure) if batch.has_id && is_about_id(&failure) => {
+                replies.for_each(|reply| reply.send(Err(failure.clone().into())));
             }
             Err(failure) => {
                 self.failed

@@ -26,6 +26,8 @@ use super::queue::JobEnd;
 use crate::subscribe::printer::contents;
 
 const HEADER_PREFIX: &str = "hark-failed-";
+const ID_HEADER: &str = "hark-id";
+const FAILED_ID_HEADER: &str = "hark-failed-id";
 /// The longest message that a topic with the smallest `max_message_bytes` accepts, with a margin.
 const REFERENCE_BYTES_MAX: usize = 56;
 /// The retry limit and delay while a raised size limit propagates to the partition leader.
@@ -173,8 +175,16 @@ impl FailedTopic {
         if matches!(form, Form::Whole | Form::WithoutMessage) {
             // The headers of an earlier failure are replaced, so a message that fails again and again does not grow.
             let own = of.headers.0.iter();
-            let own = own.filter(|(name, _)| !name.starts_with(HEADER_PREFIX));
+            let own = own.filter(|(name, _)| !name.starts_with(HEADER_PREFIX) && name != ID_HEADER);
             record.headers = Headers(own.cloned().collect());
+            // Under its own name, the id would make the topic refuse a second failure of this message.
+            let named = |wanted: &str| of.headers.0.iter().find(|(name, _)| name == wanted);
+            if let Some((_, id)) = named(ID_HEADER).or_else(|| named(FAILED_ID_HEADER)) {
+                record
+                    .headers
+                    .0
+                    .push((FAILED_ID_HEADER.to_owned(), id.clone()));
+            }
         }
         record.headers.0.extend(self.headers(of, cause, form));
         Ok(record)
