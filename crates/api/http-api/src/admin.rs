@@ -233,7 +233,7 @@ pub struct DeleteRecordsRequest {
 }
 
 /// Deserializes a present field as `Some`, so that `null` can be told apart from an omitted field.
-fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+pub(crate) fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)

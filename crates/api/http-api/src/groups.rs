@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::QueueAnswer;
 use crate::lists::{
     Commits, Findings, Groups, Members, UnavailableEntries, Uncommitted, assignment, list,
     operations,
@@ -40,7 +41,7 @@ pub struct SilentCoordinatorAnswer {
     pub reason: String,
 }
 
-/// The description of one consumer group.
+/// The description of one consumer group or queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Group"))]
@@ -81,6 +82,10 @@ pub struct GroupAnswer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "operations")]
     pub allowed: Option<Vec<String>>,
+    /// Present if the group is a queue. It then has no members, `commits` is the position up to which it has opened
+    /// messages, and `lag` counts all messages that are neither acknowledged nor failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Box<QueueAnswer>>,
 }
 
 /// One reason why a group does not advance.
@@ -91,7 +96,8 @@ pub struct FindingAnswer {
     /// A stable code. Later releases may add codes.
     #[cfg_attr(feature = "schema", schemars(extend("examples" = [
         "partition_unavailable", "no_members", "member_silent", "not_committing", "shared_name", "rebalancing",
-        "waiting_for_handover", "waiting_for_predecessor", "unassigned", "idle_members",
+        "waiting_for_handover", "waiting_for_predecessor", "unassigned", "idle_members", "paused", "queue_full",
+        "no_workers", "failed_topic_refuses", "failed_messages",
     ])))]
     pub reason: Cow<'static, str>,
     /// One sentence that names the consumer, partition or node. Its wording may change.

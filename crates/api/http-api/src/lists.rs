@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use model::limits::{
     BATCH_RECORDS_MAX, GROUPS_MAX, PARTITIONS_PER_CLUSTER_MAX, PARTITIONS_PER_TOPIC_MAX,
-    PEERS_SOUGHT_MAX, PUBLISHERS_REMEMBERED_MAX, TOPICS_EVER_MAX, TOPICS_MAX,
+    PEERS_SOUGHT_MAX, PUBLISHERS_REMEMBERED_MAX, TAKE_RECORDS_MAX, TOPICS_EVER_MAX, TOPICS_MAX,
 };
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -34,6 +34,8 @@ macro_rules! list_fields {
 // Lists in requests from clients and the discovery service. Groups enforce their own, lower limit on topics.
 list_fields! {
     Topics, "topics", TOPICS_MAX;
+    Leases, "leases", TAKE_RECORDS_MAX;
+    Acks, "ack", TAKE_RECORDS_MAX;
     Brokers, "brokers", PEERS_SOUGHT_MAX;
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }
@@ -53,6 +55,8 @@ list_fields! {
     Batches, "batches", PARTITIONS_PER_CLUSTER_MAX;
     Gaps, "gaps", PARTITIONS_PER_CLUSTER_MAX;
     Records, "records", BATCH_RECORDS_MAX;
+    Messages, "messages", BATCH_RECORDS_MAX;
+    LeaseResults, "results", BATCH_RECORDS_MAX;
     Publishers, "publishers", PUBLISHERS_REMEMBERED_MAX;
     Groups, "groups", GROUPS_MAX * NODES;
     Members, "members", NODES;

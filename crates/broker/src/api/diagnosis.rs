@@ -71,6 +71,11 @@ impl GroupDescription {
             .sum()
     }
 
+    /// Returns the lag without a queue's leased messages.
+    pub fn backlog(&self) -> Option<u64> {
+        Some(self.lag()? - self.queue.as_ref().map_or(0, |it| it.open.leased))
+    }
+
     pub(crate) fn positions(&self) -> impl Iterator<Item = &GroupCommit> {
         self.commits.iter().chain(&self.uncommitted)
     }

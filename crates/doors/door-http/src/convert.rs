@@ -3,6 +3,7 @@
 mod admin;
 mod cluster;
 mod groups;
+mod queues;
 mod records;
 
 pub(crate) use admin::{
@@ -11,6 +12,7 @@ pub(crate) use admin::{
 };
 pub(crate) use cluster::{cluster_answer, node_names, numbers};
 pub(crate) use groups::{group_answer, groups_answer};
+pub(crate) use queues::{millis, queue_message, settings_change};
 pub(crate) use records::{
     assignment, batch_receipt, cursor, gap_answer, line_record, receipt, request_record,
     unavailable,

@@ -113,7 +113,7 @@ pub(crate) async fn commit(
 
 /// The group that a request names. Clients and proxies normalize `.` and `..` in paths, so the name may instead be in
 /// the query, with `-` in the path.
-pub(crate) struct Group(String);
+pub(crate) struct Group(pub(crate) String);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -131,14 +131,18 @@ impl FromRequestParts<()> for Group {
     async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
         let Param(in_path) = Param::from_request_parts(parts, &()).await?;
         let Query(query) = Query::<GroupQuery>::from_request_parts(parts, &()).await?;
-        match query.group {
-            None => Ok(Self(in_path)),
-            Some(name) if in_path == "-" => Ok(Self(name)),
-            Some(_) => Err(HttpError::new(
-                ErrorCode::InvalidQuery,
-                "with 'group' in the query, the path is /admin/groups/-",
-            )),
-        }
+        group_named(in_path, query.group).map(Self)
+    }
+}
+
+pub(crate) fn group_named(in_path: String, in_query: Option<String>) -> Result<String, HttpError> {
+    match in_query {
+        None => Ok(in_path),
+        Some(name) if in_path == "-" => Ok(name),
+        Some(_) => Err(HttpError::new(
+            ErrorCode::InvalidQuery,
+            "with 'group' in the query, the path is /admin/groups/-",
+        )),
     }
 }
 

@@ -11,8 +11,8 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    access, admin, batches, brokers, browse, cors, fetch, groups, lists, metrics, nodes, poll,
-    publish, status, stream, subscriptions, ws,
+    access, admin, batches, brokers, browse, cors, fetch, groups, leases, lists, metrics, nodes,
+    poll, publish, queues, status, stream, subscriptions, ws,
 };
 
 pub(crate) struct Route {
@@ -34,6 +34,11 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/topic-names", || get(lists::topic_names)),
     route("GET", "/subscribers", || get(subscriptions::list)),
     route("POST", "/commit", || post(groups::commit)),
+    route("POST", "/take", || post(leases::take)),
+    route("POST", "/ack", || post(leases::ack)),
+    route("POST", "/nack", || post(leases::nack)),
+    route("POST", "/extend", || post(leases::extend)),
+    route("POST", "/reject", || post(leases::reject)),
     route("GET", "/topics", || get(lists::topics)),
     route("POST", "/topics/{topic}/records", || post(publish::records)),
     route("POST", "/producers", || post(batches::producers)),
@@ -65,6 +70,19 @@ pub(crate) const ROUTES: &[Route] = &[
     route("DELETE", "/admin/groups/{group}", || delete(groups::delete)),
     route("POST", "/admin/groups/{group}/reset", || {
         post(groups::reset)
+    }),
+    route("POST", "/admin/groups", || post(queues::create)),
+    route("PATCH", "/admin/groups/{group}", || {
+        patch(queues::configure)
+    }),
+    route("GET", "/admin/groups/{group}/messages", || {
+        get(queues::messages)
+    }),
+    route("POST", "/admin/groups/{group}/redrive", || {
+        post(queues::redrive)
+    }),
+    route("DELETE", "/admin/groups/{group}/failed", || {
+        delete(queues::discard)
     }),
     route("GET", "/admin/nodes", || get(nodes::list)),
     route("DELETE", "/admin/nodes/{node}", || delete(nodes::remove)),

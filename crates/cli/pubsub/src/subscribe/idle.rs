@@ -150,6 +150,7 @@ mod tests {
             oldest_unread: None,
             diagnosis: Vec::new(),
             allowed: None,
+            queue: None,
         }
     }
 

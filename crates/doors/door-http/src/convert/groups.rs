@@ -9,6 +9,7 @@ use http_api::{
 };
 use model::Timestamp;
 
+use super::queues::queue_answer;
 use super::records::by_topic;
 
 pub(crate) fn groups_answer(
@@ -34,6 +35,7 @@ pub(crate) fn group_answer(report: GroupReport) -> GroupAnswer {
             .collect()
     };
     GroupAnswer {
+        queue: queue_answer(&report.group),
         lag: report.group.lag(),
         oldest_unread: report.oldest_unread().map(Timestamp::as_millis),
         commits: positions(&report.group.commits),

@@ -12,7 +12,7 @@ const CURSOR: &str = "AQABAgMEBQYHCAkKCwwNDg8BAAB6oS-5";
 pub(super) fn all() -> Components {
     let mut components = Components::new();
     for add in [
-        publishing, reading, groups, topics, cluster, monitoring, users,
+        publishing, reading, groups, queues, topics, cluster, monitoring, users,
     ] {
         add(&mut components);
     }
@@ -100,6 +100,40 @@ fn groups(schemas: &mut Components) {
         "consumer": "c1", "assignment": {"orders": [0, 1]}}], "commits": [{"topic": "orders", "partition": 0,
         "offset": 40, "end": 42, "lag": 2}], "lag": 2}],
     }));
+}
+
+#[rustfmt::skip]
+fn queues(schemas: &mut Components) {
+    const LEASE: &str = "9d2c41e07b5a3f18-29-1-c4a7e2";
+    let record = json!({"partition": 0, "offset": 41, "timestamp": TIME, "key": "ann", "message": "hello", "headers": {}});
+    let leased = schemas.add::<LeasedRecordAnswer<'_>>(&json!({
+        "partition": 0, "offset": 41, "timestamp": TIME, "key": "ann", "message": "hello", "headers": {"trace": "9f"},
+        "lease": LEASE, "lease_ms": 30_000, "attempt": 1,
+    }));
+    schemas.add::<TakeRequest>(&json!({"topic": "jobs", "group": "mail", "consumer": "worker-1", "ack": [LEASE]}));
+    schemas.add::<TakeAnswer<'_>>(&json!({"records": [leased], "results": [{"ok": true}]}));
+    schemas.add::<AckRequest>(&json!({"group": "mail", "leases": [LEASE]}));
+    schemas.add::<NackRequest>(&json!({"group": "mail", "leases": [LEASE], "delay_ms": 5000, "reason": "timeout"}));
+    schemas.add::<ExtendRequest>(&json!({"group": "mail", "leases": [LEASE], "lease_ms": 60_000}));
+    schemas.add::<RejectRequest>(&json!({"group": "mail", "leases": [LEASE], "reason": "no such address"}));
+    schemas.add::<LeasesAnswer>(&json!({
+        "results": [{"ok": true}, {"ok": false, "error": {"code": "lease_lost", "message": "the lease has ended"}}],
+    }));
+    let config = schemas.add::<QueueConfigRequest>(&json!({"max_attempts": 5, "failed_topic": "jobs-failed"}));
+    schemas.add::<CreateGroupRequest>(&json!({"name": "mail", "kind": "queue", "topic": "jobs", "config": config}));
+    schemas.add::<QueueAnswer>(&json!({
+        "topic": "jobs", "backlog": 5200, "ready": 1000, "blocked": 12, "leased": 20, "waiting": 3, "failed": 1,
+        "waiting_takes": 0, "is_full": false,
+        "totals": {"acked": 90_000, "nacked": 41, "expired": 2, "failed": 1, "lost": 0},
+        "config": {"lease_ms": 30_000, "max_attempts": 5, "retry_ms": 1000, "retry_max_ms": 300_000, "key_order": true,
+        "failed_topic": "jobs-failed", "paused": false, "max_open": 100_000},
+    }));
+    schemas.add::<QueueMessagesAnswer<'_>>(&json!({"messages": [{
+        "partition": 0, "offset": 41, "state": "failed", "attempts": 5, "consumer": "worker-1", "reason": "timeout",
+        "record": record,
+    }]}));
+    schemas.add::<RedriveRequest>(&json!({"max": 100}));
+    schemas.add::<RedriveAnswer>(&json!({"count": 100, "remaining": 12}));
 }
 
 #[rustfmt::skip]

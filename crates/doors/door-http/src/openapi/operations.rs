@@ -16,15 +16,17 @@ use crate::lists::{GroupsQuery, NamesQuery, TopicsQuery};
 use crate::nodes::LossQuery;
 use crate::poll::PollQuery;
 use crate::publish::{PublishQuery, RecordsQuery};
+use crate::queues::MessagesQuery;
 use crate::status::ReadyQuery;
 
 const OCTETS: &str = "application/octet-stream";
 
-pub(super) fn by_tag() -> [(&'static str, Vec<Operation>); 7] {
+pub(super) fn by_tag() -> [(&'static str, Vec<Operation>); 8] {
     [
         ("publish", publish()),
         ("read", read()),
         ("groups", groups()),
+        ("queues", queues()),
         ("topics", topics()),
         ("cluster", cluster()),
         ("node", node()),
@@ -149,6 +151,31 @@ fn groups() -> Vec<Operation> {
             .query::<GroupQuery>().ok::<DeletedAnswer>("The group is deleted."),
         op("POST /admin/groups/{group}/reset", "resetGroup", "Reset the offsets of a group without members")
             .query::<GroupQuery>().body::<ResetRequest>().ok::<GroupAnswer>("The updated group."),
+    ]
+}
+
+#[rustfmt::skip]
+fn queues() -> Vec<Operation> {
+    const RESULTS: &str = "At least one answer is on disk.";
+    vec![
+        op("POST /take", "take", "Wait for messages of a queue, and lease them")
+            .body::<TakeRequest>().ok::<TakeAnswer<'_>>("The leases are on disk."),
+        op("POST /ack", "ack", "Finish leased messages").body::<AckRequest>().ok::<LeasesAnswer>(RESULTS),
+        op("POST /nack", "nack", "Give leased messages back for another attempt")
+            .body::<NackRequest>().ok::<LeasesAnswer>(RESULTS),
+        op("POST /extend", "extend", "Restart leases").body::<ExtendRequest>().ok::<LeasesAnswer>(RESULTS),
+        op("POST /reject", "reject", "Fail leased messages without another attempt")
+            .body::<RejectRequest>().ok::<LeasesAnswer>(RESULTS),
+        op("POST /admin/groups", "createQueue", "Create a queue")
+            .body::<CreateGroupRequest>().status::<GroupAnswer>(201, "The queue exists with these settings."),
+        op("PATCH /admin/groups/{group}", "configureQueue", "Change the settings of a queue, or pause it")
+            .query::<GroupQuery>().body::<QueueConfigRequest>().ok::<GroupAnswer>("The updated queue."),
+        op("GET /admin/groups/{group}/messages", "listQueueMessages", "List the open or failed messages of a queue")
+            .query::<MessagesQuery>().ok::<QueueMessagesAnswer<'_>>("One page of messages."),
+        op("POST /admin/groups/{group}/redrive", "redrive", "Deliver failed messages again, to this queue only")
+            .query::<GroupQuery>().body::<RedriveRequest>().body_is_optional().ok::<RedriveAnswer>("The counts."),
+        op("DELETE /admin/groups/{group}/failed", "discardFailed", "Give up the failed messages of a queue")
+            .query::<GroupQuery>().ok::<RedriveAnswer>("The counts."),
     ]
 }
 

@@ -31,6 +31,7 @@ mod nodes;
 mod parked;
 mod poll;
 mod publish;
+mod queues;
 mod rights;
 mod server;
 mod slow;

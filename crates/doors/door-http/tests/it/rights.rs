@@ -49,6 +49,16 @@ POST /subscribe | {"topics":["t","u"],"group":"g","consumer":"c"} | read or comm
 POST /subscribe | {"topics":["u","t"],"group":"g","consumer":"c"} | read or commit
 POST /commit | {"group":"g","cursor":"CURSOR"} | read or commit
 POST /unsubscribe | {"group":"g","consumer":"c"} | leave a group
+POST /take | {"topic":"t","group":"g","timeout_ms":0} | take from a queue
+POST /ack | {"group":"g","leases":[]} | answer for leases
+POST /nack | {"group":"g","leases":[]} | answer for leases
+POST /extend | {"group":"g","leases":[]} | answer for leases
+POST /reject | {"group":"g","leases":[]} | answer for leases
+POST /admin/groups | {"name":"g","kind":"queue"} | configure a queue
+PATCH /admin/groups/{group} | {"paused":true} | configure a queue
+POST /admin/groups/{group}/redrive | | configure a queue
+DELETE /admin/groups/{group}/failed | | configure a queue
+GET /admin/groups/{group}/messages | | describe a group
 POST /subscribe | {"topic":"t"} | subscribe
 POST /unsubscribe | {"topic":"t"} | subscribe
 POST /admin/topics?name=t | | create a topic

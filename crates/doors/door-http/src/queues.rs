@@ -1,0 +1,139 @@
+//! The routes that create and configure queues, and list, redrive and discard their messages.
+
+use axum::extract::{FromRequest as _, Request};
+use axum::http::StatusCode;
+use broker::{Delivered, MessageQuery, MessageState, NewQueue, Redriven, Start};
+use http_api::{
+    CreateGroupRequest, GroupKind, QueueConfigRequest, QueueMessagesAnswer, RedriveAnswer,
+    RedriveRequest,
+};
+use model::ErrorCode;
+use model::limits::BROWSE_RECORDS_DEFAULT;
+use serde::Deserialize;
+
+use crate::convert::{group_answer, queue_message, settings_change};
+use crate::door::Door;
+use crate::error::HttpError;
+use crate::groups::{Group, group_named};
+use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
+use crate::reply::{self, Reply};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct MessagesQuery {
+    /// `ready`, `blocked`, `leased`, `waiting` or `failed`. Defaults to all open messages. Only `failed` includes the
+    /// messages in the failed topic.
+    state: Option<String>,
+    /// The `next` of the previous page.
+    after: Option<String>,
+    /// The maximum number of messages. Defaults to 50. Values above 1000 count as 1000.
+    #[cfg_attr(test, schemars(range(min = 1)))]
+    max: Option<usize>,
+    /// The queue's name, if the path has `-` in its place.
+    #[cfg_attr(test, schemars(transform = http_api::schema::group_name))]
+    group: Option<String>,
+}
+
+pub(crate) async fn create(
+    door: Door,
+    _: NoQuery,
+    Json(request, _memory): Json<CreateGroupRequest>,
+) -> Reply {
+    let invalid = |why| Err(HttpError::new(ErrorCode::InvalidRequest, why));
+    if request.kind != GroupKind::Queue {
+        return invalid("'kind' must be 'queue'; a consumer group is created by its first member");
+    }
+    let start = request
+        .from
+        .map(|it| parse_from(&it, door.client().now()))
+        .transpose()?;
+    let topic = match (request.topic, start) {
+        (Some(topic), start) => Some((topic_name(&topic)?, start.unwrap_or(Start::Earliest))),
+        (None, Some(_)) => return invalid("'from' needs 'topic'"),
+        (None, None) => None,
+    };
+    let settings = settings_change(request.config.unwrap_or_default())?;
+    let created = door
+        .client()
+        .create_queue(NewQueue {
+            name: request.name,
+            topic,
+            settings,
+        })
+        .await?;
+    Ok(reply::json(
+        StatusCode::CREATED,
+        &group_answer(created.into()),
+    ))
+}
+
+pub(crate) async fn configure(
+    door: Door,
+    Group(group): Group,
+    Json(request, _memory): Json<QueueConfigRequest>,
+) -> Reply {
+    let changed = door
+        .client()
+        .configure_queue(&group, settings_change(request)?)
+        .await?;
+    reply::ok(&group_answer(changed.into()))
+}
+
+pub(crate) async fn messages(
+    door: Door,
+    Param(in_path): Param,
+    Query(query): Query<MessagesQuery>,
+) -> Reply {
+    if query.max == Some(0) {
+        return Err(HttpError::new(
+            ErrorCode::InvalidQuery,
+            "'max' is at least 1",
+        ));
+    }
+    let query = MessageQuery {
+        group: group_named(in_path, query.group)?,
+        state: query.state.as_deref().map(state_named).transpose()?,
+        after: query.after,
+        max: query.max.unwrap_or(BROWSE_RECORDS_DEFAULT),
+    };
+    let mut page = door.client().queue_messages(query).await?;
+    let records = page.messages.iter_mut().map(|it| {
+        let (partition, offset) = (it.partition, it.offset);
+        it.record.take().map(|record| Delivered {
+            partition,
+            offset,
+            record,
+        })
+    });
+    let records: Vec<_> = records.collect();
+    let messages = page.messages.into_iter().zip(&records);
+    reply::ok(&QueueMessagesAnswer {
+        messages: messages
+            .map(|(it, record)| queue_message(it, record.as_ref()))
+            .collect(),
+        next: page.next,
+    })
+}
+
+pub(crate) async fn redrive(door: Door, Group(group): Group, request: Request) -> Reply {
+    let RedriveRequest { max } = match axum::body::HttpBody::is_end_stream(request.body()) {
+        true => RedriveRequest::default(),
+        false => Json::from_request(request, &()).await?.0,
+    };
+    redriven(door.client().redrive(&group, max).await?)
+}
+
+pub(crate) async fn discard(door: Door, Group(group): Group) -> Reply {
+    redriven(door.client().discard_failed(&group).await?)
+}
+
+fn redriven(Redriven { count, remaining }: Redriven) -> Reply {
+    reply::ok(&RedriveAnswer { count, remaining })
+}
+
+fn state_named(name: &str) -> Result<MessageState, HttpError> {
+    let why = "'state' is ready, blocked, leased, waiting or failed";
+    let found = MessageState::ALL.into_iter().find(|it| it.as_str() == name);
+    found.ok_or_else(|| HttpError::new(ErrorCode::InvalidQuery, why))
+}

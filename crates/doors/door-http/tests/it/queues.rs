@@ -1,0 +1,252 @@
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::node::{Node, TIMEOUT, execute, messages, node};
+
+async fn take(node: &Node, more: Value) -> Value {
+    let mut body = json!({"topic": "jobs", "group": "q", "lease_ms": 600_000});
+    body.as_object_mut()
+        .unwrap()
+        .extend(more.as_object().unwrap().clone());
+    node.post_ok("/take", body).await
+}
+
+async fn answer(node: &Node, route: &str, leases: &[&Value]) -> (u16, Value) {
+    node.post(route, json!({"group": "q", "leases": leases}))
+        .await
+}
+
+async fn until_queue(node: &Node, field: &str, expected: u64) -> Value {
+    let started = Instant::now();
+    loop {
+        let group = node.get("/admin/groups/q").await.1;
+        if group["queue"][field] == expected {
+            return group;
+        }
+        assert!(started.elapsed() < TIMEOUT, "{field}: {group}");
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn twenty_workers_share_one_partition_and_finish_the_job_of_a_dead_one() {
+    let node = node().await;
+    for n in 0..60 {
+        node.publish("jobs", &n.to_string()).await;
+    }
+    let abandoned = take(&node, json!({"lease_ms": 1000, "consumer": "dead"})).await;
+    assert_eq!(messages(&abandoned), ["0"]);
+    let done = Mutex::new(BTreeSet::new());
+    let worker = async |_| {
+        while done.lock().len() < 60 {
+            let taken = take(&node, json!({"timeout_ms": 200})).await;
+            for record in taken["records"].as_array().unwrap() {
+                assert_eq!(
+                    record["attempt"],
+                    if record["message"] == "0" { 2 } else { 1 }
+                );
+                let acked = answer(&node, "/ack", &[&record["lease"]]).await;
+                assert_eq!(acked, (200, json!({"results": [{"ok": true}]})));
+                assert!(
+                    done.lock().insert(record["message"].to_string()),
+                    "{record}"
+                );
+            }
+        }
+    };
+    tokio::time::timeout(TIMEOUT, join_all((0..20).map(worker)))
+        .await
+        .unwrap();
+
+    let (status, late) = answer(&node, "/ack", &[&abandoned["records"][0]["lease"]]).await;
+    assert_eq!(
+        (status, &late["error"]["code"]),
+        (409, &json!("lease_lost"))
+    );
+    let group = node.get_ok("/admin/groups/q").await;
+    assert_eq!(group["lag"], 0);
+    assert_eq!(
+        group["queue"]["totals"],
+        json!({"acked": 60, "nacked": 0, "expired": 1, "failed": 0, "lost": 0})
+    );
+}
+
+#[tokio::test]
+async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
+    let node = node().await;
+    let config = json!({"max_attempts": 1, "failed_topic": "dead"});
+    let (status, _) = node
+        .post(
+            "/admin/groups",
+            json!({"name": "q", "kind": "queue", "config": config}),
+        )
+        .await;
+    assert_eq!(status, 201);
+    node.publish("jobs", "a").await;
+    let first = take(&node, json!({"consumer": "w"})).await;
+    let nack =
+        json!({"group": "q", "leases": [first["records"][0]["lease"]], "reason": "é".repeat(300)});
+    node.post_ok("/nack", nack).await;
+    let copied = node.get_ok("/poll?topic=dead&from=earliest").await;
+    assert_eq!(copied["records"][0]["headers"]["hark-failed-queue"], "q");
+
+    let failed = node.get_ok("/admin/groups/q/messages?state=failed").await;
+    let listed = &failed["messages"][0];
+    assert_eq!(
+        (&listed["consumer"], &listed["record"]["message"]),
+        (&json!("w"), &json!("a"))
+    );
+    assert_eq!(listed["reason"], "é".repeat(256));
+    let redriven = execute(node.request(Method::POST, "/admin/groups/q/redrive")).await;
+    assert_eq!(redriven, (200, json!({"count": 1, "remaining": 0})));
+    let mut again = take(&node, json!({"consumer": "w"})).await;
+    again["records"][0]["lease"] = first["records"][0]["lease"].clone();
+    assert_eq!(again, first);
+}
+
+#[tokio::test]
+async fn a_worker_that_disconnects_while_it_waits_gets_no_message() {
+    let node = node().await;
+    node.create(json!({"name": "jobs"})).await;
+    tokio::select! {
+        taken = take(&node, json!({"timeout_ms": 300_000})) => panic!("{taken}"),
+        _ = until_queue(&node, "waiting_takes", 1) => {}
+    }
+    until_queue(&node, "waiting_takes", 0).await;
+    node.publish("jobs", "a").await;
+    assert_eq!(take(&node, json!({})).await["records"][0]["attempt"], 1);
+}
+
+#[tokio::test]
+async fn bad_requests_get_their_errors_and_leave_the_lease_intact() {
+    let node = node().await;
+    node.publish("jobs", "a").await;
+    node.post_ok(
+        "/subscribe",
+        json!({"topic": "jobs", "group": "g", "consumer": "c"}),
+    )
+    .await;
+    let taken = take(&node, json!({})).await;
+    let lease = &taken["records"][0]["lease"];
+    let mistyped = lease.as_str().unwrap().replacen("-0-", "-1-", 1);
+    let rows = [
+        (
+            "/take",
+            json!({"topic": "jobs", "group": "g"}),
+            "wrong_group_kind",
+        ),
+        (
+            "/poll",
+            json!({"topic": "jobs", "group": "q", "consumer": "c"}),
+            "wrong_group_kind",
+        ),
+        (
+            "/ack",
+            json!({"group": "g", "leases": [lease]}),
+            "wrong_group_kind",
+        ),
+        (
+            "/take",
+            json!({"topic": "other", "group": "q"}),
+            "wrong_topic",
+        ),
+        (
+            "/take",
+            json!({"topic": "jobs", "group": "q", "max": 0}),
+            "invalid_request",
+        ),
+        (
+            "/take",
+            json!({"topic": "jobs", "group": "q", "lease_ms": 999, "ack": [lease]}),
+            "invalid_setting",
+        ),
+        (
+            "/take",
+            json!({"topic": "jobs", "group": "q", "consumer": "a\nb"}),
+            "invalid_group_name",
+        ),
+        (
+            "/take",
+            json!({"topic": "jobs", "group": ""}),
+            "invalid_group_name",
+        ),
+        (
+            "/ack",
+            json!({"group": "none", "leases": [lease]}),
+            "unknown_group",
+        ),
+        (
+            "/ack",
+            json!({"group": "q", "leases": ["nonsense"]}),
+            "invalid_lease",
+        ),
+        (
+            "/ack",
+            json!({"group": "q", "leases": [mistyped]}),
+            "invalid_lease",
+        ),
+        (
+            "/ack",
+            json!({"group": "q", "leases": vec![lease; 1001]}),
+            "invalid_request",
+        ),
+        (
+            "/nack",
+            json!({"group": "q", "leases": [lease], "delay_ms": u64::MAX}),
+            "invalid_setting",
+        ),
+        (
+            "/extend",
+            json!({"group": "q", "leases": [lease], "lease_ms": 0}),
+            "invalid_setting",
+        ),
+        (
+            "/admin/groups",
+            json!({"name": "q", "kind": "queue", "config": {"max_open": 5}}),
+            "invalid_setting",
+        ),
+        (
+            "/admin/groups",
+            json!({"name": "r", "kind": "queue", "config": {"max_attempts": 0}}),
+            "invalid_setting",
+        ),
+        (
+            "/admin/groups",
+            json!({"name": "r", "kind": "queue", "config": {"failed_topic": "__x"}}),
+            "invalid_setting",
+        ),
+        (
+            "/admin/groups",
+            json!({"name": "r", "kind": "consumer"}),
+            "invalid_request",
+        ),
+        (
+            "/admin/groups/q/reset",
+            json!({"topic": "jobs", "from": "latest"}),
+            "group_not_empty",
+        ),
+    ];
+    for (route, body, code) in rows {
+        assert_eq!(
+            node.post(route, body.clone()).await.1["error"]["code"],
+            code,
+            "{route} {body}"
+        );
+    }
+    assert_eq!(node.get("/admin/groups/r").await.0, 404);
+    assert_eq!(
+        until_queue(&node, "leased", 1).await["queue"]["totals"]["acked"],
+        0
+    );
+    let (status, mixed) = answer(&node, "/ack", &[&json!("nonsense"), lease]).await;
+    assert_eq!(
+        (status, &mixed["results"][0]["error"]["code"]),
+        (200, &json!("invalid_lease"))
+    );
+    assert_eq!(mixed["results"][1], json!({"ok": true}));
+}
