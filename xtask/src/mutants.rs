@@ -7,6 +7,7 @@ mod copy;
 mod gossip;
 mod new_topics;
 mod plant;
+mod queues;
 mod replicas;
 mod seeds;
 mod storage;
@@ -23,13 +24,14 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 6] = [
+const SCENARIOS: [(&str, &[Mutant]); 7] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
     ("gossip", gossip::MUTANTS),
     ("new-topics", new_topics::MUTANTS),
     ("access", access::MUTANTS),
+    ("queues", queues::MUTANTS),
 ];
 /// A mutant that hangs the simulator counts as not caught.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);

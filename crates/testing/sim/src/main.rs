@@ -6,13 +6,13 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
-use sim::cluster::replicas::{self, access, gossip, new_topics};
+use sim::cluster::replicas::{self, access, gossip, new_topics, queues};
 use sim::cluster::{pure, whole};
 use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, epochs, flip};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -32,6 +32,7 @@ gossip  brokers with a gossip topic, COUNT seeds from N on
 new-topics
         brokers that create topics without a majority, COUNT seeds from N on
 access  brokers whose users lose their rights, COUNT seeds from N on
+queues  brokers with a work queue, COUNT seeds from N on
 epochs  origin log offsets after crashes and lost disks, COUNT schedules from N on
 --op N  cuts the power at that operation only, and shows what led to a violation
 --per-page N  flips that many random bits in each 4 KiB
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
         "gossip" => every_gossip(&args),
         "new-topics" => every_new_topic(&args),
         "access" => every_access(&args),
+        "queues" => every_queue(&args),
         "epochs" => every_epoch(&args),
         _ => every_crash(&args)
             .and_then(|()| every_flip(&args))
@@ -102,7 +104,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "epochs" => {
+            | "access" | "queues" | "epochs" => {
                 args.what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
@@ -142,6 +144,7 @@ fn print_trace(args: &Args) -> Result<(), String> {
         "gossip" => Ok(gossip::trace(args.seed)),
         "new-topics" => Ok(new_topics::trace(args.seed)),
         "access" => Ok(access::trace(args.seed)),
+        "queues" => Ok(queues::trace(args.seed)),
         _ => sim::trace(args.seed, args.steps),
     };
     print!("{}", trace.map_err(|violation| violation.to_string())?);
@@ -285,6 +288,20 @@ fn every_access(args: &Args) -> Result<(), String> {
     }
     println!(
         "access: {} seeds, {acknowledged} changes acknowledged, {stale} stale guards refused",
+        args.seeds
+    );
+    Ok(())
+}
+
+fn every_queue(args: &Args) -> Result<(), String> {
+    let (mut jobs, mut deliveries, mut redriven) = (0, 0, 0);
+    for report in run_seeds(args, "queues", queues::run)? {
+        jobs += report.acknowledged;
+        deliveries += report.deliveries;
+        redriven += report.redriven;
+    }
+    println!(
+        "queues: {} seeds, {jobs} jobs, {deliveries} deliveries, {redriven} jobs redriven",
         args.seeds
     );
     Ok(())

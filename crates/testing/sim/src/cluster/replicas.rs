@@ -20,6 +20,7 @@ pub mod new_topics;
 mod operator;
 mod origins;
 mod publishers;
+pub mod queues;
 mod readers;
 mod startup;
 mod store;
@@ -56,6 +57,9 @@ pub struct Report {
     pub merged: u64,
     /// Commands that were refused because the rights of their client had changed.
     pub stale_guards: u64,
+    /// Leases that reached a worker.
+    pub deliveries: u64,
+    pub redriven: u64,
     /// The longest time that a gossip topic took to converge after publishing stopped.
     pub convergence: Duration,
 }
@@ -66,6 +70,8 @@ enum Scenario {
     Gossip,
     NewTopics,
     Access,
+    Queue,
+    GossipQueue,
 }
 
 pub fn run(seed: u64) -> Result<Report, Violation> {

@@ -4,6 +4,7 @@ mod access;
 mod cluster;
 mod gossip;
 mod new_topics;
+mod queues;
 mod replicas;
 
 use std::process::Command;

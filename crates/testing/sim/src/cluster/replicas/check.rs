@@ -21,6 +21,11 @@
 //! | G8 | a running node accepts the first message of a new gossip topic, even if isolated | `new_topics` |
 //! | G9 | after faults stop, each name maps to one topic with every acked message once | `new_topics` |
 //! | A1 | a command takes effect only if the catalog that it changes authorizes the user | `access` |
+//! | Q1 | every job of a queue ends acknowledged, or failed with a cause; a redrive delivers the failed ones | `queues` |
+//! | Q2 | no job is delivered again after a confirmed ack | `queues::ledger` |
+//! | Q3 | no key, and no job without a key, has two live leases | `queues::ledger` |
+//! | Q4 | the jobs of a key are finished in order, unless they are redriven | `queues::ledger` |
+//! | Q5 | a queue accepts the answers for a live lease, and its requests fail only with transient errors | `queues` |
 
 pub(super) const A1: &str = "A1";
 pub(super) const L1: &str = "L1";
@@ -39,6 +44,11 @@ pub(super) const G6: &str = "G6";
 pub(super) const G7: &str = "G7";
 pub(super) const G8: &str = "G8";
 pub(super) const G9: &str = "G9";
+pub(super) const Q1: &str = "Q1";
+pub(super) const Q2: &str = "Q2";
+pub(super) const Q3: &str = "Q3";
+pub(super) const Q4: &str = "Q4";
+pub(super) const Q5: &str = "Q5";
 pub(super) const V4: &str = "V4";
 pub(super) const V5: &str = "V5";
 /// The storage invariant that a restart recovers every acknowledged record.

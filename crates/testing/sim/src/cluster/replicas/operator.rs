@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use catalog::{Catalog, Command, PartitionState};
+use model::limits::GROUPS_PARTITIONS;
 use model::{Incarnation, PartitionId, PartitionIndex, Rng, StorageId};
 use simdisk::SimDisk;
 
@@ -21,11 +22,26 @@ impl State {
         let shared: Vec<(PartitionId, &Arc<PartitionState>)> = users(&newest)
             .filter(|(_, state)| state.isr.len() > 1)
             .collect();
-        let Some((partition, state)) = rng.pick(&shared) else {
-            return;
-        };
+        if let Some((partition, state)) = rng.pick(&shared) {
+            self.transfer(*partition, state, rng);
+        }
+    }
+
+    /// Moves a group's coordinator to a random in-sync replica of its partition of `__groups`.
+    pub(super) fn hand_over_coordinator(&mut self, group: &str, rng: &mut Rng) {
+        let newest = Arc::clone(&self.agreement.newest);
+        let index = wire::partition_for_key(group.as_bytes(), GROUPS_PARTITIONS);
+        if let Some(topic) = newest.topics().find(|it| it.name.as_str() == "__groups")
+            && let Some(state) = topic.partition(index).filter(|it| it.isr.len() > 1)
+        {
+            let topic = topic.id;
+            self.transfer(PartitionId { topic, index }, state, rng);
+        }
+    }
+
+    fn transfer(&mut self, partition: PartitionId, state: &PartitionState, rng: &mut Rng) {
         let command = Command::AlterPartition {
-            partition: *partition,
+            partition,
             expected_epoch: state.epoch,
             leader: rng.pick(&state.isr).copied(),
             isr: state.isr.clone(),

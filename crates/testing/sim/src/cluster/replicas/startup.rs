@@ -111,7 +111,9 @@ impl World {
         let is_known = claim_id.is_some_and(|id| process.view.catalog().node(id).is_some());
         let scenario = self.lock().scenario;
         let may_wait = match scenario {
-            Scenario::Gossip | Scenario::NewTopics if is_known => UNREGISTERED_AFTER,
+            Scenario::Gossip | Scenario::NewTopics | Scenario::GossipQueue if is_known => {
+                UNREGISTERED_AFTER
+            }
             _ => Duration::MAX,
         };
         // After the timeout, registration continues in the background.

@@ -40,7 +40,7 @@ impl FaultSchedule {
             pauses: rng.chance(50),
             slow_disks: rng.chance(30),
             zombies: rng.chance(50),
-            operator: rng.chance(60) && scenario == Scenario::Replicated,
+            operator: rng.chance(60) && matches!(scenario, Scenario::Replicated | Scenario::Queue),
             next_network_fault: RandomTimer::now(now),
             next_fault: RandomTimer::now(now),
             rng,

@@ -1,0 +1,2 @@
+use super::Mutant;
+pub(super) const MUTANTS: &[Mutant] = &[];
