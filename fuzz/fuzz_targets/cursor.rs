@@ -4,6 +4,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use broker::MultiCursor;
 use libfuzzer_sys::fuzz_target;
 use wire::cursor::{BrowseCursor, Cursor};
 
@@ -17,6 +18,9 @@ fuzz_target!(|input: &[u8]| {
 
 fn read(text: &str) {
     if let Ok(cursor) = text.parse::<BrowseCursor>() {
+        assert_eq!(cursor.encode().parse(), Ok(cursor));
+    }
+    if let Ok(cursor) = text.parse::<MultiCursor>() {
         assert_eq!(cursor.encode().parse(), Ok(cursor));
     }
     if let Ok(cursor) = text.parse::<Cursor>() {

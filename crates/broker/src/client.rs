@@ -9,6 +9,7 @@ mod cluster;
 mod configuration;
 mod gate;
 mod groups;
+mod multi_topic;
 mod publish;
 mod queues;
 mod read;

@@ -27,6 +27,7 @@ mod log;
 mod member;
 mod member_commit;
 mod missing_topic;
+mod multi_topic;
 mod poll;
 mod predecessor;
 mod progress;

@@ -14,6 +14,7 @@ mod chain;
 mod confirm;
 mod decode;
 mod last;
+pub(crate) mod multi_topic;
 mod output;
 mod peer;
 mod progress;

@@ -26,6 +26,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 pub(crate) mod version;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -262,6 +262,9 @@ impl Services {
                 from: at,
                 max_bytes,
             } => Box::pin(self.gossip.handle_pull(from, log, at, max_bytes)).await,
+            RequestKind::Watch { cursors, wait } => {
+                Response::Ready(Box::pin(self.read.serve_watch(cursors, wait)).await).into()
+            }
             RequestKind::Await { log, end, wait } => {
                 let until = deadline(wait);
                 Box::pin(self.gossip.handle_await(log, end, until))

@@ -9,6 +9,7 @@ mod id_windows;
 pub(crate) mod internal;
 pub(crate) mod last_known;
 pub(crate) mod lookup;
+pub(crate) mod matching;
 pub(crate) mod placement;
 mod provisional;
 pub(crate) mod replicas;
@@ -37,6 +38,7 @@ use crate::metadata::rows::SavedAges;
 use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::Replica;
+use crate::revision::Revision;
 use crate::topic::{GossipTopic, Topic};
 
 /// The timeout for refreshing the catalog when a topic is not known locally.
@@ -48,6 +50,8 @@ pub(crate) struct Topics {
     node: Arc<Node>,
     remote: Remote,
     maps: RwLock<Maps>,
+    /// Advanced when a topic is opened. A provisional topic does not change the catalog's revision.
+    inserted: Revision,
     /// Topics that do not exist yet, but have waiting readers.
     pub(crate) expected: AwaitedTopics,
     pub(crate) applied: AppliedCatalog,
@@ -86,6 +90,7 @@ impl Topics {
     ) -> Arc<Self> {
         Arc::new(Self {
             maps: RwLock::default(),
+            inserted: Revision::default(),
             expected: AwaitedTopics::default(),
             applied: AppliedCatalog::new(inventory),
             ages: Ages::new(ages),
@@ -172,6 +177,8 @@ impl Topics {
         if !topic.is_superseded() {
             maps.by_name.insert(topic.name.clone(), Arc::clone(topic));
         }
+        drop(maps);
+        self.inserted.advance();
     }
 
     pub(crate) fn retire(&self, topic: &Topic) {

@@ -1,5 +1,7 @@
 //! The readers that wait in a topic. A new batch wakes only those that read its partition.
 
+mod multi_topic;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::task::yield_now;
 
+pub(crate) use self::multi_topic::MultiWaiter;
 use crate::node::counts::Counts;
 
 /// The notifier wakes up to this many waiters itself. A task wakes larger numbers, so that the store's thread is not
@@ -92,20 +95,34 @@ impl Waiters {
     }
 
     fn register(self: &Arc<Self>, events: Vec<Event>) -> Waiter {
-        self.waiting.fetch_add(1, Ordering::SeqCst);
-        self.counts.polls_waiting.add(1);
         let signal = Arc::new(Notify::new());
-        let mut state = self.state.lock();
-        let id = state.next_id;
-        state.next_id += 1;
-        for event in &events {
-            state.signals.insert((*event, id), Arc::clone(&signal));
-        }
+        let id = self.add_signal(&events, &signal);
+        self.counts.polls_waiting.add(1);
         Waiter {
             waiters: Arc::clone(self),
             id,
             events,
             signal,
+        }
+    }
+
+    /// Adds a reader's signal for these events, and returns the reader's id.
+    fn add_signal(&self, events: &[Event], signal: &Arc<Notify>) -> u64 {
+        self.waiting.fetch_add(1, Ordering::SeqCst);
+        let mut state = self.state.lock();
+        let id = state.next_id;
+        state.next_id += 1;
+        for event in events {
+            state.signals.insert((*event, id), Arc::clone(signal));
+        }
+        id
+    }
+
+    fn remove_signal(&self, events: &[Event], id: u64) {
+        self.waiting.fetch_sub(1, Ordering::SeqCst);
+        let mut state = self.state.lock();
+        for event in events {
+            state.signals.remove(&(*event, id));
         }
     }
 
@@ -178,12 +195,8 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        self.waiters.waiting.fetch_sub(1, Ordering::SeqCst);
         self.waiters.counts.polls_waiting.subtract(1);
-        let mut state = self.waiters.state.lock();
-        for event in &self.events {
-            state.signals.remove(&(*event, self.id));
-        }
+        self.waiters.remove_signal(&self.events, self.id);
     }
 }
 

@@ -43,7 +43,7 @@ pub use groups::*;
 pub use headers::*;
 pub use json::*;
 pub use leases::*;
-pub use lists::{Partitions, too_many};
+pub use lists::{Partitions, TopicTexts, too_many};
 pub use model::{STARTS, StartAt, parse_start};
 pub use nodes::*;
 pub use peer_address::{PEER_PORT_DEFAULT, PeerAddress};

@@ -40,6 +40,10 @@ list_fields! {
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }
 
+/// A list of topic names and patterns in a request.
+#[derive(Debug, Deserialize)]
+pub struct TopicTexts(#[serde(deserialize_with = "list::<Topics, _, _>")] pub Vec<String>);
+
 /// The number of possible node ids.
 const NODES: usize = 1 << 16;
 

@@ -19,6 +19,7 @@ pub fn record_answer(delivered: &Delivered) -> RecordAnswer<'_> {
     let (key, key_encoding) = text(record.key.as_ref());
     let (message, message_encoding) = text(record.value.as_ref());
     RecordAnswer {
+        topic: None,
         partition: partition.0,
         offset: offset.get(),
         timestamp: record.timestamp.unwrap_or_default().as_millis(),

@@ -218,6 +218,9 @@ pub struct PartitionReceipt {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Record"))]
 pub struct RecordAnswer<'a> {
+    /// The topic. Present only if the request has several topics or a pattern.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<Cow<'a, str>>,
     pub partition: u32,
     pub offset: u64,
     /// The time that the publisher set, or else the time at which the node accepted the message.
@@ -242,6 +245,9 @@ pub struct RecordAnswer<'a> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Gap"))]
 pub struct GapAnswer {
+    /// The topic. Present only if the request has several topics or a pattern.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
     pub partition: u32,
     /// The first missing offset.
     pub from: u64,
@@ -365,14 +371,15 @@ pub struct SubscribeRequest {
     /// Without a group: the id or name of the node to subscribe. Defaults to the node that receives the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<crate::NodeRef>,
-    /// A single topic. Set either this or `topics`.
+    /// A single topic. With a group, it may be several names and patterns, separated by commas. Set either this or
+    /// `topics`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_selection))]
     pub topic: Option<String>,
-    /// Several topics. Set either this or `topic`.
+    /// Several topics. With a group, a pattern stands for the topics that match now. Set either this or `topic`.
     #[serde(default, deserialize_with = "list::<Topics, _, _>")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_selection))]
     pub topics: Vec<String>,
     /// The time without a request after which the consumer is removed from the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -22,6 +22,16 @@ pub fn nullable(schema: &mut Schema) {
 /// Constrains a topic name, or each entry of a list of topic names.
 pub fn topic_name(schema: &mut Schema) {
     let pattern = format!("^[a-zA-Z0-9._-]{{1,{}}}$", limits::TOPIC_NAME_BYTES_MAX);
+    set_text_pattern(schema, pattern);
+}
+
+/// Constrains topic names and patterns that are separated by commas, or each entry of a list of them.
+pub fn topic_selection(schema: &mut Schema) {
+    let one = format!("[a-zA-Z0-9._*-]{{1,{}}}", limits::TOPIC_NAME_BYTES_MAX);
+    set_text_pattern(schema, format!("^{one}(,{one})*$"));
+}
+
+fn set_text_pattern(schema: &mut Schema, pattern: String) {
     match schema.get_mut("items").map(<&mut Schema>::try_from) {
         Some(Ok(items)) => set(items, "pattern", pattern),
         _ => set(schema, "pattern", pattern),

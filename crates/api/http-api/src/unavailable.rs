@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Unavailable"))]
 pub struct UnavailableAnswer {
+    /// The topic. Present only if the request has several topics or a pattern.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
     pub partition: u32,
     /// The leader's node id. Null if the partition has no leader.
     pub node: Option<u16>,

@@ -18,7 +18,7 @@ use super::{Call, Caller, Operation, Resource};
 use crate::access::{Claim, Permit, Principal, Right};
 use crate::api::{
     Assignment, GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions,
-    TopicDescription, TopicSubscribers, UserDescription,
+    TopicDescription, TopicSet, TopicSubscribers, UserDescription,
 };
 use crate::directory::{NodeNames, NodeSyntax};
 use crate::environment::ClusterError;
@@ -109,6 +109,15 @@ impl Client {
         let permit = self.permit(right);
         permit.check()?;
         Ok((&self.services, permit))
+    }
+
+    /// Authorizes a caller with a valid login who may read the named topics. The operation must filter the others.
+    pub(super) fn authorize_topics(&self, topics: &TopicSet) -> Result<&Arc<Services>, Denied> {
+        if !self.has_all_rights()? {
+            let mut names = topics.names().iter();
+            names.try_for_each(|name| self.check(Operation::Read, Resource::Topic(name)))?;
+        }
+        Ok(&self.services)
     }
 
     /// Authorizes a caller who has `idempotent-write` on the cluster, or may write to some topic.

@@ -115,6 +115,10 @@ pub enum Limit {
         "a member subscribes to at most {GROUP_TOPICS_PER_MEMBER_MAX} topics, with {GROUP_MEMBER_BYTES_MAX} bytes of names; use several members"
     )]
     MemberTopics,
+    #[error(
+        "one read follows at most {topics} topics with {partitions} partitions in all; use narrower patterns"
+    )]
+    Followed { topics: usize, partitions: usize },
     #[error("a group keeps commits of at most {GROUP_COMMITS_MAX} partitions; use several groups")]
     GroupCommits,
     #[error("the note of a commit has at most {COMMIT_METADATA_BYTES_MAX} bytes; shorten it")]

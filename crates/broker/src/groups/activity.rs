@@ -10,7 +10,9 @@ use model::{Timestamp, TopicName};
 use parking_lot::Mutex;
 
 use super::Groups;
-use crate::api::{Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, Start};
+use crate::api::{
+    Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, MultiGroupPoll, Start,
+};
 use crate::error::GroupError;
 use crate::remote::GroupRequest;
 use crate::remote::message::groups::Visit;
@@ -151,14 +153,41 @@ impl Groups {
         self.call_group(GroupRequest::Commit(commit))
             .await?
             .done()?;
-        let now = self.node.time();
-        let consumer = consumer.unwrap_or_default();
-        self.visits.update(&group, &consumer, true, |known| {
-            known.visit.heard = now;
-            known.visit.committed = Some(now);
-            known.has_records = false;
-        });
+        self.note_commit(&group, consumer.as_deref());
         Ok(())
+    }
+
+    pub(super) fn note_commit(&self, group: &str, consumer: Option<&str>) {
+        let now = self.node.time();
+        self.visits
+            .update(group, consumer.unwrap_or_default(), true, |known| {
+                known.visit.heard = now;
+                known.visit.committed = Some(now);
+                known.has_records = false;
+            });
+    }
+
+    /// Records a successful poll of several topics, which began at `begun`.
+    pub(super) fn note_topics_poll(
+        &self,
+        client: Option<SocketAddr>,
+        poll: &MultiGroupPoll,
+        begun: Timestamp,
+        has_records: bool,
+    ) {
+        let now = self.node.time();
+        self.visits
+            .update(&poll.group, &poll.consumer, true, |known| {
+                let visit = &mut known.visit;
+                visit.heard = now;
+                visit.client = client.map(crate::address::describe);
+                if poll.auto_commit && has_records {
+                    visit.committed = Some(now);
+                } else if poll.done.is_some() && known.has_records {
+                    visit.committed = visit.committed.max(Some(begun));
+                }
+                known.has_records = has_records;
+            });
     }
 
     /// Records a successful request of a classic member.

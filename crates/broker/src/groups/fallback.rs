@@ -47,6 +47,16 @@ impl Groups {
             GroupRequest::Commit(commit) => {
                 self.topics.gossip_by_id(commit.cursor.topic()).is_some()
             }
+            GroupRequest::PollTopics(poll) => {
+                !poll.names.is_empty() && poll.names.iter().all(is_found)
+            }
+            GroupRequest::CommitTopics(commit) => {
+                let mut topics = commit
+                    .cursors
+                    .iter()
+                    .map(|it| self.topics.gossip_by_id(it.topic()));
+                !commit.cursors.is_empty() && topics.all(|topic| topic.is_some())
+            }
             GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
             GroupRequest::Unsubscribe { .. } => {
                 self.topics.gossip_topics().iter().any(|it| it.is_listed())

@@ -191,6 +191,9 @@ impl Groups {
     ) -> Result<Assignment, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
         let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;
+        coordinator
+            .slots
+            .earliest_origin(&slot.group, self.topics.origin());
         let is_missing = |topic: &&TopicName| self.topics.by_name(topic).is_none();
         let missing: Vec<_> = subscribe
             .topics

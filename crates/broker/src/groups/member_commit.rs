@@ -22,6 +22,15 @@ impl Groups {
         done: &Cursor,
     ) -> Result<(), GroupError> {
         let positions = positions_of(&*self.topic_of(done).await?, done);
+        self.commit_done_at(coordinator, slot, positions).await
+    }
+
+    pub(super) async fn commit_done_at(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
         let owned = self
             .commit_owned(coordinator, slot, &positions, false)
             .await;
@@ -44,6 +53,18 @@ impl Groups {
         cursor: &Cursor,
     ) -> Result<(), GroupError> {
         let positions = positions_of(&*self.topic_of(cursor).await?, cursor);
+        self.commit_explicitly_at(coordinator, slot, positions, cursor)
+            .await
+    }
+
+    /// Commits `positions`. That ends the consumer's batch if the batch was recorded with `cursor`.
+    pub(super) async fn commit_explicitly_at(
+        &self,
+        coordinator: &Coordinator,
+        slot: &ConsumerSlot,
+        positions: Positions,
+        cursor: &Cursor,
+    ) -> Result<(), GroupError> {
         let name = &slot.consumer;
         let (is_overtaken, is_displaced) = coordinator.with_deliveries(slot, |deliveries, now| {
             deliveries.begin_commit(now, name, cursor);

@@ -3,6 +3,7 @@
 //! Each poll is a heartbeat, and a waiting poll sends another every few seconds. A rebalance or a partition handover
 //! ends the wait: the member rejoins, and the poll returns at once with the new assignment.
 
+mod multi_topic;
 mod positions;
 mod wait;
 

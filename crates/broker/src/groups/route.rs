@@ -209,6 +209,14 @@ impl Groups {
             GroupRequest::PollWith(poll, options) => {
                 self.answer_poll(&groups, poll, options, memory).await?
             }
+            GroupRequest::PollTopics(poll) => {
+                let polled = Box::pin(self.answer_topics_poll(&groups, &poll, memory)).await?;
+                GroupResponse::TopicsPolled(Box::new(polled))
+            }
+            GroupRequest::CommitTopics(commit) => {
+                Box::pin(self.commit_topics(&groups, commit)).await?;
+                GroupResponse::Done
+            }
             GroupRequest::Commit(commit) => {
                 Box::pin(self.commit(&groups, commit)).await?;
                 GroupResponse::Done
@@ -416,7 +424,9 @@ impl Remote {
         };
         match request {
             GroupRequest::Classic(_) => self.check_version(node, VERSION_OF_KAFKA)?,
-            GroupRequest::Queue(_) => self.check_version(node, VERSION_OF_QUEUES)?,
+            GroupRequest::Queue(_)
+            | GroupRequest::PollTopics(_)
+            | GroupRequest::CommitTopics(_) => self.check_version(node, VERSION_OF_QUEUES)?,
             _ => {}
         }
         let max_wait = request.wait() + COORDINATOR_TIMEOUT.min(self.request_timeout(node) * 2);

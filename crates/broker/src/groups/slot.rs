@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::error::refused;
+use crate::api::Origin;
 use crate::error::GroupError;
 
 #[derive(Debug, Default)]
@@ -24,6 +25,8 @@ struct GroupSlots {
     changed: Arc<Notify>,
     beginning: Arc<tokio::sync::Mutex<()>>,
     consumers: BTreeMap<InstanceId, Arc<ConsumerSlot>>,
+    /// The earliest moment at which a consumer subscribed, or polled several topics.
+    origin: Option<Origin>,
 }
 
 type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
@@ -101,6 +104,17 @@ impl ConsumerSlots {
         let slot = slots.consumers.entry(consumer.clone()).or_insert_with(new);
         slot.state.lock().last_active = now;
         Arc::clone(slot)
+    }
+
+    /// Records that a consumer began at `origin`. Returns the earliest origin since the group last had no consumers.
+    pub(super) fn earliest_origin(&self, group: &GroupName, origin: Origin) -> Origin {
+        let mut groups = self.0.lock();
+        let Some(slots) = groups.get_mut(group) else {
+            return origin;
+        };
+        *slots
+            .origin
+            .insert(slots.origin.map_or(origin, |it| it.min(origin)))
     }
 
     /// Wakes the waiting polls of a group, so that they notice a rebalance at once.

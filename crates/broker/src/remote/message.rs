@@ -18,6 +18,7 @@
 pub(crate) mod classic;
 pub(crate) mod groups;
 pub(crate) mod monitoring;
+pub(crate) mod multi_topic;
 pub(crate) mod origin;
 mod preconditions;
 pub(crate) mod profile;
@@ -35,6 +36,7 @@ use model::{
 };
 use wire::Batch;
 use wire::codec::DecodeError;
+use wire::cursor::Cursor;
 
 use self::groups::Visit;
 pub(crate) use self::groups::{GroupRequest, GroupResponse};
@@ -119,6 +121,11 @@ pub(crate) enum RequestKind {
         after: Option<String>,
     },
     Survey(SurveyRequest),
+    /// Waits up to `wait` for records after any of these positions. Supported from version 14 on.
+    Watch {
+        cursors: Vec<Cursor>,
+        wait: Duration,
+    },
     /// A replication fetch, which long-polls for at most `wait`.
     Follow {
         session: Session,
@@ -290,6 +297,8 @@ pub(crate) enum Response {
         more: bool,
     },
     Survey(SurveyResponse),
+    /// The watched topics that have records, or that the node no longer leads.
+    Ready(Vec<TopicId>),
     /// Like `AppendOutcome`, with the number of disks that have each batch. Sent from cluster version 1 on.
     Published {
         outcomes: Vec<Result<PeerReceipt, PublishError>>,
@@ -375,6 +384,7 @@ wire::coded! { Rpc:
         7 => Group { coordinator, request },
         8 => Groups { after },
         70 => Survey(request),
+        130 => Watch { cursors, wait },
         9 => Follow { session, copies, moved, max_bytes, wait },
         10 => Ended { node, incarnation },
         13 => Poll(poll),
@@ -421,6 +431,7 @@ wire::coded! { Rpc:
         11 => GroupFailed(error),
         12 => Groups { groups, more },
         70 => Survey(response),
+        130 => Ready(topics),
         13 => Published { outcomes, copies },
         14 => ReplicaUpdate(parts),
         15 => Noted,

@@ -22,6 +22,7 @@ impl RequestKind {
             | Self::IdWindow { .. }
             | Self::Pull { .. }
             | Self::Await { .. }
+            | Self::Watch { .. }
             | Self::Logs { .. }
             | Self::Stats
             | Self::Listeners
@@ -50,7 +51,7 @@ impl RequestKind {
     /// Subtracts the time that a long poll has already waited. Returns how much was subtracted.
     pub(super) fn shorten_wait(&mut self, waited: Duration) -> Duration {
         let wait = match self {
-            Self::Fetch { wait, .. } | Self::Await { wait, .. } => wait,
+            Self::Fetch { wait, .. } | Self::Await { wait, .. } | Self::Watch { wait, .. } => wait,
             Self::Poll(poll) => &mut poll.wait,
             _ => return Duration::ZERO,
         };
@@ -67,6 +68,7 @@ impl GroupRequest {
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
                 poll.wait = poll.wait.saturating_sub(waited);
             }
+            Self::PollTopics(poll) => poll.wait = poll.wait.saturating_sub(waited),
             Self::Queue(request) => {
                 if let QueueRequest::Take(take, id) = &mut **request {
                     take.wait = take.wait.saturating_sub(waited);

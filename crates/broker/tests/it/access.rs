@@ -21,7 +21,7 @@ fn name(text: &str) -> TopicName {
 }
 
 /// Parses `EFFECT PRINCIPAL OPERATION KIND [NAME]`.
-fn rule(text: &str) -> AclEntry {
+pub(crate) fn rule(text: &str) -> AclEntry {
     let words: Vec<_> = text.split(' ').collect();
     AclEntry {
         effect: if words[0] == "allow" {

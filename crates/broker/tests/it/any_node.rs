@@ -1,7 +1,7 @@
 //! Topics whose partitions are spread over several nodes: any node serves any request.
 
 mod fetch;
-mod groups;
+pub(crate) mod groups;
 mod minority;
 mod registration;
 mod response_limits;

@@ -32,6 +32,7 @@ mod interest;
 mod listeners;
 mod lists;
 mod memory;
+mod multi_topic;
 mod names;
 mod node;
 mod poll;

@@ -2,10 +2,12 @@
 //!
 //! Standalone, it fetches stored batches and resumes after the last printed message when a connection breaks. In a
 //! group it polls, and commits the messages that the program reading its output has finished (at least once). With
-//! `--exec` it runs a command for each message. Each topic has its own [`TopicReader`].
+//! `--exec` it runs a command for each message. Each topic has its own [`TopicReader`], except that several topics are
+//! printed from one [`combined`] poll where that is possible.
 
 mod args;
 mod batches;
+mod combined;
 mod denied;
 mod end_offsets;
 mod exec;
@@ -116,7 +118,10 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         args,
     };
     let Some(topic) = subscription.args.only_topic() else {
-        return multi_topic::run(&subscription).await;
+        return match combined::run(&subscription).await? {
+            Some(()) => Ok(()),
+            None => multi_topic::run(&subscription).await,
+        };
     };
     let reader = subscription.reader(topic, TopicSource::Alone, subscription.ends(topic).await?)?;
     subscription.read(reader, subscription.stop_events()?).await

@@ -108,6 +108,7 @@ mod tests {
 
     fn unavailable_partitions(partitions: &[u32], reason: &str) -> Vec<UnavailableAnswer> {
         let one = |partition: &u32| UnavailableAnswer {
+            topic: None,
             partition: *partition,
             node: None,
             reason: reason.to_owned(),

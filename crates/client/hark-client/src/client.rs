@@ -198,6 +198,14 @@ impl Client {
         self.servers.lock().failed(&url);
     }
 
+    /// Reports that the current server cannot serve a request, so that the next one goes to another server.
+    pub fn prefer_another_server(&self) {
+        let mut servers = self.servers.lock();
+        if let Some(current) = servers.in_order().first() {
+            servers.failed(&current.url);
+        }
+    }
+
     /// Fetches the cluster's server list for failover. A failure is ignored: the configured servers remain.
     pub fn learn(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.refresh_servers())

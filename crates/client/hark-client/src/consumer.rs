@@ -1,12 +1,13 @@
-//! Consuming a topic, standalone or in a consumer group.
+//! Consuming topics, standalone or in a consumer group.
 //!
-//! Applications use [`Consumer`] and [`GroupConsumer`]. The other items are their building blocks, for programs that need
-//! their own flow control, such as `hark sub`.
+//! Applications use [`Consumer`], [`GroupConsumer`] and [`MultiTopicConsumer`]. The other items are their building
+//! blocks, for programs that need their own flow control, such as `hark sub`.
 
 mod fetch;
 mod group;
 mod member;
 mod membership;
+mod multi_topic;
 mod progress;
 mod revocations;
 mod standalone;
@@ -17,6 +18,7 @@ pub use self::fetch::{Fetch, FetchRequest, FetchedBatches, Position};
 pub use self::group::GroupConsumer;
 pub use self::member::{GroupMember, PollCursors};
 pub use self::membership::{Membership, keep_alive};
+pub use self::multi_topic::{MultiTopicConsumer, TopicMessage};
 pub use self::progress::Progress;
 pub use self::revocations::Revocations;
 pub use self::standalone::Consumer;
@@ -43,7 +45,7 @@ pub enum Start {
     TimestampMs(i64),
 }
 
-/// The options of a [`Consumer`] or a [`GroupConsumer`]. Created by [`Client::consumer`].
+/// The options of a consumer. Created by [`Client::consumer`].
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct ConsumerBuilder {
@@ -57,6 +59,8 @@ pub struct ConsumerBuilder {
 
 impl Client {
     /// Starts to configure a consumer of this topic. The topic need not exist yet.
+    ///
+    /// For a [`MultiTopicConsumer`], `topic` is names and patterns separated by commas, such as `orders.*,audit`.
     pub fn consumer(&self, topic: &str) -> ConsumerBuilder {
         ConsumerBuilder {
             client: self.clone(),

@@ -64,7 +64,9 @@ pub use builder::ClientBuilder;
 pub use bytes::Bytes;
 pub use call_error::{CallError, ConnectError, InvalidServer};
 pub use client::Client;
-pub use consumer::{Consumer, ConsumerBuilder, GroupConsumer, Start};
+pub use consumer::{
+    Consumer, ConsumerBuilder, GroupConsumer, MultiTopicConsumer, Start, TopicMessage,
+};
 pub use envelope;
 pub use error::Error;
 pub use http_api::{

@@ -57,8 +57,9 @@ impl Request {
         Self::new(Method::DELETE, path, false)
     }
 
-    /// Creates a long poll for up to `max` records of a topic, as JSON.
-    pub fn poll(topic: &model::TopicName, max: u64, wait: Duration) -> Self {
+    /// Creates a long poll for up to `max` records as JSON. `topic` is a name, or names and patterns separated by
+    /// commas.
+    pub fn poll(topic: &impl fmt::Display, max: u64, wait: Duration) -> Self {
         Self::get(&["poll"])
             .or_post(&["poll"])
             .query("topic", topic)

@@ -5,7 +5,6 @@ use door::Door;
 use grpc_api::{Assignment, NodeName};
 
 use model::{ErrorCode, Mode, NodeId, PartitionIndex, STARTS, Timestamp, TopicName};
-use wire::cursor::Cursor;
 
 use crate::error::GrpcError;
 
@@ -16,11 +15,6 @@ pub(crate) fn non_empty(text: &str) -> Option<&str> {
 pub(crate) fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
     text.parse()
         .map_err(|error| GrpcError::new(ErrorCode::InvalidTopicName, error))
-}
-
-pub(crate) fn cursor(text: &str) -> Result<Cursor, GrpcError> {
-    text.parse()
-        .map_err(|error| GrpcError::new(ErrorCode::InvalidCursor, error))
 }
 
 pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, GrpcError> {

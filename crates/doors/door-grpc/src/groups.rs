@@ -1,6 +1,6 @@
 //! The methods for consumer groups: commit, leave and administration.
 
-use broker::{Commit, GroupCommit, GroupDescription, GroupMember};
+use broker::{GroupCommit, GroupDescription, GroupMember};
 use door::Door;
 use grpc_api::{
     CommitRequest, Done, Group, GroupRequest, ListGroupsRequest, ListGroupsResponse, Member,
@@ -11,12 +11,9 @@ use crate::error::GrpcError;
 use crate::fields;
 
 pub(crate) async fn commit(door: &Door, request: CommitRequest) -> Result<Done, GrpcError> {
-    let commit = Commit {
-        cursor: fields::cursor(&request.cursor)?,
-        consumer: fields::non_empty(&request.consumer).map(str::to_owned),
-        group: request.group,
-    };
-    door.client().commit(commit).await?;
+    let consumer = fields::non_empty(&request.consumer).map(str::to_owned);
+    door.commit(request.group, consumer, &request.cursor)
+        .await?;
     Ok(Done {})
 }
 

@@ -1,14 +1,17 @@
-//! The `Subscribe` method: streams a topic, with or without a consumer group.
+//! The `Subscribe` method: streams topics, with or without a consumer group.
 
 use std::pin::pin;
 use std::time::Duration;
 
-use broker::{Delivered, GapReason, MemberOptions, Operation, Resource, Start};
-use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
+use broker::{
+    Delivered, GapReason, MemberOptions, MultiCursor, MultiStart, Operation, Resource, Selection,
+    Start,
+};
+use door::{Delivery, Door, Feed, MemberSettings, MultiSubscription, ReadOptions, Subscription};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
-use model::PartitionIndex;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
+use model::{PartitionIndex, TopicName};
 use tokio::time::Instant;
 
 use crate::error::GrpcError;
@@ -38,10 +41,10 @@ pub(crate) async fn subscribe(
         None => alone(&door, request).await?,
     };
     drop(memory);
-    let topic = subscription.topic().clone();
-    let may_read = || {
-        door.client()
-            .check(Operation::Read, Resource::Topic(&topic))
+    let topics = subscription.selection();
+    let may_read = || match &topics {
+        Selection::One(topic) => door.client().check(Operation::Read, Resource::Topic(topic)),
+        Selection::Several(topics) => door.client().check_topics(topics),
     };
     let mut denied = pin!(door.client().until_denied(may_read));
     let mut closing = pin!(door.listener().closing());
@@ -86,7 +89,7 @@ pub(crate) async fn subscribe(
     }
 }
 
-async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcError> {
+async fn alone(door: &Door, request: SubscribeRequest) -> Result<Feed, GrpcError> {
     if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
         return Err(GrpcError::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
@@ -97,12 +100,11 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, G
             "'commit' and 'max_uncommitted' need a 'group'",
         ));
     }
-    let topic = fields::topic_name(&request.topic)?;
-    let start = match (non_empty(&request.cursor), non_empty(&request.start)) {
+    let (topics, cursor) = (selection(&request)?, non_empty(&request.cursor));
+    let start = match (cursor, non_empty(&request.start)) {
         (Some(_), Some(_)) => return Err(GrpcError::request("give 'cursor' or 'start', not both")),
-        (Some(cursor), None) => Start::Cursor(fields::cursor(cursor)?),
         (None, Some(start)) => fields::start(start, door.client().now())?,
-        (None, None) => Start::Latest,
+        (_, None) => Start::Latest,
     };
     let by_time = match request.order.as_str() {
         "" | "partition" => false,
@@ -112,10 +114,36 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, G
     let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
     let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
-    Ok(Subscription::alone(door, slot, topic, partitions, start, options).await?)
+    match topics {
+        Selection::One(topic) => {
+            let start = cursor
+                .map(door::parse_cursor)
+                .transpose()?
+                .map_or(start, Start::Cursor);
+            let subscribed = Subscription::alone(door, slot, topic, partitions, start, options);
+            Ok(Feed::One(subscribed.await?))
+        }
+        Selection::Several(_) if partitions.is_some() => Err(GrpcError::request(
+            "'partitions' needs one topic, without a pattern",
+        )),
+        Selection::Several(topics) => {
+            let cursor = cursor.map(str::parse::<MultiCursor>).transpose()?;
+            let start = cursor.map_or(MultiStart::At(start), MultiStart::After);
+            let subscribed = Box::pin(MultiSubscription::alone(door, slot, topics, start, options));
+            Ok(Feed::Several(Box::new(subscribed.await?)))
+        }
+    }
 }
 
-fn member(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcError> {
+fn selection(request: &SubscribeRequest) -> Result<Selection, GrpcError> {
+    match (request.topic.as_str(), request.topics.as_slice()) {
+        (topic, []) => Ok(Selection::parse([topic])?),
+        ("", topics) => Ok(Selection::parse(topics.iter().map(String::as_str))?),
+        _ => Err(GrpcError::request("give 'topic' or 'topics', not both")),
+    }
+}
+
+fn member(door: &Door, request: SubscribeRequest) -> Result<Feed, GrpcError> {
     let of_others = [
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),
@@ -145,9 +173,9 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcEr
             "give 'max_uncommitted' or 'commit: false', not both",
         ));
     }
+    let topics = selection(&request)?;
     let member = MemberSettings {
         options,
-        topic: fields::topic_name(&request.topic)?,
         start: start.transpose()?.unwrap_or(Start::Earliest),
         session_timeout: request
             .session_timeout_ms
@@ -155,7 +183,13 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcEr
         group: request.group,
         consumer: request.consumer,
     };
-    Ok(Subscription::in_group(door, door.readers().slot()?, member))
+    let slot = door.readers().slot()?;
+    Ok(match topics {
+        Selection::One(topic) => Feed::One(Subscription::in_group(door, slot, topic, member)),
+        Selection::Several(topics) => Feed::Several(Box::new(MultiSubscription::in_group(
+            door, slot, topics, member,
+        ))),
+    })
 }
 
 fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, GrpcError> {
@@ -169,7 +203,7 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Grpc
 }
 
 fn next_response(
-    subscription: &mut Subscription,
+    subscription: &mut Feed,
     previous: &SubscribeResponse,
     records_max: usize,
 ) -> SubscribeResponse {
@@ -177,23 +211,32 @@ fn next_response(
         unavailable: previous.unavailable.clone(),
         ..SubscribeResponse::default()
     };
-    let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * subscription.cursor().positions().len());
+    let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * subscription.cursor_entries());
     while room > 0
         && response.records.len() < records_max
         && let Some(item) = subscription.pop()
     {
         match item {
             Delivery::Record(delivered) => {
-                room = room.saturating_sub(delivered.record.size());
-                response.records.push(record(delivered));
+                let topic = label(subscription.label());
+                room = room.saturating_sub(delivered.record.size() + topic.len());
+                response.records.push(record(topic, delivered));
             }
-            Delivery::Gap(missing) => response.gaps.push(gap(missing)),
+            Delivery::Gap(missing) => response
+                .gaps
+                .push(gap(label(subscription.label()), missing)),
             Delivery::Unavailable(away) => {
-                response.unavailable = away.into_iter().map(unavailable).collect();
+                response.unavailable = away.into_iter().map(|it| unavailable(None, it)).collect();
+            }
+            Delivery::UnavailableIn(away) => {
+                let away = away
+                    .into_iter()
+                    .map(|(topic, it)| unavailable(Some(&topic), it));
+                response.unavailable = away.collect();
             }
         }
     }
-    response.cursor = subscription.cursor().encode();
+    response.cursor = subscription.cursor_text();
     if let Some(held) = subscription.assignment() {
         response.generation = held.generation;
         response.assignment = fields::assignment(&held.partitions);
@@ -201,7 +244,12 @@ fn next_response(
     response
 }
 
+fn label(topic: Option<&TopicName>) -> String {
+    topic.map(TopicName::to_string).unwrap_or_default()
+}
+
 fn record(
+    topic: String,
     Delivered {
         partition,
         offset,
@@ -213,6 +261,7 @@ fn record(
         value: header.value,
     });
     Record {
+        topic,
         partition: partition.0,
         offset: offset.get(),
         timestamp: record.timestamp.unwrap_or_default().as_millis(),
@@ -222,12 +271,13 @@ fn record(
     }
 }
 
-fn gap(gap: broker::Gap) -> Gap {
+fn gap(topic: String, gap: broker::Gap) -> Gap {
     let reason = match gap.reason {
         GapReason::Deleted => "deleted",
         GapReason::Damaged => "damaged",
     };
     Gap {
+        topic,
         partition: gap.partition.0,
         start: gap.from.get(),
         end: gap.to.get(),
@@ -235,8 +285,9 @@ fn gap(gap: broker::Gap) -> Gap {
     }
 }
 
-fn unavailable(away: broker::Unavailable) -> Unavailable {
+fn unavailable(topic: Option<&TopicName>, away: broker::Unavailable) -> Unavailable {
     Unavailable {
+        topic: label(topic),
         partition: away.partition.0,
         node: away.node.map(fields::node),
         reason: away.reason,

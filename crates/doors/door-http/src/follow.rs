@@ -1,13 +1,13 @@
 //! Starts the subscription of an SSE or WebSocket request.
 
-use door::Subscription;
+use broker::Selection;
+use door::{Feed, MultiSubscription, Subscription};
 use http_api::{NodeRef, Partitions, list_text_or_null, owned_text_or_null};
-use model::TopicName;
 use serde::Deserialize;
 
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::poll::{Order, partitions, read_options, start};
+use crate::poll::{Order, multi_topic, partitions, read_options, start};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -31,12 +31,23 @@ pub(crate) struct FollowQuery {
 
 pub(crate) async fn follow(
     door: &Door,
-    topic: TopicName,
+    topics: Selection,
     query: FollowQuery,
-) -> Result<Subscription, HttpError> {
+) -> Result<Feed, HttpError> {
     let (slot, now) = (door.readers().slot()?, door.client().now());
+    let topic = match topics {
+        Selection::One(topic) => topic,
+        Selection::Several(topics) => {
+            multi_topic::refuse_partitions(query.partition.as_deref())?;
+            let start = multi_topic::start(now, query.cursor.as_deref(), query.from.as_deref())?;
+            let options = read_options(door, query.prefer.as_ref(), query.order)?;
+            let subscribed = Box::pin(MultiSubscription::alone(door, slot, topics, start, options));
+            return Ok(Feed::Several(Box::new(subscribed.await?)));
+        }
+    };
     let partitions = query.partition.as_deref().map(partitions).transpose()?;
     let start = start(now, query.cursor.as_deref(), query.from.as_deref())?;
     let options = read_options(door, query.prefer.as_ref(), query.order)?;
-    Ok(Subscription::alone(door, slot, topic, partitions, start, options).await?)
+    let subscribed = Subscription::alone(door, slot, topic, partitions, start, options);
+    Ok(Feed::One(subscribed.await?))
 }

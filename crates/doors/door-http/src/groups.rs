@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use broker::{Commit, GroupSubscribe, Resource};
+use broker::{GroupSubscribe, Resource, Selection};
 use http_api::{
     AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, NodeRef, ResetRequest,
     SubscribeRequest, UnsubscribeRequest,
@@ -11,7 +11,7 @@ use model::{ErrorCode, TopicName};
 use serde::Deserialize;
 
 use crate::access::allowed;
-use crate::convert::{assignment, cursor, group_answer};
+use crate::convert::{assignment, group_answer};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
@@ -24,15 +24,20 @@ pub(crate) async fn subscribe(
     _: NoQuery,
     Json(request, _memory): Json<SubscribeRequest>,
 ) -> Reply {
-    let topics = topics_named(request.topic.as_ref(), &request.topics)?;
+    let texts = topic_texts(request.topic.as_ref(), &request.topics)?;
     let member = member(request.group, request.consumer, request.node.as_ref())?;
     let Some((group, consumer)) = member else {
+        let topics = topics_named(texts)?;
         return subscriptions::change(&door, request.node.as_ref(), topics, true).await;
+    };
+    let topics = match Selection::parse(texts.iter().map(String::as_str))? {
+        Selection::One(topic) => vec![topic],
+        Selection::Several(topics) => door.client().names_in(&topics)?,
     };
     let subscribe = GroupSubscribe {
         group: group.clone(),
         consumer: consumer.clone(),
-        topics: topics.into_iter().collect(),
+        topics,
         session_timeout: session_timeout(request.session_timeout_ms),
     };
     let joined = door.unless_closing(door.client().group_subscribe(subscribe));
@@ -52,7 +57,7 @@ pub(crate) async fn unsubscribe(
 ) -> Reply {
     let member = member(request.group, request.consumer, request.node.as_ref())?;
     let Some((group, consumer)) = member else {
-        let topics = topics_named(request.topic.as_ref(), &request.topics)?;
+        let topics = topics_named(topic_texts(request.topic.as_ref(), &request.topics)?)?;
         return subscriptions::change(&door, request.node.as_ref(), topics, false).await;
     };
     if request.topic.is_some() || !request.topics.is_empty() {
@@ -82,15 +87,21 @@ fn member(
     Err(HttpError::new(ErrorCode::InvalidRequest, why))
 }
 
-fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicName>, HttpError> {
-    let names = match (topic, topics) {
-        (Some(topic), []) => std::slice::from_ref(topic),
-        (None, topics) if !topics.is_empty() => topics,
+fn topic_texts<'a>(
+    topic: Option<&'a String>,
+    topics: &'a [String],
+) -> Result<&'a [String], HttpError> {
+    match (topic, topics) {
+        (Some(topic), []) => Ok(std::slice::from_ref(topic)),
+        (None, topics) if !topics.is_empty() => Ok(topics),
         _ => {
             let why = "give either 'topic' or 'topics'";
-            return Err(HttpError::new(ErrorCode::InvalidRequest, why));
+            Err(HttpError::new(ErrorCode::InvalidRequest, why))
         }
-    };
+    }
+}
+
+fn topics_named(names: &[String]) -> Result<Vec<TopicName>, HttpError> {
     names.iter().map(|name| topic_name(name)).collect()
 }
 
@@ -99,12 +110,8 @@ pub(crate) async fn commit(
     _: NoQuery,
     Json(request, _memory): Json<CommitRequest>,
 ) -> Reply {
-    let commit = Commit {
-        group: request.group.clone(),
-        consumer: request.consumer.clone(),
-        cursor: cursor(&request.cursor)?,
-    };
-    door.client().commit(commit).await?;
+    let (group, consumer) = (request.group.clone(), request.consumer.clone());
+    door.commit(group, consumer, &request.cursor).await?;
     reply::ok(&CommitAnswer {
         group: request.group,
         consumer: request.consumer,

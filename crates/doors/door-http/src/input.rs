@@ -16,6 +16,6 @@ pub(crate) use params::{Params, refuse_body};
 #[cfg(feature = "testing")]
 pub(crate) use query::read_query;
 pub(crate) use query::{
-    NoQuery, Param, Query, Topic, check_path, check_query, parse_from, topic_name,
+    NoQuery, Param, Query, Topic, Topics, check_path, check_query, parse_from, topic_name,
 };
 pub(crate) use reader::Reader;

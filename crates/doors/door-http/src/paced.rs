@@ -6,6 +6,7 @@
 
 mod locations;
 mod page;
+mod topics;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,7 +18,7 @@ use broker::{
     BrowsedRecord, Delivered, FetchError, Part, Poll, ReadMode, ReadRequest, Share, Start,
 };
 use bytes::Bytes;
-use door::{Subscription, memory_cost};
+use door::{Feed, memory_cost};
 use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
@@ -30,6 +31,8 @@ use wire::cursor::Cursor;
 
 use self::locations::{Location, Locations};
 pub(crate) use self::page::page;
+use self::topics::Runs;
+pub(crate) use self::topics::poll_topics;
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::record_text::{Encodings, RecordText, TextPosition};
@@ -76,6 +79,8 @@ pub(crate) struct PacedResponse {
     door: Door,
     topic: TopicName,
     id: TopicId,
+    /// The topics of the items, if each item names its own. They take the place of `topic` and `id`.
+    runs: Option<Box<Runs>>,
     begin: Vec<u8>,
     /// The log positions of all items that are not completely sent.
     locations: Locations,
@@ -117,6 +122,7 @@ impl PacedResponse {
         Self {
             topic,
             id,
+            runs: None,
             begin,
             locations: items.iter().map(Item::location).collect(),
             form: match items.front() {
@@ -133,15 +139,18 @@ impl PacedResponse {
         }
     }
 
-    /// Creates a response that consists of `begin` followed by one large record of a subscription.
+    /// Creates a response that consists of `begin` followed by the large record that `feed` has just popped.
     pub(crate) fn followed(
         door: &Door,
-        subscription: &Subscription,
+        feed: &Feed,
         begin: Vec<u8>,
         record: Delivered,
-    ) -> Self {
-        let (name, id) = (subscription.topic().clone(), subscription.cursor().topic());
-        Self::new(door, name, id, begin, [Item::Record(record)].into())
+    ) -> Option<Self> {
+        let (name, id) = feed.source()?;
+        Some(Self {
+            runs: feed.label().map(|name| Runs::of_one_record(name, id)),
+            ..Self::new(door, name.clone(), id, begin, [Item::Record(record)].into())
+        })
     }
 
     pub(crate) fn with_end(self, end: Vec<u8>) -> Self {
@@ -183,7 +192,13 @@ impl PacedResponse {
                 && piece.len() < PIECE_BYTES
             {
                 let text = items.text.take();
-                let text = text.unwrap_or_else(|| item.text(&mut self.encodings));
+                let text = text.unwrap_or_else(|| {
+                    let text = item.text(&mut self.encodings);
+                    match self.runs.as_ref().and_then(|runs| runs.current()) {
+                        Some((topic, ..)) => text.with_topic(topic),
+                        None => text,
+                    }
+                });
                 if let Some(next) = text.write(self.taken, piece, PIECE_BYTES) {
                     self.taken = next;
                     items.text = Some(text);
@@ -191,6 +206,9 @@ impl PacedResponse {
                 }
                 (self.taken, self.encodings) = Default::default();
                 self.locations.next();
+                if let Some(runs) = &mut self.runs {
+                    runs.advance();
+                }
                 items.queue.pop_front();
                 if !self.locations.is_empty() {
                     piece.extend_from_slice(self.separator);
@@ -209,6 +227,10 @@ impl PacedResponse {
 
     async fn read_again(&mut self) -> Result<(), RecordsLost> {
         let first = self.locations.clone().next().ok_or(RecordsLost)?;
+        let mut left = usize::MAX;
+        if let Some(run) = self.runs.as_ref().and_then(|runs| runs.current()) {
+            (self.topic, self.id, left) = run.clone();
+        }
         let mut next = first.offset;
         let mut bytes = 0;
         let follows = |location: &Location| {
@@ -218,7 +240,12 @@ impl PacedResponse {
             bytes += location.bytes;
             is_next && fits
         };
-        let count = self.locations.clone().take_while(follows).count();
+        let count = self
+            .locations
+            .clone()
+            .take(left)
+            .take_while(follows)
+            .count();
         let position = (first.partition, first.offset);
         let poll = Poll {
             topic: self.topic.clone(),

@@ -1,12 +1,15 @@
 //! `/poll`: the long poll, by cursor or as a member of a group.
 
+pub(crate) mod multi_topic;
+
 use std::time::Duration;
 
 use axum::response::Response;
-use broker::{GroupPoll, MemberOptions, Poll, Polled, Start};
+use broker::{GroupPoll, MemberOptions, Poll, Polled, Selection, Start};
 use door::ReadOptions;
 use http_api::{
-    NodeRef, Partitions, PollAnswer, list_text_or_null, owned_text_or_null, record_answer, too_many,
+    NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
+    record_answer, too_many,
 };
 use model::limits::{
     PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, POLL_TIMEOUT_DEFAULT,
@@ -18,7 +21,7 @@ use serde::Deserialize;
 use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Params, Reader, parse_from, topic_name};
+use crate::input::{Params, Reader, parse_from};
 use crate::paced;
 use crate::reply::{self, Reply};
 
@@ -26,9 +29,12 @@ use crate::reply::{self, Reply};
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct PollQuery {
-    /// The topic to read.
-    #[cfg_attr(test, schemars(transform = http_api::schema::topic_name))]
-    topic: String,
+    /// The topic to read, or several names and patterns separated by commas. In a pattern, `*` stands for any
+    /// characters. Required, unless a JSON body has a list `topics` instead.
+    #[cfg_attr(test, schemars(transform = http_api::schema::topic_selection))]
+    topic: Option<String>,
+    #[cfg_attr(test, schemars(skip))]
+    topics: Option<TopicTexts>,
     /// The cursor of an earlier response, to continue after it.
     cursor: Option<String>,
     /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
@@ -94,11 +100,17 @@ pub(crate) fn read_options(
 /// group, starts at the committed offsets, at `from`, or by default at the beginning.
 pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQuery>) -> Reply {
     // Thousands of polls may wait at once. To keep their futures small, box them and consume the query first.
+    let topic = match query.selection()? {
+        Selection::One(topic) => topic,
+        Selection::Several(topics) => {
+            return Box::pin(multi_topic::poll(&door, &reader, topics, query)).await;
+        }
+    };
     if query.group.is_some() {
         // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
         let prefer = door.resolve_node(query.prefer.as_ref())?;
-        let (poll, options) = group_poll(query, door.client().now())?;
+        let (poll, options) = group_poll(topic, query, door.client().now())?;
         let options = MemberOptions { prefer, ..options };
         if reader.is_head() {
             return head(&door, &poll.topic).await;
@@ -106,7 +118,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
         Box::pin(wait_in_group(&door, &reader, poll, options)).await
     } else {
         let options = read_options(&door, query.prefer.as_ref(), query.order)?;
-        let poll = plain_poll(query, door.client().now())?;
+        let poll = plain_poll(topic, query, door.client().now())?;
         if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
@@ -120,7 +132,18 @@ async fn head(door: &Door, topic: &TopicName) -> Reply {
     Ok(reply::head("application/json"))
 }
 
-pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, HttpError> {
+impl PollQuery {
+    pub(crate) fn selection(&self) -> Result<Selection, HttpError> {
+        match (&self.topic, &self.topics) {
+            (Some(topic), None) => Ok(Selection::parse([topic.as_str()])?),
+            (None, Some(topics)) => Ok(Selection::parse(topics.0.iter().map(String::as_str))?),
+            (Some(_), Some(_)) => Err(invalid("give 'topic' or 'topics', not both".into())),
+            (None, None) => Err(invalid("missing field `topic`".into())),
+        }
+    }
+}
+
+fn check_plain_query(query: &PollQuery) -> Result<(), HttpError> {
     let of_groups = [
         ("consumer", query.consumer.is_some()),
         ("session_timeout_ms", query.session_timeout_ms.is_some()),
@@ -131,8 +154,17 @@ pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, HttpE
     if let Some((name, _)) = of_groups.iter().find(|(_, given)| *given) {
         return Err(invalid(format!("'{name}' is given without 'group'")));
     }
+    Ok(())
+}
+
+pub(crate) fn plain_poll(
+    topic: TopicName,
+    query: PollQuery,
+    now: Timestamp,
+) -> Result<Poll, HttpError> {
+    check_plain_query(&query)?;
     Ok(Poll {
-        topic: topic_name(&query.topic)?,
+        topic,
         partitions: query.partition.as_deref().map(partitions).transpose()?,
         start: start(now, query.cursor.as_deref(), query.from.as_deref())?,
         max_records: max_records(query.max)?,
@@ -140,17 +172,13 @@ pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, HttpE
     })
 }
 
-pub(crate) fn group_poll(
-    query: PollQuery,
-    now: Timestamp,
-) -> Result<(GroupPoll, MemberOptions), HttpError> {
+fn check_group_query(query: &PollQuery) -> Result<(), HttpError> {
     if query.partition.is_some() {
         return Err(invalid(
             "a group assigns the partitions: leave out 'partition'".into(),
         ));
     }
-    let never_commits = query.commit == Some(false);
-    if never_commits && query.auto_commit == Some(true) {
+    if query.commit == Some(false) && query.auto_commit == Some(true) {
         return Err(invalid(
             "give 'commit=false' or 'auto_commit=true', not both".into(),
         ));
@@ -160,9 +188,23 @@ pub(crate) fn group_poll(
             "a group shares the partitions among its members: leave out 'order'".into(),
         ));
     }
-    let consumer = query
-        .consumer
-        .ok_or_else(|| invalid("'group' needs 'consumer'".into()))?;
+    match query.consumer {
+        Some(_) => Ok(()),
+        None => Err(invalid("'group' needs 'consumer'".into())),
+    }
+}
+
+fn group_start(from: Option<&str>, now: Timestamp) -> Result<Start, HttpError> {
+    from.map_or(Ok(Start::Earliest), |from| parse_from(from, now))
+}
+
+pub(crate) fn group_poll(
+    topic: TopicName,
+    query: PollQuery,
+    now: Timestamp,
+) -> Result<(GroupPoll, MemberOptions), HttpError> {
+    check_group_query(&query)?;
+    let never_commits = query.commit == Some(false);
     let after = query.after.as_deref().map(cursor).transpose()?;
     let done = query.cursor.as_deref().map(cursor).transpose()?;
     let (done, after) = match never_commits {
@@ -176,13 +218,10 @@ pub(crate) fn group_poll(
     };
     let poll = GroupPoll {
         group: query.group.unwrap_or_default(),
-        consumer,
-        topic: topic_name(&query.topic)?,
+        consumer: query.consumer.unwrap_or_default(),
+        topic,
         done,
-        start: query
-            .from
-            .as_deref()
-            .map_or(Ok(Start::Earliest), |from| parse_from(from, now))?,
+        start: group_start(query.from.as_deref(), now)?,
         auto_commit: query.auto_commit.unwrap_or(false),
         max_records: max_records(query.max)?,
         wait: wait_time(query.timeout_ms),

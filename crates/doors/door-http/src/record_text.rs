@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use broker::Delivered;
 use bytes::Bytes;
 use http_api::{Encoding, Headers, RecordAnswer, by_name, is_text, record_answer};
-use model::Header;
+use model::{Header, TopicName};
 use serde::Serialize;
 
 /// Records up to this size are serialized in one step.
@@ -57,6 +57,7 @@ impl RecordText {
         });
         // Serialize a template without user data, so that searching it for a field name cannot match inside a value.
         let frame = json(&RecordAnswer {
+            topic: None,
             partition: delivered.partition.0,
             offset: delivered.offset.get(),
             timestamp: record.timestamp.unwrap_or_default().as_millis(),
@@ -79,6 +80,16 @@ impl RecordText {
         let PartsBuilder { mut parts, rest } = parts;
         parts.push(Part::Raw(rest));
         Self(parts)
+    }
+
+    /// Adds the field that a record has in a read of several topics.
+    pub(crate) fn with_topic(mut self, topic: &TopicName) -> Self {
+        if let Some(Part::Raw(first)) = self.0.first_mut() {
+            *first = first.slice("{".len().min(first.len())..);
+        }
+        let field = [b"{\"topic\":", &*json(&topic.as_str()), b","].concat();
+        self.0.insert(0, Part::Raw(field.into()));
+        self
     }
 
     /// Adds the fields that a record has on a page.

@@ -7,33 +7,34 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use broker::GroupError;
+use broker::{GroupError, Selection};
 use bytes::Bytes;
-use door::{Delivery, Subscription};
+use door::{Delivery, Feed};
 use futures_util::stream;
-use http_api::{SocketFrame, record_answer};
+use http_api::{SocketFrame, UnavailableAnswer};
 use listener::PIECE_BYTES;
 use listener_http::Connection;
 use model::ErrorCode;
 use serde::Serialize;
 
-use crate::convert::{gap_answer, unavailable};
+use crate::convert::{fed_gap, fed_record, unavailable, unavailable_in};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, follow};
-use crate::input::{Params, Reader, Topic};
+use crate::input::{Params, Reader, Topics};
 use crate::paced::{PacedResponse, RecordsLost, YieldBudget};
+use crate::poll::multi_topic;
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
 
 const RETRY_MS: u32 = 1000;
 const END_OF_EVENT: &[u8] = b"\n\n";
 
-/// Streams a topic from `Last-Event-ID`, `cursor` or `from`, or by default from its end.
+/// Streams topics from `Last-Event-ID`, `cursor` or `from`, or by default from their ends.
 pub(crate) async fn stream(
     door: Door,
-    Topic(topic): Topic,
+    Topics(topics): Topics,
     reader: Reader,
     headers: HeaderMap,
     Params(mut query): Params<FollowQuery>,
@@ -47,11 +48,19 @@ pub(crate) async fn stream(
     }
     drop(headers);
     let mut response = if reader.is_head() {
-        door.client().check_readable(&topic).await?;
-        reply::head(EVENTS)
+        match &topics {
+            Selection::One(topic) => {
+                door.client().check_readable(topic).await?;
+                reply::head(EVENTS)
+            }
+            Selection::Several(topics) => multi_topic::head(&door, topics, EVENTS).await?,
+        }
     } else {
-        reader.check_stored_locally(&door, &topic)?;
-        let subscription = follow(&door, topic, query).await?;
+        match &topics {
+            Selection::One(topic) => reader.check_stored_locally(&door, topic)?,
+            Selection::Several(topics) => reader.check_named_stored_locally(&door, topics)?,
+        }
+        let subscription = follow(&door, topics, query).await?;
         let client = Client {
             door,
             connection: reader.connection,
@@ -69,10 +78,10 @@ pub(crate) async fn stream(
 }
 
 enum Step {
-    Begin(Client, Subscription),
-    Follow(Client, Subscription),
+    Begin(Client, Feed),
+    Follow(Client, Feed),
     /// A large record is being sent in chunks.
-    SendLarge(Box<PacedResponse>, Client, Subscription),
+    SendLarge(Box<PacedResponse>, Client, Feed),
     End,
 }
 
@@ -85,7 +94,7 @@ struct Client {
 impl Client {
     /// Waits for items. Returns false when a heartbeat is due. A half-closed client gets a heartbeat at once, which
     /// reveals whether it has disconnected.
-    async fn wait(&self, subscription: &mut Subscription) -> Result<bool, GroupError> {
+    async fn wait(&self, subscription: &mut Feed) -> Result<bool, GroupError> {
         tokio::select! {
             biased;
             filled = subscription.fill(self.door.options().heartbeat) => filled,
@@ -99,7 +108,7 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
     loop {
         let (block, next) = match step {
             Step::Begin(client, subscription) => {
-                let head = format!("retry: {RETRY_MS}\nid: {}\n\n", subscription.cursor());
+                let head = format!("retry: {RETRY_MS}\nid: {}\n\n", subscription.cursor_text());
                 (Bytes::from(head), Step::Follow(client, subscription))
             }
             Step::Follow(mut client, mut subscription) => {
@@ -155,7 +164,7 @@ enum Events {
 }
 
 /// Serializes about one chunk of events. The rest stay in the subscription, where they can be evicted.
-fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
+fn next_events(door: &Door, subscription: &mut Feed) -> Events {
     let mut text = Vec::new();
     while text.len() < PIECE_BYTES
         && let Some((item, id)) = subscription.pop_with_cursor()
@@ -163,21 +172,43 @@ fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
         match item {
             Delivery::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
                 begin_event(&mut text, "", id.as_deref());
-                let paced = PacedResponse::followed(door, subscription, text, record);
+                let Some(paced) = PacedResponse::followed(door, subscription, text, record) else {
+                    return Events::Small(Vec::new());
+                };
                 return Events::Large(Box::new(paced.with_end(END_OF_EVENT.to_vec())));
             }
             Delivery::Record(record) => {
-                event(&mut text, "", id.as_deref(), &record_answer(&record));
+                event(
+                    &mut text,
+                    "",
+                    id.as_deref(),
+                    &fed_record(subscription, &record),
+                );
             }
-            Delivery::Gap(gap) => event(&mut text, "gap", id.as_deref(), &gap_answer(&gap)),
+            Delivery::Gap(gap) => event(
+                &mut text,
+                "gap",
+                id.as_deref(),
+                &fed_gap(subscription, &gap),
+            ),
             Delivery::Unavailable(away) => {
-                let unavailable = unavailable(&away);
-                let frame = SocketFrame::Unavailable { unavailable };
-                event(&mut text, "unavailable", id.as_deref(), &frame);
+                unavailable_event(&mut text, id.as_deref(), unavailable(&away));
+            }
+            Delivery::UnavailableIn(away) => {
+                unavailable_event(&mut text, id.as_deref(), unavailable_in(&away));
             }
         }
     }
     Events::Small(text)
+}
+
+fn unavailable_event(to: &mut Vec<u8>, id: Option<&str>, unavailable: Vec<UnavailableAnswer>) {
+    event(
+        to,
+        "unavailable",
+        id,
+        &SocketFrame::Unavailable { unavailable },
+    );
 }
 
 fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl Serialize) {

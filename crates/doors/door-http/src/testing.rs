@@ -139,9 +139,10 @@ fn browsing(query: Result<browse::BrowseQuery, HttpError>) -> Option<String> {
 
 fn polls(read: impl Fn() -> Result<poll::PollQuery, HttpError>) -> Vec<String> {
     let now = Timestamp::from_millis(1_700_000_000_000).unwrap_or_default();
-    let alone = read().and_then(|query| poll::plain_poll(query, now));
-    let in_group = read().and_then(|query| poll::group_poll(query, now));
-    [shown(alone), shown(in_group)]
+    let topics = read().and_then(|query| query.selection());
+    let alone = read().and_then(|query| poll::plain_poll(topic_name("t")?, query, now));
+    let in_group = read().and_then(|query| poll::group_poll(topic_name("t")?, query, now));
+    [shown(topics), shown(alone), shown(in_group)]
         .into_iter()
         .flatten()
         .collect()

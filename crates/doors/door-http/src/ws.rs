@@ -1,7 +1,7 @@
 //! `GET /topics/{topic}/ws`: a WebSocket that streams a topic's records and accepts messages to publish.
 //!
 //! All data frames are text. The node sends records, gaps, receipts and errors; the client sends messages in the NDJSON
-//! line format. With `from=none` the client only publishes.
+//! line format. With `from=none` the client only publishes. With several topics or a pattern, it only reads.
 //!
 //! Unacknowledged messages, prefetched records and the message size are all bounded. A client's message counts against
 //! the request budget from its first byte until it is acknowledged. While a message waits for memory, the socket is not
@@ -18,20 +18,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use broker::{Delivered, GroupError, Operation, Resource};
-use door::{Delivery, Subscription};
+use broker::{Delivered, GroupError, Operation, Resource, Selection};
+use door::{Delivery, Feed};
 use futures_util::future::maybe_done;
-use http_api::{Receipt, SocketFrame, record_answer};
+use http_api::{Receipt, SocketFrame};
 use listener::{Keepalive, LimitError};
 use listener_http::Connection;
 use model::{ErrorCode, TopicName};
 use tokio::time::{Instant, sleep_until};
 
-use crate::convert::{gap_answer, unavailable};
+use crate::convert::{fed_gap, fed_record, unavailable, unavailable_in};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::follow::{FollowQuery, follow};
-use crate::input::{Query, Topic};
+use crate::input::{Query, Topics};
 use crate::paced::PacedResponse;
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::Reply;
@@ -57,18 +57,23 @@ const PUBLISH_ONLY: &str = "none";
 
 pub(crate) async fn socket(
     door: Door,
-    Topic(topic): Topic,
+    Topics(topics): Topics,
     Query(query): Query<FollowQuery>,
     Extension(connection): Extension<Arc<Connection>>,
     handshake: Handshake,
 ) -> Reply {
+    let topic = match &topics {
+        Selection::One(topic) => Some(topic.clone()),
+        Selection::Several(_) => None,
+    };
     let subscription = match (&query.cursor, query.from.as_deref()) {
         (None, Some(PUBLISH_ONLY)) => {
+            let topic = topic.as_ref().ok_or_else(publishes::needs_one_topic)?;
             door.client()
-                .check(Operation::Write, Resource::Topic(&topic))?;
+                .check(Operation::Write, Resource::Topic(topic))?;
             None
         }
-        _ => Some(follow(&door, topic.clone(), query).await?),
+        _ => Some(follow(&door, topics, query).await?),
     };
     let (accept, upgraded) = handshake.into_parts();
     tokio::spawn(async move {
@@ -84,7 +89,7 @@ pub(crate) async fn socket(
             door,
             connection,
         };
-        session.run(&topic, subscription).await;
+        session.run(topic.as_ref(), subscription).await;
     });
     Ok(Handshake::answer(accept))
 }
@@ -111,7 +116,7 @@ struct SessionEnded;
 
 impl Session {
     /// Serves the socket until it closes. A client that only publishes has no subscription.
-    async fn run(mut self, topic: &TopicName, mut subscription: Option<Subscription>) {
+    async fn run(mut self, topic: Option<&TopicName>, mut subscription: Option<Feed>) {
         while let Ok(()) = self.forward_next(topic, &mut subscription).await {}
         let Self {
             publishes,
@@ -126,8 +131,8 @@ impl Session {
 
     async fn forward_next(
         &mut self,
-        topic: &TopicName,
-        subscription: &mut Option<Subscription>,
+        topic: Option<&TopicName>,
+        subscription: &mut Option<Feed>,
     ) -> Result<(), SessionEnded> {
         let door = self.door.clone();
         let filled = self.handle_during(fill(subscription, &door, topic)).await?;
@@ -256,7 +261,7 @@ impl Session {
         }
     }
 
-    async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), SessionEnded> {
+    async fn feed_records(&mut self, subscription: &mut Feed) -> Result<(), SessionEnded> {
         for _ in 0..RECORDS_PER_TURN {
             let Some((item, cursor)) = subscription.pop_with_cursor() else {
                 break;
@@ -267,15 +272,18 @@ impl Session {
                     continue;
                 }
                 Delivery::Record(ref record) => SocketFrame::Record {
-                    record: record_answer(record),
+                    record: fed_record(subscription, record),
                     cursor,
                 },
                 Delivery::Gap(ref gap) => SocketFrame::Gap {
-                    gap: gap_answer(gap),
+                    gap: fed_gap(subscription, gap),
                     cursor,
                 },
                 Delivery::Unavailable(ref away) => SocketFrame::Unavailable {
                     unavailable: unavailable(away),
+                },
+                Delivery::UnavailableIn(ref away) => SocketFrame::Unavailable {
+                    unavailable: unavailable_in(away),
                 },
             };
             self.feed(&frame).await?;
@@ -286,7 +294,7 @@ impl Session {
     /// Sends a large record as fragments. Between two fragments, the record may be evicted and read again.
     async fn send_in_parts(
         &mut self,
-        subscription: &Subscription,
+        subscription: &Feed,
         record: Delivered,
         cursor: Option<String>,
     ) -> Result<(), SessionEnded> {
@@ -296,7 +304,7 @@ impl Session {
         };
         let begin = b"{\"record\":".to_vec();
         let paced = PacedResponse::followed(&self.door, subscription, begin, record);
-        let mut paced = paced.with_end(end.into_bytes());
+        let mut paced = paced.ok_or(SessionEnded)?.with_end(end.into_bytes());
         let mut kind = FrameKind::Text;
         while let Some(part) = paced.next().await {
             let Ok(part) = part else {
@@ -361,17 +369,18 @@ impl Session {
 
 /// Waits until the subscription may have items. Fails if the right to read (to write, for a publisher) is lost.
 async fn fill(
-    subscription: &mut Option<Subscription>,
+    subscription: &mut Option<Feed>,
     door: &Door,
-    topic: &TopicName,
+    topic: Option<&TopicName>,
 ) -> Result<(), GroupError> {
     if let Some(subscription) = subscription {
         return subscription.fill(door.options().heartbeat).await.map(drop);
     }
-    let may_write = || {
+    let check = |topic| {
         door.client()
             .check(Operation::Write, Resource::Topic(topic))
     };
+    let may_write = || topic.map_or(Ok(()), check);
     Err(door.client().until_denied(may_write).await.into())
 }
 

@@ -4,7 +4,9 @@
 //! reports failures as a [`Refusal`].
 
 mod counters;
+mod feed;
 mod forwarded;
+mod multi_subscription;
 mod read_options;
 mod refusal;
 mod subscription;
@@ -14,7 +16,10 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use broker::{AccessError, Caller, Client, LoginMode, Principal, ReadMode, Share};
+use broker::{
+    AccessError, Caller, Client, Commit, LoginMode, MultiCommit, MultiCursor, Principal, ReadMode,
+    Share,
+};
 use futures_util::future::BoxFuture;
 use listener::{Budget, LimitError, Limits, Listener, Readers, Service, Tls};
 use model::Timestamp;
@@ -23,8 +28,10 @@ use tls::Report;
 use tokio::net::TcpListener;
 
 pub use counters::RequestCounter;
+pub use feed::Feed;
 pub use forwarded::{TrustedProxy, forwarded_client};
-pub use read_options::{ReadOptions, parse_start};
+pub use multi_subscription::MultiSubscription;
+pub use read_options::{ReadOptions, parse_cursor, parse_start};
 pub use refusal::{Details, Refusal};
 pub use subscription::{Delivery, MemberSettings, Subscription, memory_cost};
 pub use visitor::Visitor;
@@ -239,6 +246,28 @@ impl Door {
     /// Returns the earliest expiry among the node's client-facing and node-to-node certificates, including CAs.
     pub fn certificates_expire(&self) -> Option<Timestamp> {
         self.certificates().filter_map(|it| it.expires()).min()
+    }
+
+    /// Commits a cursor of one topic or of several.
+    pub async fn commit(
+        &self,
+        group: String,
+        consumer: Option<String>,
+        cursor: &str,
+    ) -> Result<(), Refusal> {
+        let committed = match MultiCursor::is_kind_of(cursor) {
+            true => self.client.commit_topics(MultiCommit {
+                group,
+                consumer,
+                cursor: cursor.parse()?,
+            }),
+            false => self.client.commit(Commit {
+                group,
+                consumer,
+                cursor: parse_cursor(cursor)?,
+            }),
+        };
+        Ok(committed.await?)
     }
 
     /// Runs a long poll, counting it against the limit on waiting readers. Fails if shutdown begins first.

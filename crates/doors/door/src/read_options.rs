@@ -1,9 +1,15 @@
 //! The start position, the replica and the order of a read.
 
-use broker::{NodeError, NodeSyntax, Order, Poll, ReadRequest, Start};
-use model::{NodeId, StartAt, Timestamp};
+use std::time::Duration;
 
-use crate::Door;
+use broker::{
+    MultiCursor, MultiPoll, MultiStart, NodeError, NodeSyntax, Order, Poll, ReadRequest, Start,
+    TopicSet,
+};
+use model::{ErrorCode, NodeId, StartAt, Timestamp};
+use wire::cursor::{Cursor, CursorError};
+
+use crate::{Door, Refusal};
 
 /// The replica and the order of a read. The default reads from the leaders, partition by partition.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,6 +38,23 @@ impl ReadOptions {
         }
         request
     }
+
+    /// Builds a poll of several topics that only resolves `start`. The caller sets the record limit and the wait.
+    pub fn multi_poll(self, door: &Door, topics: TopicSet, start: MultiStart) -> MultiPoll {
+        MultiPoll {
+            topics,
+            start,
+            max_records: 0,
+            max_bytes: door.share().clone(),
+            wait: Duration::ZERO,
+            order: if self.by_time {
+                Order::Time
+            } else {
+                Order::Partition
+            },
+            prefer: self.copy,
+        }
+    }
 }
 
 impl Door {
@@ -39,6 +62,17 @@ impl Door {
         let resolve = |node: String| self.client().resolve_node(&node, NodeSyntax::Lenient);
         node.map(|it| resolve(it.to_string())).transpose()
     }
+}
+
+/// Parses the cursor of one topic.
+pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
+    text.parse().map_err(|error| match error {
+        CursorError::Version(_) if MultiCursor::is_kind_of(text) => {
+            let why = "this cursor belongs to a read with several topics or a pattern; give the same topics again";
+            Refusal::new(ErrorCode::InvalidCursor, why)
+        }
+        error => Refusal::new(ErrorCode::InvalidCursor, error),
+    })
 }
 
 /// Parses the start position of a read, in one of the forms of [`model::STARTS`].

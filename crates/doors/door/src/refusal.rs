@@ -1,6 +1,9 @@
 //! The protocol-neutral error of a request. Each door maps its code to a status of its own protocol.
 
-use broker::{AccessError, Denied, FetchError, GroupError, NodeError, PublishError, TopicError};
+use broker::{
+    AccessError, Denied, FetchError, GroupError, MultiCursorError, NodeError, PublishError,
+    SelectionError, TopicError,
+};
 use listener::LimitError;
 use model::{ErrorCode, Offset, PartitionIndex};
 
@@ -63,6 +66,21 @@ macro_rules! from_broker_errors {
 }
 
 from_broker_errors!(AccessError, NodeError, PublishError, TopicError);
+
+impl From<SelectionError> for Refusal {
+    fn from(error: SelectionError) -> Self {
+        match error {
+            SelectionError::Name(_) => Self::new(ErrorCode::InvalidTopicName, error),
+            SelectionError::TooMany => Self::new(ErrorCode::LimitReached, error),
+        }
+    }
+}
+
+impl From<MultiCursorError> for Refusal {
+    fn from(error: MultiCursorError) -> Self {
+        Self::new(ErrorCode::InvalidCursor, error)
+    }
+}
 
 impl From<Denied> for Refusal {
     fn from(denied: Denied) -> Self {

@@ -18,11 +18,11 @@ use wire::cursor::Cursor;
 use crate::{Door, ReadOptions};
 
 /// Maximum number of records that are prefetched and buffered for the client.
-const PREFETCH_RECORDS_MAX: usize = 1024;
+pub(crate) const PREFETCH_RECORDS_MAX: usize = 1024;
 /// With more partitions than this, cursors are long, so only the last record of each fetch carries one.
-const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
+pub(crate) const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
 /// Maximum wait of a poll while partitions are unavailable, so that their recovery is noticed soon.
-const UNAVAILABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const UNAVAILABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Approximate memory overhead of one buffered record.
 const OVERHEAD_BYTES: usize = 128;
 
@@ -56,7 +56,6 @@ enum Source {
 pub struct MemberSettings {
     pub group: String,
     pub consumer: String,
-    pub topic: TopicName,
     /// The start position for partitions without a committed offset.
     pub start: Start,
     /// The time for which the consumer stays a member after its stream has ended.
@@ -71,6 +70,8 @@ pub enum Delivery {
     Gap(Gap),
     /// The full list of unavailable partitions, sent whenever it changes.
     Unavailable(Vec<Unavailable>),
+    /// The same list for a subscription to several topics.
+    UnavailableIn(Vec<(TopicName, Unavailable)>),
 }
 
 impl Subscription {
@@ -101,11 +102,16 @@ impl Subscription {
 
     /// Subscribes as a group member, starting at the committed offsets. The first [`fill`](Self::fill) joins the group.
     /// The subscription never commits.
-    pub fn in_group(door: &Door, slot: ReaderSlot, member: MemberSettings) -> Self {
+    pub fn in_group(
+        door: &Door,
+        slot: ReaderSlot,
+        topic: TopicName,
+        member: MemberSettings,
+    ) -> Self {
         let poll = GroupPoll {
             group: member.group,
             consumer: member.consumer,
-            topic: member.topic,
+            topic,
             start: member.start,
             session_timeout: member.session_timeout,
             done: None,
@@ -175,7 +181,10 @@ impl Subscription {
         if polled.records.is_empty() && polled.gaps.is_empty() {
             self.cursor.clone_from(&self.end);
         }
-        self.prefetched = self.door.budget().keep_in(memory, in_order(polled));
+        self.prefetched = self
+            .door
+            .budget()
+            .keep_in(memory, in_order(polled.records, polled.gaps));
         let indexes: Vec<_> = unavailable.iter().map(|it| it.partition).collect();
         if self.unavailable != indexes {
             self.unavailable = indexes;
@@ -202,7 +211,7 @@ impl Subscription {
                 .cursor
                 .set(record.partition, record.offset.saturating_add(1)),
             Delivery::Gap(gap) => self.cursor.set(gap.partition, gap.to),
-            Delivery::Unavailable(_) => {}
+            Delivery::Unavailable(_) | Delivery::UnavailableIn(_) => {}
         }
         Some(item)
     }
@@ -371,11 +380,10 @@ fn only(cursor: Cursor, wanted: Option<&[PartitionIndex]>) -> Cursor {
 }
 
 /// Puts each gap before the next record of its partition, so that no cursor skips an unreported gap.
-fn in_order(polled: Polled) -> VecDeque<Delivery> {
-    let mut gaps = polled.gaps;
+pub(crate) fn in_order(records: Vec<Delivered>, mut gaps: Vec<Gap>) -> VecDeque<Delivery> {
     gaps.sort_by_key(|gap| (gap.partition, gap.from));
-    let mut items = VecDeque::with_capacity(polled.records.len() + gaps.len());
-    for record in polled.records {
+    let mut items = VecDeque::with_capacity(records.len() + gaps.len());
+    for record in records {
         let is_before = |gap: &Gap| gap.partition == record.partition && gap.to <= record.offset;
         while let Some(at) = gaps.iter().position(is_before) {
             items.push_back(Delivery::Gap(gaps.remove(at)));
@@ -389,7 +397,7 @@ fn in_order(polled: Polled) -> VecDeque<Delivery> {
 #[cfg(test)]
 mod tests {
     use broker::GapReason;
-    use model::{Offset, Record, TopicId};
+    use model::{Offset, Record};
 
     use super::*;
 
@@ -414,13 +422,9 @@ mod tests {
 
     #[test]
     fn gaps_come_before_the_records_that_follow_them() {
-        let polled = Polled {
-            records: vec![record(1, 0), record(0, 5), record(1, 1), record(1, 9)],
-            gaps: vec![gap(1, 2, 9), gap(0, 0, 5), gap(2, 0, 3)],
-            unavailable: Vec::new(),
-            cursor: Cursor::new(TopicId::from_bytes([0; 16]), []),
-        };
-        let items: Vec<Delivery> = in_order(polled).into();
+        let records = vec![record(1, 0), record(0, 5), record(1, 1), record(1, 9)];
+        let gaps = vec![gap(1, 2, 9), gap(0, 0, 5), gap(2, 0, 3)];
+        let items: Vec<Delivery> = in_order(records, gaps).into();
         assert_eq!(
             items,
             [

@@ -3,6 +3,7 @@
 mod admin;
 mod client;
 mod faults;
+mod multi_topic;
 mod protocol;
 mod python;
 

@@ -92,6 +92,8 @@ pub struct Error {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubscribeRequest {
+    /// The topic, or several names and patterns separated by commas. In a pattern, "*" stands for any characters, and
+    /// matching topics that appear later are read from their first record.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     /// The start position: "earliest", "latest", an offset, a time such as "2026-01-31T12:00:00Z", or an age such as "1h".
@@ -122,13 +124,16 @@ pub struct SubscribeRequest {
     /// An alternative to `prefer` that identifies the node by name.
     #[prost(string, tag = "10")]
     pub prefer_name: ::prost::alloc::string::String,
-    /// In a group: the number of uncommitted records at which the stream pauses. Unlimited by default.
+    /// In a group: the number of uncommitted records of a topic at which the stream pauses. Unlimited by default.
     #[prost(uint32, optional, tag = "11")]
     pub max_uncommitted: ::core::option::Option<u32>,
     /// In a group: false for a consumer that will not commit. The stream then stores no offsets in the group, and
     /// partition reassignment does not wait for its commits.
     #[prost(bool, optional, tag = "12")]
     pub commit: ::core::option::Option<bool>,
+    /// Names and patterns, instead of `topic`.
+    #[prost(string, repeated, tag = "13")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
@@ -166,6 +171,9 @@ pub struct Record {
     pub message: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(message, repeated, tag = "6")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// Set only if the request has several topics or a pattern.
+    #[prost(string, tag = "7")]
+    pub topic: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Gap {
@@ -180,6 +188,9 @@ pub struct Gap {
     /// "deleted" or "damaged".
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
+    /// Set only if the request has several topics or a pattern.
+    #[prost(string, tag = "5")]
+    pub topic: ::prost::alloc::string::String,
 }
 /// A partition whose leader does not respond.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -190,6 +201,9 @@ pub struct Unavailable {
     pub node: ::core::option::Option<u32>,
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
+    /// Set only if the request has several topics or a pattern.
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
 }
 /// The partitions of one topic that are assigned to a consumer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

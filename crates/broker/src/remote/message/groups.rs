@@ -7,6 +7,7 @@ use model::{Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use super::classic::{ClassicRequest, ClassicResponse};
+use super::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled};
 use super::queues::{QueueRequest, QueueResponse};
 use crate::api::{
     Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
@@ -52,6 +53,9 @@ pub(crate) enum GroupRequest {
     PollAfter(GroupPoll, Cursor),
     /// A poll with options that the other two forms cannot carry. Supported from version 10 on.
     PollWith(GroupPoll, MemberOptions),
+    /// Supported from version 14 on, like the next.
+    PollTopics(Box<TopicsPoll>),
+    CommitTopics(TopicsCommit),
     /// Supported from version 13 on.
     Classic(Box<ClassicRequest>),
     /// Supported from version 14 on.
@@ -63,6 +67,7 @@ pub(crate) enum GroupResponse {
     Done,
     Assigned(Assignment),
     Polled(GroupPolled),
+    TopicsPolled(Box<TopicsPolled>),
     Described(GroupDescription),
     Classic(Box<ClassicResponse>),
     Queue(Box<QueueResponse>),
@@ -90,6 +95,8 @@ impl GroupRequest {
             Self::Subscribe(subscribe) => &subscribe.group,
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => &poll.group,
             Self::Commit(commit) => &commit.group,
+            Self::PollTopics(poll) => &poll.group,
+            Self::CommitTopics(commit) => &commit.group,
             Self::Classic(request) => request.group().as_str(),
             Self::Queue(request) => request.group(),
             Self::Unsubscribe { group, .. }
@@ -109,6 +116,8 @@ impl GroupRequest {
             }
             // A member's commit implies that the group exists.
             Self::Commit(commit) => commit.consumer.is_none(),
+            Self::CommitTopics(commit) => commit.consumer.is_none(),
+            Self::PollTopics(_) => true,
             _ => false,
         }
     }
@@ -124,7 +133,10 @@ impl GroupRequest {
             Self::Unsubscribe { consumer, .. } => GroupError::NotMember {
                 consumer: consumer.clone(),
             },
-            Self::Commit(commit) if let Some(consumer) = &commit.consumer => {
+            Self::Commit(Commit { consumer, .. })
+            | Self::CommitTopics(TopicsCommit { consumer, .. })
+                if let Some(consumer) = consumer =>
+            {
                 GroupError::NotMember {
                     consumer: consumer.clone(),
                 }
@@ -141,6 +153,7 @@ impl GroupRequest {
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
                 poll.wait.min(POLL_TIMEOUT_MAX)
             }
+            Self::PollTopics(poll) => poll.wait.min(POLL_TIMEOUT_MAX),
             // The other members have this long to rejoin.
             Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
             Self::Classic(request) => request.wait(),
@@ -174,6 +187,13 @@ impl GroupResponse {
         }
     }
 
+    pub(crate) fn topics_polled(self) -> Result<TopicsPolled, GroupError> {
+        match self {
+            Self::TopicsPolled(polled) => Ok(*polled),
+            _ => Err(wrong_response()),
+        }
+    }
+
     pub(crate) fn described(self) -> Result<GroupDescription, GroupError> {
         match self {
             Self::Described(description) => Ok(description),
@@ -197,6 +217,8 @@ wire::coded! { Rpc:
         7 => Delete { group },
         8 => PollAfter(poll, after),
         9 => PollWith(poll, options),
+        130 => PollTopics(poll),
+        131 => CommitTopics(commit),
         98 => Classic(request),
         100 => Queue(request),
     }
@@ -204,6 +226,7 @@ wire::coded! { Rpc:
         1 => Done,
         2 => Assigned(assignment),
         3 => Polled(polled),
+        130 => TopicsPolled(polled),
         4 => Described(description),
         98 => Classic(response),
         100 => Queue(response),

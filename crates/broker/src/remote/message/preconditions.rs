@@ -60,6 +60,7 @@ impl RequestKind {
             | Self::Profiles { .. }
             | Self::Listeners
             | Self::ChangeSubscriptions { .. }
+            | Self::Watch { .. }
             | Self::Poll(_) => None,
         }
     }

@@ -1,6 +1,7 @@
 //! Proptest strategies for requests and responses.
 
 mod monitoring;
+mod multi_topic;
 
 use std::time::Duration;
 
@@ -50,6 +51,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         vec(visit(), 0..3).prop_map(Response::Visits),
         time().prop_map(Response::Time),
         monitoring::response(),
+        multi_topic::response(),
         vec(publisher(), 0..3).prop_map(Response::Publishers),
         vec(vec((offset(), duration()), 0..3), 0..3).prop_map(Response::Ages),
         health().prop_map(Response::Health),
@@ -159,6 +161,7 @@ fn request_kind() -> impl Strategy<Value = RequestKind> {
         text().prop_map(|group| RequestKind::Visits { group }),
         Just(RequestKind::Time),
         monitoring::request(),
+        multi_topic::request(),
         topic().prop_map(|topic| RequestKind::Publishers { topic }),
         vec(log(), 0..3).prop_map(|logs| RequestKind::Ages { logs }),
         (led(), group_request()).prop_map(|(coordinator, request)| RequestKind::Group {

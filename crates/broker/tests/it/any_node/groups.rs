@@ -29,7 +29,7 @@ pub(super) async fn poll_until(
 }
 
 /// Creates `__groups`, and so assigns the coordinators, with an empty commit that creates no group.
-pub(super) async fn choose_coordinators(node: &ClusterNode, name: &TopicName) {
+pub(crate) async fn choose_coordinators(node: &ClusterNode, name: &TopicName) {
     let nothing = Commit {
         group: "g".to_owned(),
         consumer: None,
@@ -38,7 +38,7 @@ pub(super) async fn choose_coordinators(node: &ClusterNode, name: &TopicName) {
     node.broker.commit(nothing).await.unwrap();
 }
 
-pub(super) fn coordinator(hub: &Hub, group: &str) -> NodeId {
+pub(crate) fn coordinator(hub: &Hub, group: &str) -> NodeId {
     let catalog = hub.catalog();
     let topic = catalog.topic(&topic("__groups")).unwrap();
     let index = wire::partition_for_key(group.as_bytes(), 32);

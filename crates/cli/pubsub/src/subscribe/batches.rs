@@ -12,7 +12,7 @@ use tokio::task::yield_now;
 use super::TopicReader;
 
 /// The approximate size of one write to standard output.
-const CHUNK_BYTES: usize = 64 * 1024;
+pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 /// A response of this size indicates a backlog: the next one is probably large too.
 const BACKLOG_BYTES: usize = 256 * 1024;
 /// The long poll duration with `--until end`.

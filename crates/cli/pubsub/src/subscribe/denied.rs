@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use hark_client::{CallError, Client, Request};
 use model::TopicName;
+use terminal::exit::{Exit, Failure};
 use tokio::time::Instant;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
@@ -72,6 +73,14 @@ impl DeniedTopics {
         }
         due
     }
+}
+
+/// Returns the failure of a command that ends while topics are denied.
+pub(super) fn left_out() -> Failure {
+    Failure::new(
+        Exit::Denied,
+        "topics that match were left out for lack of permission",
+    )
 }
 
 /// Returns the topics that have become readable. A probe does not join the group, so it causes no rebalance.

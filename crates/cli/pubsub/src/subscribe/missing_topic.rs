@@ -29,7 +29,11 @@ impl Default for MissingTopic {
 impl MissingTopic {
     /// Updates the state from a response's cursor. Returns a warning when the topic is first found missing.
     pub(super) fn update(&mut self, cursor: &str, topic: &TopicName) -> Option<String> {
-        let is_missing = cursor == self.text;
+        self.set(cursor == self.text, topic)
+    }
+
+    /// Records whether the topic is missing. Returns a warning when it is first found missing.
+    pub(super) fn set(&mut self, is_missing: bool, topic: &TopicName) -> Option<String> {
         let state = match is_missing {
             true => State::Missing,
             false => State::Exists,

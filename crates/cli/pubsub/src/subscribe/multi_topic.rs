@@ -1,4 +1,5 @@
-//! Reads several topics at once, each with its own reader, and polls the topic list for new matches.
+//! Reads several topics at once, each with its own reader, and polls the topic list for new matches. Used with
+//! `--group`, `--exec` and `--until`, and with servers that cannot follow several topics in one request.
 //!
 //! In a group the command is a single member that subscribes to all its topics, so that single-partition topics are
 //! also spread over the members.
@@ -20,7 +21,7 @@ use terminal::stop::HURRY;
 use terminal::text::counted;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::denied::{Bookmark, DeniedTopics, readable};
+use super::denied::{Bookmark, DeniedTopics, left_out, readable};
 use super::retry::initial_backoff;
 use super::stop::{StopEvents, StopReason};
 use super::{Ends, Subscription, TopicSource, time_of_cluster};
@@ -226,10 +227,7 @@ impl<'a> MultiTopicReader<'a> {
                 Exit::Timeout,
                 format!("{} did not come in time", counted(left, "message")),
             )),
-            _ if !self.denied.is_empty() => Err(Failure::new(
-                Exit::Denied,
-                "topics that match were left out for lack of permission",
-            )),
+            _ if !self.denied.is_empty() => Err(left_out()),
             _ => Ok(()),
         }
     }
@@ -323,7 +321,7 @@ pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<
     }
 }
 
-async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
+pub(super) async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
     match client.ask(&Request::get(&["topic-names"])).await {
         Ok(TopicNamesAnswer { topics, .. }) => Ok(topics),
         // Earlier releases have only the endpoint with full descriptions.

@@ -210,6 +210,7 @@ fn with_message<'a>(record: &RecordAnswer<'a>, message: Vec<u8>) -> RecordAnswer
     RecordAnswer {
         message: Some(message.into()),
         message_encoding,
+        topic: record.topic.clone(),
         key: record.key.clone(),
         headers: record.headers.clone(),
         ..*record

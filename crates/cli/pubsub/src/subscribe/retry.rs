@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hark_client::{Backoff, CallError};
-use terminal::exit::Outcome;
+use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::units::Span;
 
@@ -51,6 +51,15 @@ impl Retry {
 
     pub(super) fn explanation(&self) -> Option<String> {
         self.last_error.clone().filter(|_| self.has_warned)
+    }
+
+    /// Returns the failure of a command whose time ran out before any server responded.
+    pub(super) fn timed_out(&self) -> Failure {
+        let message = match &self.last_error {
+            Some(why) => format!("nothing could be read in time: {why}"),
+            None => "no answer came in time".to_owned(),
+        };
+        Failure::new(Exit::Timeout, message)
     }
 
     /// Records that a server has responded, which enables the full retry period. Returns true the first time.

@@ -170,13 +170,7 @@ impl TopicReader {
             .or_else(|| self.retry.explanation());
         let to_come = self.missing_topic.explanation(&self.topic);
         match (end, self.printer.quota().left()) {
-            (StopReason::Timeout, _) if !self.retry.has_reached() => Err(Failure::new(
-                Exit::Timeout,
-                match self.retry.last_error {
-                    Some(why) => format!("nothing could be read in time: {why}"),
-                    None => "no answer came in time".to_owned(),
-                },
-            )),
+            (StopReason::Timeout, _) if !self.retry.has_reached() => Err(self.retry.timed_out()),
             (StopReason::Timeout, Some(left)) => {
                 let cause = missing
                     .or(to_come)

@@ -142,6 +142,7 @@ fn publishers(topic: &TopicDescription, now: Timestamp) -> Vec<PublisherAnswer> 
 fn silent(topic: &TopicDescription) -> Vec<UnavailableAnswer> {
     let silent = topic.all_partitions().filter_map(|partition| {
         Some(UnavailableAnswer {
+            topic: None,
             partition: partition.index.0,
             node: partition.leader.map(|node| node.0),
             reason: partition.silence.clone()?,

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use broker::{Assignment, Gap, GapReason, Unavailable, set_id};
+use broker::{Assignment, Delivered, Gap, GapReason, MultiCursor, Unavailable, set_id};
 use bytes::Bytes;
+use door::Feed;
 use http_api::{
     Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
-    Receipt, UnavailableAnswer,
+    Receipt, RecordAnswer, UnavailableAnswer, record_answer,
 };
 use model::{ErrorCode, Header, Record, Timestamp, TopicName};
 use wire::cursor::Cursor;
@@ -130,6 +131,7 @@ pub(crate) fn batch_receipt(
 
 pub(crate) fn gap_answer(gap: &Gap) -> GapAnswer {
     GapAnswer {
+        topic: None,
         partition: gap.partition.0,
         from: gap.from.get(),
         to: gap.to.get(),
@@ -140,13 +142,41 @@ pub(crate) fn gap_answer(gap: &Gap) -> GapAnswer {
     }
 }
 
+/// Returns the JSON of a record that a feed has just popped.
+pub(crate) fn fed_record<'a>(feed: &'a Feed, record: &'a Delivered) -> RecordAnswer<'a> {
+    RecordAnswer {
+        topic: feed.label().map(|name| name.as_str().into()),
+        ..record_answer(record)
+    }
+}
+
+/// Returns the JSON of a gap that a feed has just popped.
+pub(crate) fn fed_gap(feed: &Feed, gap: &Gap) -> GapAnswer {
+    GapAnswer {
+        topic: feed.label().map(TopicName::to_string),
+        ..gap_answer(gap)
+    }
+}
+
 pub(crate) fn unavailable(partitions: &[Unavailable]) -> Vec<UnavailableAnswer> {
-    let answer = |it: &Unavailable| UnavailableAnswer {
+    partitions
+        .iter()
+        .map(|it| unavailable_answer(None, it))
+        .collect()
+}
+
+pub(crate) fn unavailable_in(partitions: &[(TopicName, Unavailable)]) -> Vec<UnavailableAnswer> {
+    let answer = |(topic, it): &(TopicName, _)| unavailable_answer(Some(topic), it);
+    partitions.iter().map(answer).collect()
+}
+
+fn unavailable_answer(topic: Option<&TopicName>, it: &Unavailable) -> UnavailableAnswer {
+    UnavailableAnswer {
+        topic: topic.map(TopicName::to_string),
         partition: it.partition.0,
         node: it.node.map(|node| node.0),
         reason: it.reason.clone(),
-    };
-    partitions.iter().map(answer).collect()
+    }
 }
 
 pub(crate) fn assignment(assignment: &Assignment) -> BTreeMap<String, Vec<u32>> {
@@ -164,9 +194,11 @@ pub(super) fn by_topic(
 }
 
 pub(crate) fn cursor(text: &str) -> Result<Cursor, HttpError> {
-    text.parse().map_err(|error: wire::cursor::CursorError| {
-        HttpError::new(ErrorCode::InvalidCursor, error.to_string())
-    })
+    Ok(door::parse_cursor(text)?)
+}
+
+pub(crate) fn multi_cursor(text: &str) -> Result<MultiCursor, HttpError> {
+    Ok(text.parse::<MultiCursor>()?)
 }
 
 #[cfg(test)]

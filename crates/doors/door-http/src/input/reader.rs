@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::request::Parts;
+use broker::TopicSet;
 use listener_http::Connection;
 use model::{ErrorCode, TopicName};
 
@@ -48,6 +49,16 @@ impl Reader {
             "this node does not keep the topic, and a link cannot make it do so: use POST /poll, or one of the nodes in \
              GET /subscribers",
         )
+    }
+
+    /// Applies [`Self::check_stored_locally`] to each named topic. A pattern just finds no records in such a topic.
+    pub(crate) fn check_named_stored_locally(
+        &self,
+        door: &Door,
+        topics: &TopicSet,
+    ) -> Result<(), HttpError> {
+        let mut names = topics.names().iter();
+        names.try_for_each(|name| self.check_stored_locally(door, name))
     }
 }
 

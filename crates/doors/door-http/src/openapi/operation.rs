@@ -1,6 +1,6 @@
 //! The builder for one OpenAPI operation.
 
-use http_api::schema::{group_name, node_name, topic_name};
+use http_api::schema::{group_name, node_name, topic_name, topic_selection};
 use schemars::{JsonSchema, json_schema};
 use serde_json::{Value, json};
 
@@ -23,15 +23,21 @@ pub(super) fn op(route: &'static str, id: &str, summary: &str) -> Operation {
         .split('/')
         .filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
     let operation = Operation { method, path, json };
+    let is_feed = path.ends_with("/stream") || path.ends_with("/ws");
     variables
-        .map(path_parameter)
+        .map(|name| path_parameter(name, is_feed))
         .fold(operation, Operation::parameter)
 }
 
-fn path_parameter(name: &str) -> Value {
+fn path_parameter(name: &str, is_feed: bool) -> Value {
     let mut schema = json_schema!({"type": "string"});
     let mut description = format!("The {name} name.");
     match name {
+        "topic" if is_feed => {
+            topic_selection(&mut schema);
+            description =
+                "The topic name, or several names and patterns separated by commas.".into();
+        }
         "topic" => topic_name(&mut schema),
         "group" => group_name(&mut schema),
         "node" => {

@@ -97,7 +97,7 @@ fn read() -> Vec<Operation> {
             "Because a group poll changes state, browsers must send it as POST.",
         ]),
         poll(op("POST /poll", "pollByPost", "Poll with POST, for long cursors and for groups in browsers"))
-            .describe(&[in_body, "In the body, `partition` may be a list of numbers."])
+            .describe(&[in_body, "In the body, `partition` may be a list of numbers, and a list `topics` may replace `topic`."])
             .body_as(JSON, json!({"type": "object"})).body_is_optional(),
         batches(op("GET /topics/{topic}/batches", "pollBatches", "Read stored batches, with long polling")).describe(&[
             "The fastest way to read, for clients that decode record batches. The response is one line of JSON",

@@ -24,7 +24,8 @@ const BYTES_MAX: usize = 4 << 20;
 /// The unacknowledged messages of one client, in order of arrival.
 pub(super) struct Publishes {
     door: Door,
-    topic: TopicName,
+    /// `None` if the socket follows several topics, and so cannot publish.
+    topic: Option<TopicName>,
     waiting: Option<WaitingMessage>,
     in_flight: FuturesOrdered<BoxFuture<'static, Done>>,
     bytes: usize,
@@ -48,7 +49,7 @@ pub(super) enum Progress {
 }
 
 impl Publishes {
-    pub(super) fn new(door: Door, topic: TopicName) -> Self {
+    pub(super) fn new(door: Door, topic: Option<TopicName>) -> Self {
         Self {
             door,
             topic,
@@ -97,8 +98,10 @@ impl Publishes {
     }
 
     fn publish(&mut self, text: Bytes, memory: Result<Hold, HttpError>) {
-        let (door, topic) = (self.door.clone(), self.topic.clone());
-        let bytes = text.len();
+        let Some(topic) = self.topic.clone() else {
+            return self.refuse(needs_one_topic());
+        };
+        let (door, bytes) = (self.door.clone(), text.len());
         self.bytes += bytes;
         let parsed = memory.and_then(|memory| {
             let line = json_text(&text)?;
@@ -118,6 +121,11 @@ impl Publishes {
             Done { outcome, bytes }
         }));
     }
+}
+
+pub(super) fn needs_one_topic() -> HttpError {
+    let message = "publishing needs a socket for one topic, without a pattern";
+    HttpError::new(ErrorCode::InvalidRequest, message)
 }
 
 /// Waits until the waiting message has its memory. Never completes if no message is waiting.

@@ -78,6 +78,7 @@ async fn a_link_subscribes_no_node() {
     for path in [
         "/poll?topic=t&from=earliest",
         "/poll?topic=t&from=earliest&prefer=0",
+        "/poll?topic=t*&from=earliest",
         "/topics/t/last",
         "/topics/t/browse",
         "/topics/t/batches?from=earliest",

@@ -26,6 +26,7 @@ mod large;
 mod lists;
 mod many_partitions;
 mod missing_topic;
+mod multi_topic;
 mod node;
 mod nodes;
 mod parked;

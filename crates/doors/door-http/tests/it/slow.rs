@@ -155,6 +155,26 @@ async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn evicted_records_of_several_topics_are_read_again_from_their_own() {
+    let node = node_with(room_for_one_response()).await;
+    for topic in ["a", "b", "c", "d"].repeat(2) {
+        node.publish(topic, &topic.repeat(MESSAGE_BYTES)).await;
+    }
+    let path = "/poll?topic=*&from=earliest";
+    let stalled = start_get(&node, path).await;
+    // The budget fits only one response, so completing the second evicts the first.
+    start_get(&node, path).await.bytes().await.unwrap();
+    let polled: Value = stalled.json().await.unwrap();
+    let records = polled["records"].as_array().unwrap();
+    assert_eq!(records.len(), 8);
+    assert!(metric(&node, "hark_http_answers_read_again_total").await > 0);
+    for record in records {
+        let topic = record["topic"].as_str().unwrap();
+        assert!(record["message"] == topic.repeat(MESSAGE_BYTES), "{topic}");
+    }
+}
+
 /// A read for an `<img>` must not subscribe the node to a gossip topic, even when it rereads evicted records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_image_subscribes_no_node() {

@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use crate::node::{Node, TIMEOUT, messages, node, node_with};
 
 #[derive(Debug, Default, Clone, PartialEq)]
-struct Event {
-    id: Option<String>,
+pub(crate) struct Event {
+    pub(crate) id: Option<String>,
     name: Option<String>,
-    data: Option<Value>,
+    pub(crate) data: Option<Value>,
     is_comment: bool,
 }
 
-async fn events(
+pub(crate) async fn events(
     node: &Node,
     path: &str,
     last_id: Option<&str>,

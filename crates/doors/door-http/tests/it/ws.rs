@@ -17,7 +17,7 @@ use crate::store::StoreMode;
 
 type Socket = WebSocketStream<TcpStream>;
 
-async fn open(node: &Node, path: &str) -> Socket {
+pub(crate) async fn open(node: &Node, path: &str) -> Socket {
     let stream = TcpStream::connect(node.address).await.unwrap();
     client_async(format!("ws://{}{path}", node.address), stream)
         .await
@@ -25,7 +25,7 @@ async fn open(node: &Node, path: &str) -> Socket {
         .0
 }
 
-async fn next(socket: &mut Socket) -> Value {
+pub(crate) async fn next(socket: &mut Socket) -> Value {
     loop {
         let message = tokio::time::timeout(TIMEOUT, socket.next()).await;
         match message
@@ -40,7 +40,7 @@ async fn next(socket: &mut Socket) -> Value {
     }
 }
 
-async fn send(socket: &mut Socket, frame: Value) {
+pub(crate) async fn send(socket: &mut Socket, frame: Value) {
     socket.send(Message::text(frame.to_string())).await.unwrap();
 }
 

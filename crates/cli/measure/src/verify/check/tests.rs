@@ -42,6 +42,7 @@ impl Topic {
                 let offset = &mut ends[partition as usize];
                 written.acknowledge(series, message.number, 1, *offset);
                 records.push(RecordAnswer {
+                    topic: None,
                     partition,
                     offset: *offset,
                     timestamp: 0,

@@ -55,6 +55,7 @@ impl Worker {
 
 fn messages(first: u64, keys: &str) -> Vec<Message> {
     let message = |(offset, key): (u64, char)| RecordAnswer {
+        topic: None,
         partition: 0,
         offset,
         timestamp: 0,

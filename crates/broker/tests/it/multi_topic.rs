@@ -1,0 +1,309 @@
+//! Reads that follow several topics and patterns with one cursor.
+
+mod groups;
+
+use std::time::Duration;
+
+use broker::{
+    Broker, Client, MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, Share, Start, TopicSet,
+};
+use model::{ErrorCode, Mode, NodeId};
+use tokio::time::timeout;
+
+use crate::access::{ann, rule};
+use crate::any_node::{led_by, send, spread};
+use crate::cluster::{Hub, until_applied};
+use crate::node::{Engine, Node, texts, topic, until_waiting};
+
+/// Shorter than the wait of a poll, so that a missed wake-up fails the test.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_secs(200);
+
+fn set(text: &str) -> TopicSet {
+    TopicSet::parse(text.split(',')).unwrap()
+}
+
+fn from(topics: &str, start: Start) -> MultiPoll {
+    MultiPoll {
+        topics: set(topics),
+        start: MultiStart::At(start),
+        max_records: 100,
+        max_bytes: Share::default(),
+        wait: Duration::ZERO,
+        order: Order::Partition,
+        prefer: None,
+    }
+}
+
+/// Passes the cursor through its text, as a client does.
+fn after(topics: &str, cursor: &MultiCursor) -> MultiPoll {
+    MultiPoll {
+        start: MultiStart::After(cursor.encode().parse().unwrap()),
+        wait: LONG,
+        ..from(topics, Start::Latest)
+    }
+}
+
+fn lines(polled: &MultiPolled) -> Vec<String> {
+    let lines = polled.topics.iter().flat_map(|topic| {
+        let texts = texts(&topic.records).into_iter();
+        texts.map(|text| format!("{}:{text}", topic.name))
+    });
+    lines.collect()
+}
+
+async fn poll(client: &Client, poll: MultiPoll) -> MultiPolled {
+    timeout(TIMEOUT, client.poll_topics(poll))
+        .await
+        .unwrap()
+        .unwrap()
+}
+
+async fn latest(client: &Client, topics: &str) -> MultiCursor {
+    let polled = poll(client, from(topics, Start::Latest)).await;
+    assert_eq!(lines(&polled), [""; 0]);
+    polled.cursor
+}
+
+/// Reads `count` records. Returns them sorted by topic, and otherwise in the order of their arrival.
+async fn read(
+    client: &Client,
+    topics: &str,
+    cursor: &mut MultiCursor,
+    count: usize,
+) -> Vec<String> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        let polled = poll(client, after(topics, cursor)).await;
+        all.extend(lines(&polled));
+        *cursor = polled.cursor;
+    }
+    all.sort_by_key(|line| line.split(':').next().map(str::to_owned));
+    all
+}
+
+async fn put(broker: &Broker, name: &str, text: &str) {
+    let publish = broker::Publish::new(&topic(name), vec![crate::node::record(text)]);
+    broker.publish(publish, broker::Acks::Usual).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_topics_begin_at_the_start_and_later_ones_at_their_first_record() {
+    let (_hub, nodes) = Hub::without_balancer(3).await;
+    let (broker, topics) = (&nodes[0].broker, "orders.*,audit");
+    let old = spread(&nodes, "orders.eu", 3).await;
+    for partition in 0..3 {
+        send(broker, &old, partition, "old").await;
+    }
+    let mut cursor = latest(broker, topics).await;
+    let waiting = read(broker, topics, &mut cursor, 1);
+    let (first, ()) = tokio::join!(waiting, async {
+        until_waiting(broker, 1).await;
+        put(&nodes[1].broker, "orders", "no match").await;
+        put(&nodes[1].broker, "orders.us", "first").await;
+    });
+    assert_eq!(first, ["orders.us:first"]);
+
+    // A remote partition wakes the poll, and any node continues at the cursor.
+    let remote = led_by(broker, &old, NodeId(2))[0];
+    let waiting = read(&nodes[1].broker, topics, &mut cursor, 1);
+    let (second, _) = tokio::join!(waiting, async {
+        until_waiting(&nodes[2].broker, 1).await;
+        send(broker, &old, remote, "new").await
+    });
+    assert_eq!(second, ["orders.eu:new"]);
+    put(broker, "audit", "named").await;
+    assert_eq!(
+        read(&nodes[2].broker, topics, &mut cursor, 1).await,
+        ["audit:named"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topics_are_followed_when_recreated_repartitioned_and_switched() {
+    let (hub, nodes) = Hub::without_balancer(2).await;
+    let (broker, name) = (&nodes[0].broker, topic("t.a"));
+    put(broker, "t.a", "old").await;
+    put(broker, "t.b", "old").await;
+    let mut cursor = latest(broker, "t.*").await;
+    put(broker, "t.a", "1").await;
+    broker.repartition(&name, 2).await.unwrap();
+    put(broker, "t.a", "2").await;
+    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    hub.until_switched(&nodes).await;
+    put(&nodes[1].broker, "t.a", "3").await;
+    broker.delete_topic(&topic("t.b")).await.unwrap();
+    put(broker, "t.b", "again").await;
+    let all = read(broker, "t.*", &mut cursor, 4).await;
+    assert_eq!(all, ["t.a:1", "t.a:2", "t.a:3", "t.b:again"]);
+
+    let before = cursor.entries();
+    broker.delete_topic(&topic("t.b")).await.unwrap();
+    put(broker, "t.a", "4").await;
+    assert_eq!(read(broker, "t.*", &mut cursor, 1).await, ["t.a:4"]);
+    assert!(cursor.entries() < before, "{cursor:?}");
+    // Internal topics, such as those that gossip has created, match no pattern.
+    let all = poll(broker, from("__*", Start::Earliest)).await;
+    assert_eq!(all.cursor.entries(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lagging_node_repeats_nothing() {
+    let (hub, nodes) = Hub::without_balancer(2).await;
+    let broker = &nodes[0].broker;
+    put(broker, "t.gone", "seen").await;
+    until_applied(&nodes).await;
+    let mut cursor = poll(broker, from("t.*", Start::Earliest)).await.cursor;
+    hub.set_stale(NodeId(1), true);
+    broker.delete_topic(&topic("t.gone")).await.unwrap();
+    let brief = MultiPoll {
+        wait: Duration::ZERO,
+        ..after("t.*", &cursor)
+    };
+    cursor = poll(broker, brief).await.cursor;
+    assert_eq!(cursor.entries(), 0);
+
+    let brief = MultiPoll {
+        wait: Duration::ZERO,
+        ..after("t.*", &cursor)
+    };
+    match nodes[1].broker.poll_topics(brief).await {
+        Ok(polled) => assert_eq!(polled.cursor.entries(), 0),
+        Err(error) => assert_eq!(error.code(), ErrorCode::ClusterUnavailable),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn patterns_follow_the_rights() {
+    let (_hub, nodes) = Hub::without_balancer(1).await;
+    let owner = &nodes[0].broker;
+    put(owner, "t.open", "old").await;
+    put(owner, "t.hidden", "old").await;
+    let client = &ann(owner, owner, &["allow ann read topic t.open"]).await;
+    let named = client
+        .poll_topics(from("t.open,t.hidden", Start::Latest))
+        .await;
+    assert_eq!(named.unwrap_err().code(), ErrorCode::NotAuthorized);
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    let mut cursor = latest(client, "t.*").await;
+    assert_eq!(cursor.entries(), latest(owner, "t.open*").await.entries());
+
+    // A topic that existed at the start begins there once it may be read.
+    put(owner, "t.hidden", "since").await;
+    let (granted, ()) = tokio::join!(read(client, "t.*", &mut cursor, 1), async {
+        until_waiting(owner, 1).await;
+        owner
+            .add_rule(&rule("allow ann read topic t.hidden"))
+            .await
+            .unwrap();
+    });
+    assert_eq!(granted, ["t.hidden:since"]);
+
+    let deny = rule("deny ann read topic t.hidden");
+    let (revoked, ()) = tokio::join!(read(client, "t.*", &mut cursor, 1), async {
+        until_waiting(owner, 1).await;
+        owner.add_rule(&deny).await.unwrap();
+        put(owner, "t.hidden", "meanwhile").await;
+        put(owner, "t.open", "new").await;
+    });
+    assert_eq!(revoked, ["t.open:new"]);
+    owner.remove_rule(&deny).await.unwrap();
+    assert_eq!(
+        read(client, "t.*", &mut cursor, 1).await,
+        ["t.hidden:meanwhile"]
+    );
+}
+
+#[tokio::test]
+async fn limits_hold_for_the_response_and_no_topic_starves() {
+    let node = Node::new(Engine::Log).await;
+    let (busy, quiet) = (node.topic("a", 1).await, node.topic("b", 1).await);
+    node.send(&busy, &["0123456789"; 1_000]).await;
+    node.send(&quiet, &["0123456789"; 20]).await;
+    let ten = MultiPoll {
+        max_records: 10,
+        ..from("*", Start::Earliest)
+    };
+    let polled = poll(&node.broker, ten).await;
+    let counts = polled.topics.iter().map(|it| it.records.len());
+    assert_eq!(Vec::from_iter(counts), [5, 5]);
+    let size = polled.topics[0].records[0].record.size();
+    let small = MultiPoll {
+        max_bytes: Share::new(4 * size),
+        ..from("*", Start::Earliest)
+    };
+    assert_eq!(lines(&poll(&node.broker, small).await).len(), 4);
+
+    let (mut cursor, mut seen) = (polled.cursor, std::collections::BTreeSet::new());
+    for _ in 0..15 {
+        let polled = poll(
+            &node.broker,
+            MultiPoll {
+                max_records: 1,
+                ..after("*", &cursor)
+            },
+        )
+        .await;
+        seen.extend(lines(&polled));
+        cursor = polled.cursor;
+    }
+    assert_eq!(seen.len(), 2, "{seen:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unavailable_leader_blocks_no_other_partition() {
+    let (hub, nodes) = Hub::without_balancer(3).await;
+    let (broker, gone) = (&nodes[0].broker, NodeId(2));
+    let name = spread(&nodes, "t.a", 3).await;
+    let (away, there) = (
+        led_by(broker, &name, gone)[0],
+        led_by(broker, &name, NodeId(1))[0],
+    );
+    let mut cursor = latest(broker, "t.*").await;
+    send(broker, &name, away, "late").await;
+    send(broker, &name, there, "now").await;
+    hub.cut(gone, true);
+    let polled = poll(broker, after("t.*", &cursor)).await;
+    assert_eq!(lines(&polled), ["t.a:now"]);
+    cursor = polled.cursor;
+    let polled = poll(
+        broker,
+        MultiPoll {
+            wait: Duration::ZERO,
+            ..after("t.*", &cursor)
+        },
+    )
+    .await;
+    let unavailable = polled
+        .unavailable
+        .iter()
+        .map(|(name, it)| (name, it.partition.0));
+    assert_eq!(Vec::from_iter(unavailable), [(&name, away)]);
+    hub.cut(gone, false);
+    assert_eq!(read(broker, "t.*", &mut cursor, 1).await, ["t.a:late"]);
+}
+
+#[tokio::test]
+async fn a_thousand_topics_share_a_cursor_that_fits_into_a_request_head() {
+    let (_hub, nodes) = Hub::without_balancer(1).await;
+    let node = &nodes[0];
+    let names = Vec::from_iter((0..1_000).map(|number| format!("t.{number}")));
+    for name in names {
+        let new = broker::NewTopic {
+            partitions: Some(1),
+            ..broker::NewTopic::named(topic(&name))
+        };
+        node.broker.create_topic(new).await.unwrap();
+    }
+    let mut cursor = latest(&node.broker, "t.*").await;
+    assert_eq!(cursor.entries(), 2_000);
+    assert!(cursor.encode().len() <= model::limits::CURSOR_IN_HEAD_BYTES_MAX);
+    let (one, ()) = tokio::join!(read(&node.broker, "t.*", &mut cursor, 1), async {
+        until_waiting(&node.broker, 1).await;
+        put(&node.broker, "t.777", "x").await;
+    });
+    assert_eq!(one, ["t.777:x"]);
+    let mut member = groups::Member::new(&node.broker, "one", "t.*");
+    assert_eq!(member.read(1).await, ["t.777:x"]);
+    assert_eq!(member.partitions(), 1_000);
+}

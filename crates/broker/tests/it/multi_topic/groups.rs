@@ -1,0 +1,287 @@
+//! Group members that follow several topics.
+
+use std::time::Duration;
+
+use broker::{Assignment, Client, MultiCommit, MultiGroupPoll, MultiPolled, Start};
+use model::{ErrorCode, Mode};
+use tokio::time::timeout;
+
+use super::{LONG, TIMEOUT, lines, put, set};
+use crate::access::{ann, rule};
+use crate::any_node::groups::{choose_coordinators, coordinator};
+use crate::any_node::spread;
+use crate::cluster::{Hub, until_applied};
+use crate::node::{topic, until_waiting};
+
+/// A member that commits each response with its next poll.
+pub(super) struct Member<'a> {
+    client: &'a Client,
+    poll: MultiGroupPoll,
+    assignment: Assignment,
+}
+
+impl<'a> Member<'a> {
+    pub(super) fn new(client: &'a Client, consumer: &str, topics: &str) -> Self {
+        let poll = MultiGroupPoll {
+            group: "g".to_owned(),
+            consumer: consumer.to_owned(),
+            topics: set(topics),
+            done: None,
+            after: None,
+            start: Start::Earliest,
+            auto_commit: false,
+            never_commits: false,
+            max_uncommitted: None,
+            prefer: None,
+            max_records: 100,
+            wait: LONG,
+            session_timeout: Duration::from_secs(300),
+        };
+        let assignment = Assignment::default();
+        Self {
+            client,
+            poll,
+            assignment,
+        }
+    }
+
+    pub(super) async fn read(&mut self, count: usize) -> Vec<String> {
+        let mut all = Vec::new();
+        while all.len() < count {
+            all.extend(lines(&self.next(LONG).await));
+        }
+        all.sort();
+        all
+    }
+
+    pub(super) fn partitions(&self) -> usize {
+        self.assignment
+            .partitions
+            .iter()
+            .map(|(_, it)| it.len())
+            .sum()
+    }
+
+    async fn peek(&self, wait: Duration) -> MultiPolled {
+        let polled = self.client.group_poll_topics(MultiGroupPoll {
+            wait,
+            ..self.poll.clone()
+        });
+        timeout(TIMEOUT, polled).await.unwrap().unwrap()
+    }
+
+    async fn next(&mut self, wait: Duration) -> MultiPolled {
+        let polled = self.peek(wait).await;
+        self.poll.done = Some(polled.cursor.encode().parse().unwrap());
+        self.assignment = polled.assignment.clone().unwrap();
+        polled
+    }
+
+    /// Polls until the member has joined, and expects no records.
+    async fn join(&mut self) {
+        while self.assignment.generation == 0 {
+            assert_eq!(lines(&self.next(Duration::ZERO).await), [""; 0]);
+        }
+    }
+}
+
+async fn share(one: &mut Member<'_>, two: &mut Member<'_>) {
+    let both = async {
+        while one.assignment.generation != two.assignment.generation || two.partitions() == 0 {
+            tokio::join!(one.next(Duration::ZERO), two.next(Duration::ZERO));
+        }
+    };
+    timeout(TIMEOUT, both).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_share_all_topics_and_a_new_topic_causes_one_rebalance() {
+    let (_hub, nodes) = Hub::without_balancer(3).await;
+    let broker = &nodes[0].broker;
+    for name in ["t.a", "t.b", "t.c", "t.d"] {
+        put(broker, name, "old").await;
+    }
+    until_applied(&nodes).await;
+    let mut one = Member::new(&nodes[1].broker, "one", "t.*");
+    let mut two = Member::new(&nodes[2].broker, "two", "t.*");
+    (one.poll.start, two.poll.start) = (Start::Latest, Start::Latest);
+    one.join().await;
+    share(&mut one, &mut two).await;
+    assert_eq!(one.partitions(), two.partitions());
+
+    let generation = one.assignment.generation;
+    let first = async {
+        tokio::select! {
+            lines = one.read(1) => lines,
+            lines = two.read(1) => lines,
+        }
+    };
+    let (first, ()) = tokio::join!(first, put(broker, "t.new", "first"));
+    assert_eq!(first, ["t.new:first"]);
+    for _ in 0..3 {
+        share(&mut one, &mut two).await;
+        tokio::join!(one.next(Duration::ZERO), two.next(Duration::ZERO));
+    }
+    assert_eq!(broker.group("g").await.unwrap().generation, generation + 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_delivered_records_are_committed() {
+    let (_hub, nodes) = Hub::without_balancer(2).await;
+    let broker = &nodes[0].broker;
+    let all = ["t.a:1", "t.a:2", "t.b:1", "t.b:2", "t.c:1", "t.c:2"];
+    for (name, text) in all.iter().filter_map(|line| line.split_once(':')) {
+        put(broker, name, text).await;
+    }
+    until_applied(&nodes).await;
+    // Without a commit the records come again. With `auto_commit`, each comes once.
+    let mut member = Member::new(broker, "one", "t.*");
+    assert!(!member.read(1).await.is_empty());
+    (
+        member.poll.done,
+        member.poll.auto_commit,
+        member.poll.max_records,
+    ) = (None, true, 1);
+    let mut seen = Vec::new();
+    for node in nodes.iter().cycle().take(all.len()) {
+        member.client = &node.broker;
+        seen.extend(member.read(1).await);
+        member.poll.done = None;
+    }
+    seen.sort();
+    assert_eq!(seen, all);
+    assert_eq!(lines(&member.peek(Duration::ZERO).await), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_handover_waits_for_a_member_that_reads_ahead() {
+    let (_hub, nodes) = Hub::without_balancer(1).await;
+    let broker = &nodes[0].broker;
+    for name in ["t.a", "t.b"] {
+        let new = broker::NewTopic {
+            partitions: Some(1),
+            ..broker::NewTopic::named(topic(name))
+        };
+        broker.create_topic(new).await.unwrap();
+        put(broker, name, "1").await;
+    }
+    let (mut one, mut two) = (
+        Member::new(broker, "one", "t.*"),
+        Member::new(broker, "two", "t.*"),
+    );
+    let mut received = 0;
+    while received < 2 {
+        let polled = one.peek(LONG).await;
+        received += lines(&polled).len();
+        one.poll.after = Some(polled.cursor);
+    }
+    while two.partitions() == 0 {
+        let (held, withheld) = tokio::join!(one.peek(Duration::ZERO), two.next(Duration::ZERO));
+        assert_eq!([lines(&held), lines(&withheld)].concat(), [""; 0]);
+        one.poll.after = Some(held.cursor);
+    }
+    let moved = two.assignment.partitions[0].0.clone();
+    put(broker, moved.as_str(), "2").await;
+    assert_eq!(lines(&two.next(Duration::ZERO).await), [""; 0]);
+    let commit = MultiCommit {
+        group: "g".to_owned(),
+        consumer: Some("one".to_owned()),
+        cursor: one.poll.after.unwrap(),
+    };
+    let (rest, committed) = tokio::join!(two.read(1), broker.commit_topics(commit));
+    assert_eq!((rest, committed), (vec![format!("{moved}:2")], Ok(())));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_follows_topics_that_appear_switch_and_are_deleted() {
+    let (hub, nodes) = Hub::without_balancer(2).await;
+    let (broker, name) = (&nodes[0].broker, topic("t.a"));
+    let mut member = Member::new(broker, "one", "t.*");
+    member.poll.start = Start::Latest;
+    member.join().await;
+    put(broker, "t.a", "1").await;
+    assert_eq!(member.read(1).await, ["t.a:1"]);
+    put(broker, "t.a", "2").await;
+    broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
+    hub.until_switched(&nodes).await;
+    put(broker, "t.a", "3").await;
+    assert_eq!(member.read(1).await, ["t.a:2"]);
+    assert_eq!(member.read(1).await, ["t.a:3"]);
+    broker.delete_topic(&name).await.unwrap();
+    put(broker, "t.a", "again").await;
+    assert_eq!(member.read(1).await, ["t.a:again"]);
+
+    // A topic that appears while the group has no members is not skipped either.
+    member.next(Duration::ZERO).await;
+    broker.group_unsubscribe("g", "one").await.unwrap();
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    put(broker, "t.b", "unattended").await;
+    member.poll.done = None;
+    assert_eq!(member.read(1).await, ["t.b:unattended"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_gives_up_a_topic_that_it_may_no_longer_read() {
+    let (_hub, nodes) = Hub::without_balancer(1).await;
+    let owner = &nodes[0].broker;
+    put(owner, "t.a", "1").await;
+    put(owner, "t.b", "1").await;
+    let rules = [
+        "allow ann read topic t.a",
+        "allow ann read topic t.b",
+        "allow ann read group g",
+    ];
+    let client = ann(owner, owner, &rules).await;
+    let mut member = Member::new(&client, "one", "t.*");
+    assert_eq!(member.read(2).await, ["t.a:1", "t.b:1"]);
+    let cursor = member.poll.done.clone().unwrap();
+    let (rest, ()) = tokio::join!(member.read(1), async {
+        until_waiting(owner, 1).await;
+        owner
+            .add_rule(&rule("deny ann read topic t.b"))
+            .await
+            .unwrap();
+        put(owner, "t.b", "2").await;
+        put(owner, "t.a", "2").await;
+    });
+    assert_eq!(rest, ["t.a:2"]);
+    member.next(Duration::ZERO).await;
+    let held = owner.group("g").await.unwrap().members.remove(0).partitions;
+    assert_eq!(
+        Vec::from_iter(held.iter().map(|(name, _)| name.as_str())),
+        ["t.a"]
+    );
+    let commit = MultiCommit {
+        group: "g".to_owned(),
+        consumer: Some("one".to_owned()),
+        cursor,
+    };
+    let refused = client.commit_topics(commit).await.unwrap_err();
+    assert_eq!(refused.code(), ErrorCode::NotAuthorized);
+}
+
+/// A leader of an earlier release is polled, and a coordinator of one is sent nothing that it cannot decode.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_of_an_earlier_release_get_no_new_requests() {
+    let (hub, nodes) = Hub::without_balancer(2).await;
+    let name = spread(&nodes, "t.a", 2).await;
+    choose_coordinators(&nodes[0], &name).await;
+    let older = coordinator(&hub, "g");
+    let broker = &nodes.iter().find(|node| node.id != older).unwrap().broker;
+    let remote = crate::any_node::led_by(broker, &name, older)[0];
+    crate::any_node::send(broker, &name, remote, "1").await;
+    hub.register_older(older);
+    until_applied(&nodes).await;
+    let alone = broker::MultiPoll {
+        wait: LONG,
+        ..super::from("t.*", Start::Earliest)
+    };
+    assert_eq!(lines(&super::poll(broker, alone).await), ["t.a:1"]);
+    let refused = broker
+        .group_poll_topics(Member::new(broker, "one", "t.*").poll)
+        .await;
+    assert_eq!(
+        refused.unwrap_err().code(),
+        ErrorCode::CoordinatorUnavailable
+    );
+}

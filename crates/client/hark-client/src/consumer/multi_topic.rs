@@ -1,0 +1,183 @@
+//! The consumer of several topics and patterns, with or without a group. The server does the matching.
+
+use std::time::Duration;
+
+use http_api::{CommitAnswer, CommitRequest, PollAnswer, RecordAnswer};
+use model::limits::POLL_RECORDS_DEFAULT;
+
+use super::{ConsumerBuilder, Membership, POLL_WAIT, POLL_WAIT_BRIEF, Start, record_gaps};
+use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage, Request};
+
+/// A message with the name of its topic.
+#[derive(Debug, Clone)]
+pub struct TopicMessage {
+    /// The topic that stores the message.
+    pub topic: String,
+    /// The message.
+    pub message: ReceivedMessage,
+}
+
+/// A consumer that follows several topics over one connection, including matching topics that appear later.
+///
+/// In a group, each [`poll`](Self::poll) commits the messages of the previous one, and is the member's heartbeat. A batch
+/// that takes longer than the session timeout may be given to another member too; later batches are then smaller.
+#[derive(Debug)]
+pub struct MultiTopicConsumer {
+    client: Client,
+    /// Names and patterns, separated by commas.
+    topics: String,
+    from: String,
+    retry_for: Duration,
+    membership: Option<Membership>,
+    /// The position after the last messages that `poll` has returned.
+    cursor: Option<String>,
+    /// A response with messages that `poll` has yet to return.
+    fetched: Option<PollAnswer<'static>>,
+    gaps: Vec<Gap>,
+}
+
+impl ConsumerBuilder {
+    /// Starts a consumer of several topics without a group. It receives every message that is published after this call
+    /// returns, and reads topics that appear later from their first message.
+    pub async fn subscribe_many(self) -> Result<MultiTopicConsumer, Error> {
+        self.many(&Start::Latest).begin().await
+    }
+
+    /// Starts a consumer of several topics at a position that [`MultiTopicConsumer::cursor`] has returned.
+    pub async fn resume_many(self, cursor: &str) -> Result<MultiTopicConsumer, Error> {
+        let mut consumer = self.many(&Start::Latest);
+        consumer.cursor = Some(cursor.to_owned());
+        consumer.begin().await
+    }
+
+    /// Joins a consumer group for several topics, and waits for the rebalance. The members share the partitions of all
+    /// topics.
+    pub async fn join_many(mut self, group: &str) -> Result<MultiTopicConsumer, Error> {
+        let name = self.member_name.take();
+        let session_timeout = self.session_timeout;
+        let mut consumer = self.many(&Start::Earliest);
+        consumer.membership = Some(Membership {
+            from: consumer.from.clone(),
+            session_timeout,
+            ..Membership::new(group, name.unwrap_or_else(Membership::unique_name))
+        });
+        consumer.begin().await
+    }
+
+    fn many(self, default: &Start) -> MultiTopicConsumer {
+        MultiTopicConsumer {
+            from: self.start.as_ref().unwrap_or(default).to_query(),
+            client: self.client,
+            topics: self.topic,
+            retry_for: self.retry_for,
+            membership: None,
+            cursor: None,
+            fetched: None,
+            gaps: Vec::new(),
+        }
+    }
+}
+
+impl MultiTopicConsumer {
+    /// Waits for the next messages, and returns at least one. Each partition's messages are in order. Cancel safe: no
+    /// message is lost if the future is dropped. May be called again after an error.
+    pub async fn poll(&mut self) -> Result<Vec<TopicMessage>, Error> {
+        loop {
+            let Some(answer) = self.fetched.take() else {
+                self.fetch(POLL_WAIT).await?;
+                continue;
+            };
+            let message = |mut record: RecordAnswer<'static>| {
+                // The response for a single name does not repeat it.
+                let topic = record
+                    .topic
+                    .take()
+                    .map_or_else(|| self.topics.clone(), String::from);
+                ReceivedMessage::from_json(record).map(|message| TopicMessage { topic, message })
+            };
+            let messages = answer.records.into_iter().map(message);
+            let messages = messages.collect::<Result<_, _>>()?;
+            self.cursor = Some(answer.cursor);
+            return Ok(messages);
+        }
+    }
+
+    /// Returns the position after the messages that were returned, for [`ConsumerBuilder::resume_many`]. It may be
+    /// `None` before the first [`poll`](Self::poll).
+    pub fn cursor(&self) -> Option<&str> {
+        self.cursor.as_deref()
+    }
+
+    /// Commits the messages that were returned. Does nothing without a group. Fails with
+    /// [`Rebalanced`](crate::ErrorCode::Rebalanced) or [`NotAMember`](crate::ErrorCode::NotAMember) if the group has
+    /// given them to another member.
+    pub async fn commit(&mut self) -> Result<(), Error> {
+        let (Some(member), Some(cursor)) = (&self.membership, &self.cursor) else {
+            return Ok(());
+        };
+        let request = Request::post(&["commit"]).harmless().json(&CommitRequest {
+            group: member.group.clone(),
+            consumer: Some(member.consumer.clone()),
+            cursor: cursor.clone(),
+        });
+        self.client.call::<CommitAnswer>(&request).await?;
+        Ok(())
+    }
+
+    /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
+    pub fn take_gaps(&mut self) -> Vec<Gap> {
+        std::mem::take(&mut self.gaps)
+    }
+
+    /// Leaves the group without committing, so that the other members need not wait for the session timeout.
+    pub async fn close(self) -> Result<(), Error> {
+        if let Some(member) = &self.membership {
+            member.leave(&self.client).await?;
+        }
+        Ok(())
+    }
+
+    /// Fixes the start position, or joins the group.
+    async fn begin(mut self) -> Result<Self, Error> {
+        while self.fetch(Duration::ZERO).await? == Some(0) {}
+        self.client.discover_servers().await;
+        Ok(self)
+    }
+
+    /// Polls once, retrying transient errors. Returns the group's generation, which is 0 during a rebalance.
+    async fn fetch(&mut self, mut wait: Duration) -> Result<Option<u32>, CallError> {
+        let mut backoff = Backoff::lasting(self.retry_for);
+        let mut answer: PollAnswer<'static> = loop {
+            let error = match self.client.ask(&self.request(wait)).await {
+                Ok(answer) => break answer,
+                Err(error) => error,
+            };
+            let is_void = error.is_membership_lost() || error.is_stale_cursor();
+            // A member then continues at the group's commits.
+            if is_void && self.membership.is_some() && self.cursor.take().is_some() {
+                continue;
+            }
+            wait = wait.min(POLL_WAIT_BRIEF);
+            if !(error.is_transient() && backoff.pause(&error).await) {
+                return Err(error);
+            }
+        };
+        record_gaps(&mut self.gaps, std::mem::take(&mut answer.gaps));
+        let generation = answer.generation;
+        match answer.records.is_empty() {
+            true => self.cursor = Some(answer.cursor),
+            false => self.fetched = Some(answer),
+        }
+        Ok(generation)
+    }
+
+    fn request(&self, wait: Duration) -> Request {
+        let max = POLL_RECORDS_DEFAULT as u64;
+        let poll = Request::poll(&self.topics, max, self.client.poll_wait(wait));
+        let poll = poll.query_opt("cursor", self.cursor.as_ref());
+        match &self.membership {
+            Some(member) => member.identify(poll),
+            None => poll.query_opt("from", self.cursor.is_none().then_some(&self.from)),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! `/poll` with several topics or a pattern.
+
+use broker::{MultiGroupPoll, MultiPoll, MultiPolled, MultiStart, TopicRecords, TopicSet};
+use http_api::{GapAnswer, PollAnswer, RecordAnswer, record_answer};
+use listener::UNCOUNTED_BYTES;
+use model::Timestamp;
+
+use super::{
+    PollQuery, check_group_query, check_plain_query, group_start, invalid, max_records,
+    read_options, session_timeout, wait_time,
+};
+use crate::convert::{assignment, gap_answer, multi_cursor, unavailable_in};
+use crate::door::Door;
+use crate::error::HttpError;
+use crate::input::Reader;
+use crate::paced;
+use crate::reply::{self, Reply};
+
+pub(super) async fn poll(
+    door: &Door,
+    reader: &Reader,
+    topics: TopicSet,
+    query: PollQuery,
+) -> Reply {
+    let client = door.client();
+    refuse_partitions(query.partition.as_deref())?;
+    let polled = if query.group.is_some() {
+        reader.refuse_link("a browser reads for a group with POST /poll")?;
+        let poll = group_poll(door, topics, query)?;
+        if reader.is_head() {
+            return head(door, &poll.topics, "application/json").await;
+        }
+        client.group_poll_topics(poll)
+    } else {
+        let poll = plain_poll(door, topics, query)?;
+        if reader.is_head() {
+            return head(door, &poll.topics, "application/json").await;
+        }
+        reader.check_named_stored_locally(door, &poll.topics)?;
+        client.poll_topics(poll)
+    };
+    reader.connection.allow_parking();
+    respond(door, door.wait_for_records(polled).await??)
+}
+
+pub(crate) async fn head(door: &Door, topics: &TopicSet, media_type: &'static str) -> Reply {
+    door.client().check_topics(topics)?;
+    for name in topics.names() {
+        door.client().check_readable(name).await?;
+    }
+    Ok(reply::head(media_type))
+}
+
+pub(crate) fn refuse_partitions(partitions: Option<&str>) -> Result<(), HttpError> {
+    match partitions {
+        Some(_) => Err(invalid(
+            "'partition' needs one topic, without a pattern".into(),
+        )),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn start(
+    now: Timestamp,
+    at: Option<&str>,
+    from: Option<&str>,
+) -> Result<MultiStart, HttpError> {
+    match (at, from) {
+        (Some(text), None) => multi_cursor(text).map(MultiStart::After),
+        _ => super::start(now, at, from).map(MultiStart::At),
+    }
+}
+
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "a waiting poll must not keep the query"
+)]
+fn plain_poll(door: &Door, topics: TopicSet, query: PollQuery) -> Result<MultiPoll, HttpError> {
+    let options = read_options(door, query.prefer.as_ref(), query.order)?;
+    check_plain_query(&query)?;
+    let start = start(
+        door.client().now(),
+        query.cursor.as_deref(),
+        query.from.as_deref(),
+    )?;
+    Ok(MultiPoll {
+        max_records: max_records(query.max)?,
+        wait: wait_time(query.timeout_ms),
+        ..options.multi_poll(door, topics, start)
+    })
+}
+
+fn group_poll(
+    door: &Door,
+    topics: TopicSet,
+    query: PollQuery,
+) -> Result<MultiGroupPoll, HttpError> {
+    let prefer = door.resolve_node(query.prefer.as_ref())?;
+    check_group_query(&query)?;
+    let never_commits = query.commit == Some(false);
+    let after = query.after.as_deref().map(multi_cursor).transpose()?;
+    let done = query.cursor.as_deref().map(multi_cursor).transpose()?;
+    let (done, after) = match never_commits {
+        true => (None, after.or(done)),
+        false => (done, after),
+    };
+    Ok(MultiGroupPoll {
+        start: group_start(query.from.as_deref(), door.client().now())?,
+        group: query.group.unwrap_or_default(),
+        consumer: query.consumer.unwrap_or_default(),
+        topics,
+        done,
+        after,
+        auto_commit: query.auto_commit.unwrap_or(false),
+        never_commits,
+        max_uncommitted: None,
+        prefer,
+        max_records: max_records(query.max)?,
+        wait: wait_time(query.timeout_ms),
+        session_timeout: session_timeout(query.session_timeout_ms),
+    })
+}
+
+fn respond(door: &Door, polled: MultiPolled) -> Reply {
+    let given = polled.assignment.as_ref();
+    let mut answer = PollAnswer {
+        records: Vec::new(),
+        gaps: polled.topics.iter().flat_map(gaps).collect(),
+        unavailable: unavailable_in(&polled.unavailable),
+        cursor: polled.cursor.encode(),
+        generation: given.map(|given| given.generation),
+        assignment: given.map(assignment),
+    };
+    // Each record repeats its topic's name.
+    let sizes = polled.topics.iter().flat_map(|topic| {
+        let records = topic.records.iter();
+        records.map(|it| it.record.size() + topic.name.as_str().len())
+    });
+    if sizes.sum::<usize>() > UNCOUNTED_BYTES {
+        return paced::poll_topics(door, polled.topics, &answer);
+    }
+    answer.records = polled.topics.iter().flat_map(records).collect();
+    reply::ok(&answer)
+}
+
+fn records(topic: &TopicRecords) -> impl Iterator<Item = RecordAnswer<'_>> {
+    topic.records.iter().map(|record| RecordAnswer {
+        topic: Some(topic.name.as_str().into()),
+        ..record_answer(record)
+    })
+}
+
+fn gaps(topic: &TopicRecords) -> impl Iterator<Item = GapAnswer> {
+    topic.gaps.iter().map(|gap| GapAnswer {
+        topic: Some(topic.name.to_string()),
+        ..gap_answer(gap)
+    })
+}

@@ -1,0 +1,139 @@
+//! Polls, event streams and WebSockets with several topics and patterns.
+
+use serde_json::{Value, json};
+
+use crate::node::{cursor, node};
+use crate::stream::{Event, events};
+use crate::ws::{next, open, send};
+
+fn line(record: &Value) -> String {
+    let text = |field: &str| record[field].as_str().unwrap();
+    format!("{}:{}", text("topic"), text("message"))
+}
+
+fn lines(response: &Value) -> Vec<String> {
+    let mut lines = Vec::from_iter(response["records"].as_array().unwrap().iter().map(line));
+    lines.sort();
+    lines
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_name_their_topic_unless_the_request_has_only_one() {
+    let node = node().await;
+    let large = "x".repeat(100_000);
+    for (topic, message) in [("orders.eu", "1"), ("audit", "2"), ("other", "3")] {
+        node.publish(topic, message).await;
+    }
+    let first = node
+        .get_ok("/poll?topic=orders.*,audit&from=earliest")
+        .await;
+    assert_eq!(lines(&first), ["audit:2", "orders.eu:1"]);
+    for (topic, message) in [
+        ("orders.us", &*large),
+        ("orders.us", "4"),
+        ("audit", &*large),
+    ] {
+        node.publish(topic, message).await;
+    }
+    let body = json!({"topics": ["orders.*", "audit"], "cursor": cursor(&first)});
+    let paced = node.post_ok("/poll", body).await;
+    let expected = [
+        format!("audit:{large}"),
+        "orders.us:4".to_owned(),
+        format!("orders.us:{large}"),
+    ];
+    assert!(lines(&paced) == expected);
+
+    let one = node
+        .post_ok("/poll", json!({"topics": ["other"], "from": "earliest"}))
+        .await;
+    assert_eq!(one, node.get_ok("/poll?topic=other&from=earliest").await);
+    assert_eq!(one["records"][0].get("topic"), None);
+    let many_patterns = Vec::from_iter((0..101).map(|number| format!("{number}*")));
+    let refused = [
+        (
+            json!({"topic": "a,", "timeout_ms": 0}),
+            "invalid_topic_name",
+        ),
+        (json!({"topic": "a*>"}), "invalid_topic_name"),
+        (json!({"topics": []}), "invalid_topic_name"),
+        (json!({"topic": "a", "topics": ["b"]}), "invalid_query"),
+        (json!({"topic": "a*", "partition": "0"}), "invalid_query"),
+        (json!({"topic": "a,__groups"}), "unknown_topic"),
+        (json!({"topic": "a*", "from": "9"}), "offset_out_of_range"),
+        (json!({"topics": many_patterns}), "limit_reached"),
+        (
+            json!({"topic": "a*", "cursor": cursor(&one)}),
+            "invalid_cursor",
+        ),
+        (
+            json!({"topic": "audit", "cursor": cursor(&first)}),
+            "invalid_cursor",
+        ),
+    ];
+    for (body, code) in refused {
+        assert_eq!(
+            node.post("/poll", body.clone()).await.1["code"],
+            code,
+            "{body}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_resumes_after_any_event() {
+    let node = node().await;
+    for (topic, message) in [
+        ("t.a", "1"),
+        ("t.a", "2"),
+        ("t.b", "3"),
+        ("t.b", &"x".repeat(20_000)),
+    ] {
+        node.publish(topic, message).await;
+    }
+    let path = "/topics/t.*,u/stream?from=earliest";
+    let data = |events: &[Event]| {
+        Vec::from_iter(events.iter().filter_map(|it| it.data.as_ref().map(line)))
+    };
+    let all = events(&node, path, None, |events| data(events).len() == 4).await;
+    node.publish("u", "last").await;
+    for (at, event) in all.iter().enumerate() {
+        let mut expected = data(&all[at + 1..]);
+        expected.push("u:last".to_owned());
+        let rest = events(&node, path, event.id.as_deref(), |it| {
+            data(it).len() >= expected.len()
+        });
+        let mut rest = data(&rest.await);
+        rest.sort();
+        expected.sort();
+        assert!(rest == expected, "after event {at}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_socket_follows_new_topics_and_cannot_publish() {
+    let node = node().await;
+    node.publish("t.old", "old").await;
+    let mut socket = open(&node, "/topics/t.*/ws").await;
+    node.publish("t.new", "first").await;
+    assert_eq!(line(&next(&mut socket).await["record"]), "t.new:first");
+    send(&mut socket, json!({"message": "m"})).await;
+    assert_eq!(next(&mut socket).await["error"]["code"], "invalid_request");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_subscribes_polls_and_commits() {
+    let node = node().await;
+    node.publish("t.a", "1").await;
+    node.publish("t.b", "2").await;
+    let member =
+        json!({"group": "g", "consumer": "c", "topic": "t.*", "session_timeout_ms": 300_000});
+    let joined = node.post_ok("/subscribe", member.clone()).await;
+    assert_eq!(joined["assignment"].as_object().unwrap().len(), 2);
+    let polled = node.post_ok("/poll", member).await;
+    assert_eq!(lines(&polled), ["t.a:1", "t.b:2"]);
+    assert_eq!(polled["generation"], joined["generation"]);
+    let commit = json!({"group": "g", "consumer": "c", "cursor": cursor(&polled)});
+    node.post_ok("/commit", commit).await;
+    assert_eq!(node.get_ok("/admin/groups/g").await["lag"], 0);
+}
