@@ -1,4 +1,4 @@
-//! Fuzzes the encodings of a node's subscriptions and of a broker's producer state. Accepted input must round-trip.
+//! Fuzzes the encodings of subscriptions, producer state and scheduled messages. Accepted input must round-trip.
 
 #![no_main]
 
@@ -26,6 +26,7 @@ fuzz_target!(|input: &[u8]| {
         check(&bytes, reread_subscriptions);
         check(&bytes, reread_producers);
         check(&bytes, reread_duplicates);
+        check(&bytes, broker::reread_scheduled);
     }
 });
 

@@ -13,6 +13,7 @@ mod multi_topic;
 mod publish;
 mod queues;
 mod read;
+mod scheduled;
 mod topics;
 mod writer;
 

@@ -21,6 +21,7 @@ mod denied;
 mod node;
 mod outage;
 mod queue;
+mod schedule;
 mod trim;
 
 pub use self::access::AccessError;
@@ -33,6 +34,7 @@ pub use self::denied::{
 pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
 pub use self::outage::Outage;
 pub use self::queue::QueueError;
+pub use self::schedule::ScheduleError;
 pub use self::trim::TrimError;
 
 /// The maximum size of a message id.

@@ -23,7 +23,7 @@ pub(crate) use self::acks::RequiredDisks;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::{Instant, NodeId, Offset, PartitionIndex};
@@ -68,6 +68,8 @@ pub(crate) struct Gossip {
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
     /// an older release that cannot accept them on its behalf.
     only_old_peers_until: AtomicU64,
+    /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
+    pub(crate) holds_scheduled: AtomicBool,
     pub(crate) interests: Interests,
     signing: Signing,
     /// Notified when `__progress` has grown.
@@ -96,6 +98,7 @@ impl Gossip {
             grown: Arc::clone(&topics.shared.grown),
             membership_inputs: Mutex::default(),
             only_old_peers_until: AtomicU64::new(0),
+            holds_scheduled: AtomicBool::new(false),
             interests: Interests::default(),
             signing: Signing::new(data),
             progress_changed: Arc::default(),

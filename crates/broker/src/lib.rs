@@ -36,6 +36,7 @@ mod replicate;
 mod retention;
 mod revision;
 mod rpc;
+mod schedule;
 mod services;
 mod standalone;
 mod storage_identity;
@@ -66,6 +67,7 @@ pub use publish::check::check_records;
 #[doc(hidden)]
 pub use remote::reread;
 pub use rpc::Rpc;
+pub use schedule::entry::reread_scheduled;
 pub use seglog::{DiskSpace, Health, Wait, Waits};
 
 pub use stored::{StoredTopic, Unreadable, stored_topics};

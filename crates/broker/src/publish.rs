@@ -5,7 +5,7 @@
 //!                                       └► forward to its leader ─┘
 //! ```
 
-mod batches;
+pub(crate) mod batches;
 pub(crate) mod chain;
 pub(crate) mod check;
 mod commit_checks;

@@ -25,6 +25,7 @@ use crate::gossip::Gossip;
 use crate::groups::{Groups, legacy_log, migrate_legacy_groups};
 use crate::node::Node;
 use crate::revision::RevisionWatcher;
+use crate::schedule::LOCAL_LOG;
 use crate::topic::duplicates::{Duplicates, duplicates_id};
 use crate::topic::gossiped::GossipState;
 use crate::topic::mode::Kind;
@@ -234,7 +235,8 @@ impl Reconciler {
     async fn log_unknown_topics(&self, catalog: &Catalog) {
         let inventory = self.topics.applied.inventory.lock().await;
         let stored = self.node.store.partitions().into_iter();
-        let stored = stored.filter(|id| *id != legacy_log()).map(|id| id.topic);
+        let stored = stored.filter(|id| ![legacy_log(), LOCAL_LOG].contains(id));
+        let stored = stored.map(|id| id.topic);
         let stored: BTreeSet<TopicId> = stored.chain(inventory.rows.keys().copied()).collect();
         for id in stored.iter().filter(|id| !catalog.is_id_used(**id)) {
             let name = inventory.rows.get(id).map(|row| row.name.as_str());

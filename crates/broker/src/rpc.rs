@@ -320,6 +320,9 @@ impl Services {
             RequestKind::Survey(request) => {
                 Response::Survey(Box::pin(self.groups.serve_survey(request)).await).into()
             }
+            RequestKind::Scheduled(request) => {
+                Response::Scheduled(Box::pin(self.scheduler.serve(request)).await).into()
+            }
             RequestKind::Visits { group } => {
                 Response::Visits(self.groups.activity_of(&group)).into()
             }

@@ -22,6 +22,7 @@ use crate::remote::Remote;
 use crate::replicate::Replication;
 use crate::retention::Retention;
 use crate::revision::{RevisionWatcher, every};
+use crate::schedule::Scheduler;
 use crate::switching::Switching;
 use crate::tasks::Tasks;
 use crate::topics::Topics;
@@ -42,6 +43,7 @@ pub(crate) struct Services {
     pub(crate) adoption: Arc<Adoption>,
     pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) admin: Arc<Admin>,
 }
 
@@ -122,6 +124,7 @@ impl Services {
             read.clone(),
             publish.clone(),
         );
+        let scheduler = Scheduler::new(watchdog.clone(), publish.clone(), read.clone());
         let reconciler = Arc::new(Reconciler {
             node: node.clone(),
             access: access.clone(),
@@ -156,6 +159,7 @@ impl Services {
             adoption,
             read,
             groups,
+            scheduler,
             admin,
         });
         let tasks = services.start_tasks(&reconciler, &switching);
@@ -190,6 +194,7 @@ impl Services {
         tasks.spawn(&self.gossip, Gossip::announce_key);
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);
+        tasks.spawn(&self.scheduler, Scheduler::run_logs);
         tasks
     }
 

@@ -26,6 +26,7 @@ mod progress;
 mod queues;
 mod record_answer;
 mod records;
+mod scheduled;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod stats;
@@ -52,6 +53,7 @@ pub use progress::*;
 pub use queues::*;
 pub use record_answer::*;
 pub use records::*;
+pub use scheduled::*;
 pub use stats::*;
 pub use text::{list_text_or_null, owned_text_or_null};
 pub use topic_list::*;

@@ -58,6 +58,7 @@ list_fields! {
     Uncommitted, "uncommitted", PARTITIONS_PER_CLUSTER_MAX;
     Batches, "batches", PARTITIONS_PER_CLUSTER_MAX;
     Gaps, "gaps", PARTITIONS_PER_CLUSTER_MAX;
+    ScheduledMessages, "messages", BATCH_RECORDS_MAX;
     Records, "records", BATCH_RECORDS_MAX;
     Messages, "messages", BATCH_RECORDS_MAX;
     LeaseResults, "results", BATCH_RECORDS_MAX;

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use model::{Delivered, Header};
+use model::{Delivered, Header, PartitionIndex, Record, Timestamp};
 
-use crate::{Base64, Encoding, HeaderValue, Headers, RecordAnswer};
+use crate::{Base64, Encoding, HeaderValue, Headers, RecordAnswer, ScheduledMessageAnswer};
 
 pub fn record_answer(delivered: &Delivered) -> RecordAnswer<'_> {
     let Delivered {
@@ -23,6 +23,27 @@ pub fn record_answer(delivered: &Delivered) -> RecordAnswer<'_> {
         partition: partition.0,
         offset: offset.get(),
         timestamp: record.timestamp.unwrap_or_default().as_millis(),
+        key,
+        message,
+        headers: headers_answer(&record.headers),
+        key_encoding,
+        message_encoding,
+    }
+}
+
+pub fn scheduled_answer<'a>(
+    id: &str,
+    deliver_at: Timestamp,
+    partition: Option<PartitionIndex>,
+    record: &'a Record,
+) -> ScheduledMessageAnswer<'a> {
+    let (key, key_encoding) = text(record.key.as_ref());
+    let (message, message_encoding) = text(record.value.as_ref());
+    ScheduledMessageAnswer {
+        id: id.to_owned(),
+        deliver_at: deliver_at.as_millis(),
+        partition: partition.map(|it| it.0),
+        timestamp: record.timestamp.map(Timestamp::as_millis),
         key,
         message,
         headers: headers_answer(&record.headers),

@@ -12,7 +12,7 @@ use crate::lists::{
     shared_ids,
 };
 use crate::text::{owned_text_or_null, text_or_null};
-use crate::{ErrorBody, ModeName, UnavailableAnswer};
+use crate::{DeliverAt, ErrorBody, ModeName, ScheduleReceipt, UnavailableAnswer};
 
 /// The representation of bytes in a JSON string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -68,6 +68,12 @@ pub struct PublishRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub timestamp: Option<i64>,
+    /// Delivers the message after this delay, of up to 3,650 days. The response is then a `ScheduleReceipt`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay_ms: Option<u64>,
+    /// Delivers the message at this time, instead of `delay_ms`: milliseconds since 1970, or an RFC 3339 time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deliver_at: Option<DeliverAt>,
     /// The encoding of `message`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub message_encoding: Encoding,
@@ -106,6 +112,10 @@ pub struct PublishLine<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub timestamp: Option<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deliver_at: Option<DeliverAt>,
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub message_encoding: Encoding,
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
@@ -197,6 +207,9 @@ pub struct BulkReceipt {
     /// The number of those messages whose id was known, so that they were not stored again. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicates: Option<u64>,
+    /// The number of those messages that are delayed, and so have no offset yet. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduled: Option<u64>,
     /// The offsets of the messages in each partition.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<PartitionReceipt>,
@@ -352,6 +365,8 @@ pub enum SocketFrame<'a> {
     },
     /// The acknowledgement of a message that the client published.
     Receipt { receipt: Receipt },
+    /// The acknowledgement of a delayed message.
+    Scheduled { receipt: ScheduleReceipt },
     /// A rejected publish, or an error that ends reading.
     Error { error: ErrorBody },
 }

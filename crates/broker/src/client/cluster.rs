@@ -77,6 +77,10 @@ impl Monitor {
         self.0.watchdog.clocks.ahead(self.0.node.id())
     }
 
+    pub fn scheduled(&self) -> crate::api::ScheduleStats {
+        self.0.scheduler.stats()
+    }
+
     /// Counts the clients that published to each topic through this node within `period`, by address and agent.
     pub fn active_publishers(&self, period: Duration) -> Vec<(TopicName, usize)> {
         self.0.publish.active_publishers(period)

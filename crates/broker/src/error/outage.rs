@@ -132,6 +132,14 @@ pub enum Outage {
     #[error("{}", ::groups::Error::NotPersisted)]
     CommitNotStored,
 
+    // Scheduled messages.
+    #[error("this node has not loaded its scheduled messages yet")]
+    ScheduleLoading,
+    #[error("the write failed, or another node has taken over the scheduled messages")]
+    ScheduleWrite,
+    #[error("this node has not compared its clock with those of the other nodes yet")]
+    ClocksUnknown,
+
     // Calls to other nodes.
     #[error("node {0} is down")]
     Down(NodeId),

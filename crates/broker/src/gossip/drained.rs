@@ -3,6 +3,7 @@
 //! A draining node forwards publishes to another node. Once active nodes store all of its logs, it writes a handoff
 //! marker to `__subscriptions`. Only then may it be removed.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use catalog::NodeState;
@@ -56,6 +57,9 @@ impl Gossip {
     }
 
     pub(crate) async fn is_fully_replicated(&self) -> bool {
+        if self.holds_scheduled.load(Ordering::SeqCst) {
+            return false;
+        }
         let mut topics = self.topics.gossip_topics();
         // A removed node's subscriptions need not survive it.
         topics.retain(|topic| topic.id != SUBSCRIPTIONS_ID);

@@ -88,7 +88,7 @@ pub(super) fn with_id(record: &Record, now: Timestamp, max: usize) -> Result<Bat
 }
 
 /// Reports a record above the format's size limit like one above the topic's limit.
-fn unfit(error: BatchError, max: usize) -> PublishError {
+pub(crate) fn unfit(error: BatchError, max: usize) -> PublishError {
     match error {
         BatchError::TooLarge { bytes } => PublishError::TooLarge { size: bytes, max },
         other => PublishError::Invalid(other),

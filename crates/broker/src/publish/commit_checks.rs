@@ -19,7 +19,7 @@ use crate::replica::{AppendOutcome, Replica};
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl PublishService {
-    pub(super) fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
+    pub(crate) fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         self.node.registration.check()?;
         if let Some((in_sync, needed)) = replica.isr_shortfall() {
             let why = Outage::BelowMinIsr { in_sync, needed };

@@ -26,7 +26,7 @@ use crate::topic::Topic;
 const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
 
 impl PublishService {
-    pub(super) async fn publish_with_ids(
+    pub(crate) async fn publish_with_ids(
         &self,
         topic: &Arc<Topic>,
         mut publish: Publish,

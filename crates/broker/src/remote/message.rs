@@ -25,6 +25,7 @@ pub(crate) mod profile;
 pub(crate) mod queues;
 pub(crate) mod receipt;
 mod replication;
+pub(crate) mod scheduled;
 mod size;
 pub(crate) mod survey;
 
@@ -48,13 +49,14 @@ use self::receipt::PeerReceipt;
 pub(crate) use self::replication::{
     ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
 };
+use self::scheduled::{ScheduleRequest, ScheduleResponse};
 use self::survey::{SurveyRequest, SurveyResponse};
 use super::codec::{Reader, Rpc, Writer};
 use crate::api::{
     Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, NodeHealth, NodeStats, Poll,
     Polled, Publisher, Receipt, Start,
 };
-use crate::error::{FetchError, GroupError, Limit, PublishError};
+use crate::error::{FetchError, GroupError, Limit, PublishError, ScheduleError};
 use crate::metadata::provisional::Stage;
 
 const VERSION: u8 = 1;
@@ -126,6 +128,7 @@ pub(crate) enum RequestKind {
         cursors: Vec<Cursor>,
         wait: Duration,
     },
+    Scheduled(ScheduleRequest),
     /// A replication fetch, which long-polls for at most `wait`.
     Follow {
         session: Session,
@@ -299,6 +302,7 @@ pub(crate) enum Response {
     Survey(SurveyResponse),
     /// The watched topics that have records, or that the node no longer leads.
     Ready(Vec<TopicId>),
+    Scheduled(Result<ScheduleResponse, ScheduleError>),
     /// Like `AppendOutcome`, with the number of disks that have each batch. Sent from cluster version 1 on.
     Published {
         outcomes: Vec<Result<PeerReceipt, PublishError>>,
@@ -385,6 +389,7 @@ wire::coded! { Rpc:
         8 => Groups { after },
         70 => Survey(request),
         130 => Watch { cursors, wait },
+        120 => Scheduled(request),
         9 => Follow { session, copies, moved, max_bytes, wait },
         10 => Ended { node, incarnation },
         13 => Poll(poll),
@@ -432,6 +437,7 @@ wire::coded! { Rpc:
         12 => Groups { groups, more },
         70 => Survey(response),
         130 => Ready(topics),
+        120 => Scheduled(outcome),
         13 => Published { outcomes, copies },
         14 => ReplicaUpdate(parts),
         15 => Noted,

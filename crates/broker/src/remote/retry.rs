@@ -42,6 +42,7 @@ impl RequestKind {
             | Self::Ended { .. }
             | Self::Health(_)
             | Self::Ages { .. } => true,
+            Self::Scheduled(request) => request.operation.is_repeatable(),
             // Everything else is repeated by its caller, if at all: an append only under a producer id, a follower's
             // fetch in a new session, a group's request at the current coordinator.
             _ => false,

@@ -200,6 +200,13 @@ impl Replica {
         Due(due)
     }
 
+    /// Returns the number of disks that are known to have all committed records.
+    pub(crate) fn committed_copies(&self) -> u16 {
+        let outcomes = self.outcomes.lock();
+        let nodes: NodeSet = outcomes.replica.synced_replicas(self.end()).collect();
+        nodes.copies()
+    }
+
     pub(crate) fn has_waiting(&self) -> bool {
         !self.outcomes.lock().waiting.is_empty()
     }
@@ -338,7 +345,7 @@ fn next_of(header: &BatchHeader) -> Offset {
 }
 
 impl PublishError {
-    pub(super) fn from_append(error: AppendError, partition: PartitionId) -> Self {
+    pub(crate) fn from_append(error: AppendError, partition: PartitionId) -> Self {
         match error {
             AppendError::Full => Self::Full,
             AppendError::TooLarge { bytes, bytes_max } => Self::TooLarge {

@@ -20,6 +20,7 @@ const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
 
 pub(crate) const PROGRESS_ID: TopicId = TopicId::from_bytes(*b"hark-__progress-");
 pub(crate) const GROUPS_ID: TopicId = TopicId::from_bytes(*b"hark-__groups-at");
+pub(crate) const SCHEDULED_ID: TopicId = TopicId::from_bytes(*b"hark-__scheduled");
 
 impl Topics {
     /// Creates a gossip topic that every node replicates. Idempotent.

@@ -1,5 +1,6 @@
 //! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot expire records. See [`ClockVotes`].
 
+mod jumps;
 mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use model::{Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use self::jumps::JumpFilter;
 pub(crate) use self::votes::TimeBounds;
 use self::votes::{ClockVotes, millis};
 use super::Watchdog;
@@ -34,6 +36,7 @@ pub(crate) struct Clocks {
 #[derive(Debug, Default)]
 struct ClockState {
     votes: ClockVotes,
+    jumps: JumpFilter,
     asked: Vec<NodeId>,
     /// The nodes whose release is known to support the time request.
     supported: BTreeSet<NodeId>,
@@ -101,6 +104,25 @@ impl Watchdog {
         }
     }
 
+    /// Returns the earliest and the latest value that the cluster's time may have now, or `None` if too few clocks have
+    /// been compared. Unlike [`Clocks::began`], it accepts a jump of the local clock that lasts.
+    pub(crate) fn cluster_time(&self) -> Option<(Timestamp, Timestamp)> {
+        let (now, wall) = (self.node.now(), self.node.clock.wall());
+        let elapsed = millis(now);
+        let bounds = |ignores_silent: bool| {
+            let mut known = self.clocks.known.lock();
+            let own = known.jumps.record(wall.as_millis() - elapsed, now);
+            let mut asked = known.asked.clone();
+            asked.retain(|node| !ignores_silent || known.votes.has_reading(*node));
+            let (earliest, latest) = known.votes.began_given(own, &asked)?;
+            let time = |began: i64| Timestamp::from_millis(began.saturating_add(elapsed));
+            time(earliest).zip(time(latest))
+        };
+        // A cluster can have a majority of its voters although most of its nodes are down.
+        let is_settled = now >= Instant::ZERO.after(STARTUP_PERIOD);
+        bounds(false).or_else(|| (is_settled && self.node.can_propose()).then(|| bounds(true))?)
+    }
+
     /// Reads the local clock, warns if it has jumped, and selects the nodes to query.
     pub(crate) fn sample_clock(&self) {
         // Take the next nodes in id order, wrapping around, so that each node queries a different set.
@@ -111,9 +133,9 @@ impl Watchdog {
         known.votes.keep(&asked);
         known.supported.retain(|id| asked.contains(id));
         known.asked = asked;
-        let set = known
-            .votes
-            .record_local(self.node.clock.wall(), self.node.now());
+        let (wall, now) = (self.node.clock.wall(), self.node.now());
+        known.jumps.record(wall.as_millis() - millis(now), now);
+        let set = known.votes.record_local(wall, now);
         if set.abs() >= SKEW_MIN_MS {
             let by = Duration::from_millis(set.unsigned_abs());
             let way = if set > 0 { "forward" } else { "back" };

@@ -44,6 +44,7 @@ mod receipts;
 mod reconcile;
 mod replication;
 mod restarts;
+mod scheduled;
 mod scram;
 mod signing;
 mod slow_disk;

@@ -7,6 +7,7 @@
 //! input (a thread) ─► batcher: a batch for each partition ─► sender ─► node ─► progress
 //! ```
 
+mod delayed;
 mod id_field;
 mod input;
 mod json;
@@ -22,6 +23,7 @@ use bytes::Bytes;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use hark_client::{Acks, Client, Error, Message, ProducerBuilder, Receipt};
+use http_api::DeliverAt;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, Record, TopicName};
 use terminal::advice;
@@ -70,6 +72,17 @@ pub struct PublishArgs {
         conflicts_with = "seal"
     )]
     id_field: Option<String>,
+    /// Deliver the messages after this delay, such as `10m`; see `hark topic scheduled`.
+    #[arg(long, env = "HARK_PUB_DELAY", value_name = "DURATION", conflicts_with_all = ["at", "acks_file"])]
+    delay: Option<Span>,
+    /// Deliver the messages at this time: `2027-01-31T12:00:00Z`, or milliseconds since 1970.
+    #[arg(
+        long,
+        env = "HARK_PUB_AT",
+        value_name = "TIME",
+        conflicts_with = "acks_file"
+    )]
+    at: Option<DeliverAt>,
     /// Publish the lines of any input, and keep their bytes. Otherwise a byte order mark at the
     /// start and carriage returns at line ends are removed, and UTF-16 becomes UTF-8.
     #[arg(long, env = "HARK_PUB_RAW", value_parser = BoolishValueParser::new())]
@@ -158,7 +171,12 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
         None => {
             let line_options = line_options(&args)?;
             let lines = input::read(stdin(), line_options);
-            sender::run(topic, &args, sealing, context, lines).await
+            match delayed::schedule_of(&args) {
+                Some(when) => {
+                    delayed::lines(&topic, lines, (&args, &when), sealing.as_ref(), context).await
+                }
+                None => sender::run(topic, &args, sealing, context, lines).await,
+            }
         }
     }
 }
@@ -209,6 +227,9 @@ async fn publish_one(
         headers: headers(args),
         timestamp: None,
     };
+    if let Some(when) = delayed::schedule_of(args) {
+        return delayed::one(topic, record, (args, &when), sealing.as_ref(), context).await;
+    }
     let in_field = args
         .id_field
         .as_ref()

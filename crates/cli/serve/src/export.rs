@@ -211,5 +211,7 @@ fn print(out: &mut Out, topic: &TopicName, delivered: &Delivered, is_text: bool)
         timestamp: Some(record.timestamp),
         message_encoding: record.message_encoding,
         key_encoding: record.key_encoding,
+        delay_ms: None,
+        deliver_at: None,
     })
 }

@@ -18,7 +18,7 @@ use thiserror::Error;
 use wire::batch::Producer;
 use wire::{BatchBuilder, BatchError, Spread};
 
-pub(crate) use self::with_id::publish_body;
+pub(crate) use self::with_id::{line_of, publish_body};
 use super::ranges::Ranges;
 
 /// The size at which a batch is full. Only a batch with a single record may be larger.

@@ -51,6 +51,7 @@ pub mod producer;
 mod proxy;
 pub mod ranges;
 mod request;
+mod scheduled;
 mod send;
 mod servers;
 pub mod sse;
@@ -73,7 +74,8 @@ pub use http_api::{
     BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate,
     CreateTopicRequest as NewTopic, GapAnswer as Gap, ModeName as Mode,
     PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress, Receipt,
-    StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
+    ScheduleReceipt, ScheduledAnswer as ScheduledPage, StatsAnswer as ClusterStats,
+    TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};
@@ -82,4 +84,5 @@ pub use producer::{Acks, PendingReceipt, Producer, ProducerBuilder};
 pub use proxy::{ProxyError, ProxyErrorKind};
 pub use redact::escape;
 pub use request::Request;
+pub use scheduled::Schedule;
 pub use tls::Identity;

@@ -13,6 +13,7 @@ mod incoming;
 mod outgoing;
 mod publish;
 mod reflection;
+mod scheduled;
 mod serve;
 mod status;
 mod subscribe;

@@ -6,8 +6,9 @@
 mod round;
 
 use std::pin::pin;
+use std::time::Duration;
 
-use broker::{Acks, Publish};
+use broker::{Acks, Due, Publish};
 use bytes::{Bytes, BytesMut};
 use door::Door;
 use grpc_api::publish_response::Outcome;
@@ -30,6 +31,7 @@ pub(crate) struct Message {
     topic: TopicName,
     partition: Option<PartitionIndex>,
     acks: Acks,
+    due: Option<Due>,
     record: Record,
 }
 
@@ -38,6 +40,10 @@ pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError
         .one::<PublishRequest>(door.budget(), door.limits().body_bytes_max)
         .await?;
     let message = Message::try_from(request)?;
+    if message.due.is_some() {
+        let outcome = round::publish(door.client(), vec![Ok(message)]).await.pop();
+        return Ok(frames::encode(&outcome.ok_or_else(no_receipt)??));
+    }
     let publish = Publish {
         topic: message.topic.clone(),
         partition: message.partition,
@@ -184,6 +190,16 @@ impl TryFrom<PublishRequest> for Message {
         let timestamp = request
             .timestamp
             .map(|it| Timestamp::from_millis(it).ok_or_else(negative));
+        let due = match (request.delay_ms, request.deliver_at) {
+            (None, None) => None,
+            (Some(millis), None) => Some(Due::After(Duration::from_millis(millis))),
+            (None, Some(time)) => Some(Due::At(Timestamp::from_millis(time).ok_or_else(negative)?)),
+            _ => {
+                return Err(GrpcError::request(
+                    "give 'delay_ms' or 'deliver_at', not both",
+                ));
+            }
+        };
         let headers = request.headers.into_iter().map(|header| Header {
             name: header.name.into(),
             value: header.value,
@@ -201,6 +217,7 @@ impl TryFrom<PublishRequest> for Message {
             topic,
             partition,
             acks,
+            due,
             record,
         })
     }
@@ -217,6 +234,8 @@ fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
         copies: receipt.copies.into(),
         nodes: receipt.nodes.iter().map(|node| node.0.into()).collect(),
         duplicate: receipt.duplicate,
+        deliver_at: None,
+        id: String::new(),
     }
 }
 

@@ -17,7 +17,7 @@ use crate::error::{GrpcError, Status, status_of};
 use crate::frames::encode;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{Outgoing, StreamingCall, refused, single, streamed};
-use crate::{groups, health, publish, reflection, status, subscribe, topics};
+use crate::{groups, health, publish, reflection, scheduled, status, subscribe, topics};
 
 #[derive(Clone, Copy)]
 enum Method {
@@ -53,6 +53,8 @@ const UNMATCHED: &str = "unmatched";
 const METHODS: &[(&str, Method)] = &[
     ("/hark.v1.Hark/Publish", Method::Unary(|door, payload| Box::pin(publish::one(door, payload)))),
     ("/hark.v1.Hark/PublishStream", streaming!(publish::stream)),
+    ("/hark.v1.Hark/ListScheduled", unary!(scheduled::list)),
+    ("/hark.v1.Hark/CancelScheduled", unary!(scheduled::cancel)),
     ("/hark.v1.Hark/Subscribe", streaming!(subscribe::subscribe)),
     ("/hark.v1.Hark/Commit", unary!(groups::commit)),
     ("/hark.v1.Hark/Unsubscribe", unary!(groups::unsubscribe)),

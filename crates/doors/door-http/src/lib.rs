@@ -38,6 +38,7 @@ mod queues;
 mod record_text;
 mod reply;
 mod route;
+mod scheduled;
 mod serve;
 mod stats;
 mod status;

@@ -29,6 +29,7 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
     let mut page = Page::new(format != format::PLAIN);
     clients(&mut page, &door);
     publishers(&mut page, &monitor);
+    scheduled(&mut page, &monitor);
     logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);
     store_waits(&mut page, &monitor.waits());
@@ -65,6 +66,15 @@ fn publishers(page: &mut Page, monitor: &Monitor) {
     for (topic, count) in topics.iter().take(SERIES_MAX) {
         page.labelled(&[("topic", topic)], count);
     }
+}
+
+fn scheduled(page: &mut Page, monitor: &Monitor) {
+    let stats = monitor.scheduled();
+    let help = "Scheduled messages that this node is to deliver";
+    page.gauge("scheduled_messages", help).value(stats.messages);
+    let help = "Seconds since the oldest of them became due";
+    page.gauge("scheduled_overdue_seconds", help)
+        .value(stats.overdue.as_secs_f64());
 }
 
 fn logins(page: &mut Page, door: &Door, counters: &Counters) {

@@ -10,11 +10,13 @@ pub(crate) use lines::parse_line;
 #[cfg(feature = "testing")]
 pub(crate) use lines::{Chunk, LineBuffer};
 
+use std::time::Duration;
+
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use broker::{Acks, Publish, set_id};
-use http_api::{BulkReceipt, PublishRequest};
+use broker::{Acks, Delayed, Due, Publish, set_id};
+use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
 use memory::Hold;
 use model::{ErrorCode, PartitionIndex, Record, TopicName};
@@ -57,6 +59,39 @@ impl From<AcksName> for Acks {
     }
 }
 
+/// Where and when a publisher wants a message stored.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Placement {
+    pub(crate) partition: Option<PartitionIndex>,
+    pub(crate) due: Option<Due>,
+}
+
+/// The acknowledgement of one message.
+#[derive(Debug, serde::Serialize)]
+#[serde(untagged)]
+pub(crate) enum AnyReceipt {
+    Published(http_api::Receipt),
+    Scheduled(ScheduleReceipt),
+}
+
+impl Placement {
+    pub(crate) fn new(
+        partition: Option<u32>,
+        delay_ms: Option<u64>,
+        deliver_at: Option<DeliverAt>,
+    ) -> Result<Self, HttpError> {
+        if delay_ms.is_some() && deliver_at.is_some() {
+            let message = "give 'delay_ms' or 'deliver_at', not both";
+            return Err(HttpError::new(ErrorCode::InvalidRequest, message));
+        }
+        let after = delay_ms.map(|millis| Due::After(Duration::from_millis(millis)));
+        Ok(Self {
+            partition: partition.map(PartitionIndex),
+            due: after.or_else(|| Some(Due::At(deliver_at?.timestamp()))),
+        })
+    }
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -73,11 +108,11 @@ pub(crate) async fn publish(
     Json(request, memory): Json<PublishRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
-    let partition = request.partition.map(PartitionIndex);
+    let placement = Placement::new(request.partition, request.delay_ms, request.deliver_at)?;
     let mut record = request_record(request)?;
     set_id(&mut record, id)?;
     let acks = query.acks.into();
-    respond_to_one(&door, topic, partition, record, memory, acks).await
+    respond_to_one(&door, topic, placement, record, memory, acks).await
 }
 
 #[derive(Debug, Deserialize)]
@@ -90,6 +125,10 @@ pub(crate) struct RecordsQuery {
     partition: Option<u32>,
     #[serde(default)]
     acks: AcksName,
+    /// Delivers after this delay. For NDJSON, the default for lines that name no time.
+    delay_ms: Option<u64>,
+    /// Delivers at this time, instead of `delay_ms`: milliseconds since 1970, or an RFC 3339 time.
+    deliver_at: Option<DeliverAt>,
 }
 
 /// `POST /topics/{topic}/records`: the body is one message, whatever its type, unless it is NDJSON.
@@ -104,7 +143,7 @@ pub(crate) async fn records(
     let coding = coding(&parts.headers)?;
     let is_many = media_type(&parts.headers).is_some_and(|media| NDJSON.contains(&media.as_str()));
     drop(parts);
-    let partition = query.partition.map(PartitionIndex);
+    let placement = Placement::new(query.partition, query.delay_ms, query.deliver_at)?;
     let acks = query.acks.into();
     if is_many {
         if query.key.is_some() {
@@ -117,7 +156,7 @@ pub(crate) async fn records(
             return Err(HttpError::new(ErrorCode::InvalidRequest, message));
         }
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;
-        return Box::pin(bulk::publish_lines(&door, topic, partition, acks, reader)).await;
+        return Box::pin(bulk::publish_lines(&door, topic, placement, acks, reader)).await;
     }
     let limit = door.limits().body_bytes_max;
     let (value, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
@@ -127,18 +166,18 @@ pub(crate) async fn records(
         ..Record::default()
     };
     set_id(&mut record, id)?;
-    respond_to_one(&door, topic, partition, record, memory, acks).await
+    respond_to_one(&door, topic, placement, record, memory, acks).await
 }
 
 async fn respond_to_one(
     door: &Door,
     topic: TopicName,
-    partition: Option<PartitionIndex>,
+    placement: Placement,
     record: Record,
     memory: Hold,
     acks: Acks,
 ) -> Reply {
-    let published = publish_one(door, &topic, partition, record, memory, acks);
+    let published = publish_one(door, &topic, placement, record, memory, acks);
     match published.await? {
         Some(receipt) => reply::ok(&receipt),
         None => Ok(accepted(&topic, 1)),
@@ -150,26 +189,51 @@ pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
         topic: topic.to_string(),
         count,
         duplicates: None,
+        scheduled: None,
         partitions: Vec::new(),
     };
     reply::json(StatusCode::ACCEPTED, &accepted)
 }
 
-/// Publishes one record, holding `memory` until it is acknowledged. Returns no receipt for `acks=0`.
+/// Publishes one record, holding `memory` until it is acknowledged. With `acks=0`, only a delayed one has a receipt.
 pub(crate) async fn publish_one(
     door: &Door,
     topic: &TopicName,
-    partition: Option<PartitionIndex>,
+    placement: Placement,
     record: Record,
     mut memory: Hold,
     acks: Acks,
-) -> Result<Option<http_api::Receipt>, HttpError> {
+) -> Result<Option<AnyReceipt>, HttpError> {
     door.budget().grow(&mut memory, record.size()).await?;
+    let Placement { partition, due } = placement;
+    if let Some(due) = due {
+        let message = Delayed {
+            due,
+            partition,
+            record,
+        };
+        let first = door
+            .client()
+            .schedule(topic, vec![message], acks)
+            .await?
+            .pop();
+        return Ok(first.map(|it| {
+            AnyReceipt::Scheduled(ScheduleReceipt {
+                topic: topic.to_string(),
+                id: it.id,
+                deliver_at: it.deliver_at.as_millis(),
+                copies: it.copies,
+                duplicate: it.duplicate,
+            })
+        }));
+    }
     let publish = Publish {
         topic: topic.clone(),
         partition,
         records: vec![record],
     };
     let receipts = door.client().publish(publish, acks).await?;
-    Ok(receipts.first().map(|first| receipt(topic, first)))
+    Ok(receipts
+        .first()
+        .map(|first| AnyReceipt::Published(receipt(topic, first))))
 }

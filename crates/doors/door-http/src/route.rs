@@ -51,6 +51,12 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/topics/{topic}/last", || get(admin::last)),
     route("GET", "/topics/{topic}/browse", || get(browse::browse)),
     route("POST", "/topics/{topic}/browse", || post(browse::browse)),
+    route("GET", "/topics/{topic}/scheduled", || {
+        get(crate::scheduled::list)
+    }),
+    route("DELETE", "/topics/{topic}/scheduled/{id}", || {
+        delete(crate::scheduled::cancel)
+    }),
     route("GET", "/admin/topics", || get(lists::topics)),
     route("POST", "/admin/topics", || post(admin::create)),
     route("GET", "/admin/topics/{topic}", || get(admin::describe)),

@@ -49,7 +49,7 @@ pub fn read_messages(
     piece_bytes: usize,
 ) -> (Vec<Publish>, Option<ErrorBody>) {
     let (mut buffer, mut chunk) = (LineBuffer::default(), Chunk::new(1));
-    let mut extend = |block: &Bytes| chunk.extend(block, topic, None);
+    let mut extend = |block: &Bytes| chunk.extend(block, topic, Default::default());
     let read = body.chunks(piece_bytes.max(1)).try_for_each(|piece| {
         buffer.push(piece);
         extend(&buffer.take())

@@ -21,7 +21,7 @@ use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource, Selection};
 use door::{Delivery, Feed};
 use futures_util::future::maybe_done;
-use http_api::{Receipt, SocketFrame};
+use http_api::SocketFrame;
 use listener::{Keepalive, LimitError};
 use listener_http::Connection;
 use model::{ErrorCode, TopicName};
@@ -33,6 +33,7 @@ use crate::error::HttpError;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Query, Topics};
 use crate::paced::PacedResponse;
+use crate::publish::AnyReceipt;
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::Reply;
 
@@ -253,10 +254,15 @@ impl Session {
 
     async fn feed_outcome(
         &mut self,
-        outcome: Result<Receipt, HttpError>,
+        outcome: Result<AnyReceipt, HttpError>,
     ) -> Result<(), SessionEnded> {
         match outcome {
-            Ok(receipt) => self.feed(&SocketFrame::Receipt { receipt }).await,
+            Ok(AnyReceipt::Published(receipt)) => {
+                self.feed(&SocketFrame::Receipt { receipt }).await
+            }
+            Ok(AnyReceipt::Scheduled(receipt)) => {
+                self.feed(&SocketFrame::Scheduled { receipt }).await
+            }
             Err(refusal) => self.feed_error(refusal).await,
         }
     }

@@ -2,7 +2,7 @@
 
 use broker::{
     AccessError, Denied, FetchError, GroupError, MultiCursorError, NodeError, PublishError,
-    SelectionError, TopicError,
+    ScheduleError, SelectionError, TopicError,
 };
 use listener::LimitError;
 use model::{ErrorCode, Offset, PartitionIndex};
@@ -65,7 +65,13 @@ macro_rules! from_broker_errors {
     )*};
 }
 
-from_broker_errors!(AccessError, NodeError, PublishError, TopicError);
+from_broker_errors!(
+    AccessError,
+    NodeError,
+    PublishError,
+    ScheduleError,
+    TopicError
+);
 
 impl From<SelectionError> for Refusal {
     fn from(error: SelectionError) -> Self {

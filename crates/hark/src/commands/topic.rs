@@ -1,6 +1,7 @@
 //! `hark topic`: create, list, describe, configure and delete topics.
 
 mod progress;
+mod scheduled;
 mod table;
 
 use std::io::IsTerminal as _;
@@ -50,6 +51,15 @@ pub(crate) enum TopicCommand {
     Progress {
         /// The topic.
         name: TopicName,
+    },
+    /// List the delayed messages of a topic, soonest first.
+    Scheduled(scheduled::ScheduledArgs),
+    /// Cancel a delayed message, so that it is never delivered.
+    Cancel {
+        /// The topic.
+        name: TopicName,
+        /// The id of the message.
+        id: String,
     },
     /// Delete a topic and all its records permanently.
     Delete(DeleteArgs),
@@ -203,6 +213,8 @@ pub(crate) async fn run(command: TopicCommand, mut context: Context) -> Outcome 
         TopicCommand::Config(args) => config(args, &mut context).await?,
         TopicCommand::Mode(args) => switch_mode(&args, &mut context).await?,
         TopicCommand::Progress { name } => progress::show(&name, &mut context).await?,
+        TopicCommand::Scheduled(args) => scheduled::list(&args, &mut context).await?,
+        TopicCommand::Cancel { name, id } => scheduled::cancel(&name, &id, &mut context).await?,
         TopicCommand::Delete(args) => delete(&args, &mut context).await?,
     }
     context.out.flush()

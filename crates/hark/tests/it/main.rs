@@ -35,6 +35,7 @@ mod patterns;
 mod reading;
 mod ready;
 mod rebalance;
+mod scheduled;
 mod sealed;
 mod secrets;
 mod shutdown;

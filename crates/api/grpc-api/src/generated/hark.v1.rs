@@ -28,6 +28,12 @@ pub struct PublishRequest {
     /// The message id, of up to 1,024 bytes. A repeat within five minutes gets the first receipt, and is not stored.
     #[prost(string, tag = "8")]
     pub id: ::prost::alloc::string::String,
+    /// Delivers the message after this delay, of up to 3,650 days.
+    #[prost(uint64, optional, tag = "9")]
+    pub delay_ms: ::core::option::Option<u64>,
+    /// Delivers the message at this time, instead of `delay_ms`. A time in the past means now.
+    #[prost(int64, optional, tag = "10")]
+    pub deliver_at: ::core::option::Option<i64>,
 }
 /// A message header. A name may occur more than once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -63,6 +69,13 @@ pub struct Receipt {
     /// True if a message with this id was already stored. The receipt is then that of the stored message.
     #[prost(bool, tag = "9")]
     pub duplicate: bool,
+    /// Set for a delayed message: the time at which it is due. Apart from `id`, the receipt then has only `topic`, `copies`
+    /// and `duplicate`.
+    #[prost(int64, optional, tag = "10")]
+    pub deliver_at: ::core::option::Option<i64>,
+    /// For a delayed message: the publisher's id, or else a random one.
+    #[prost(string, tag = "11")]
+    pub id: ::prost::alloc::string::String,
 }
 /// The result for one message of a publish stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -80,6 +93,56 @@ pub mod publish_response {
         #[prost(message, tag = "2")]
         Error(super::Error),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListScheduledRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The maximum number of messages, from 1 to 1,000. Defaults to 100.
+    #[prost(uint32, optional, tag = "2")]
+    pub max: ::core::option::Option<u32>,
+    /// The `next` of the previous page.
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListScheduledResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<ScheduledMessage>,
+    /// The number of the topic's scheduled messages on all pages.
+    #[prost(uint64, tag = "2")]
+    pub total: u64,
+    /// The `after` of the following page. Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+    /// True if a node that may hold messages of this gossip topic did not respond.
+    #[prost(bool, tag = "4")]
+    pub incomplete: bool,
+}
+/// A message that waits for its time. `partition` and `timestamp` are set if the publisher set them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduledMessage {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub deliver_at: i64,
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
+    #[prost(int64, optional, tag = "4")]
+    pub timestamp: ::core::option::Option<i64>,
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub message: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "7")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelScheduledRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Error {

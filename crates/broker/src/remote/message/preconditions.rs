@@ -35,6 +35,7 @@ impl RequestKind {
             Self::Group { .. }
             | Self::Groups { .. }
             | Self::Survey(_)
+            | Self::Scheduled(_)
             | Self::Visits { .. }
             | Self::Publishers { .. }
             | Self::Time

@@ -13,6 +13,7 @@ impl RequestKind {
                 64 + batches.iter().map(sized).sum::<usize>()
             }
             Self::Take { batch, .. } | Self::TakeWithNodes { batch, .. } => 64 + sized(batch),
+            Self::Scheduled(request) => 512 + request.operation.bytes(),
             Self::Push { parts } => {
                 let batches = parts.iter().flat_map(|part| &part.batches);
                 64 + parts.len() * 64 + batches.map(sized).sum::<usize>()

@@ -75,21 +75,37 @@ impl ClockVotes {
 
     /// Returns bounds on this process's start time, from the local clock and the clocks of `others`.
     pub(crate) fn began(&self, others: &[NodeId]) -> TimeBounds {
+        let own = self.own.map(|own| (own.earliest, own.latest));
+        let (earliest, latest) = self.median(own, others);
+        TimeBounds {
+            earliest: earliest.and_then(Timestamp::from_millis),
+            latest: latest.and_then(Timestamp::from_millis),
+        }
+    }
+
+    /// Like [`Self::began`], with these bounds for the local clock. Returns `None` unless both bounds are known and
+    /// the first comparison has begun.
+    pub(crate) fn began_given(&self, own: (i64, i64), others: &[NodeId]) -> Option<(i64, i64)> {
+        let (earliest, latest) = self.median(Some(own), others);
+        self.own.and(earliest.zip(latest))
+    }
+
+    pub(crate) fn has_reading(&self, node: NodeId) -> bool {
+        self.others.contains_key(&node)
+    }
+
+    fn median(&self, own: Option<(i64, i64)>, others: &[NodeId]) -> (Option<i64>, Option<i64>) {
         let reading = || others.iter().map(|node| self.others.get(node));
-        let own = self.own.as_ref();
         let earliest = reading().map(|it| it.map(|it| it.began.saturating_sub(it.error)));
         let latest = reading().map(|it| it.map(|it| it.began.saturating_add(it.error)));
-        let mut earliest: Vec<_> = earliest.chain([own.map(|own| own.earliest)]).collect();
-        let mut latest: Vec<_> = latest.chain([own.map(|own| own.latest)]).collect();
+        let mut earliest: Vec<_> = earliest.chain([own.map(|own| own.0)]).collect();
+        let mut latest: Vec<_> = latest.chain([own.map(|own| own.1)]).collect();
         // Assume the worst case for a missing reading: earliest for the lower bound, latest for the upper.
         earliest.sort_by_key(|time| time.unwrap_or(i64::MIN));
         latest.sort_by_key(|time| time.unwrap_or(i64::MAX));
         let count = others.len() + 1;
         let of = |times: &[Option<i64>], place: usize| times.get(place).copied().flatten();
-        TimeBounds {
-            earliest: of(&earliest, (count - 1) / 2).and_then(Timestamp::from_millis),
-            latest: of(&latest, count / 2).and_then(Timestamp::from_millis),
-        }
+        (of(&earliest, (count - 1) / 2), of(&latest, count / 2))
     }
 
     /// Returns how many milliseconds each node's clock is ahead of the median of the other clocks; negative if behind.

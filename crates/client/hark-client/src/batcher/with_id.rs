@@ -50,6 +50,15 @@ impl Batcher {
 
 /// Returns the fields of `POST /publish` except `topic`, as a JSON object.
 fn json_of(record: &Record, id: &str, partition: Option<PartitionIndex>) -> Vec<u8> {
+    let line = PublishLine {
+        id: Some(id.into()),
+        ..line_of(record, partition)
+    };
+    // Serializing strings and numbers cannot fail.
+    serde_json::to_vec(&line).unwrap_or_default()
+}
+
+pub(crate) fn line_of(record: &Record, partition: Option<PartitionIndex>) -> PublishLine<'static> {
     let only_headers = Delivered {
         partition: PartitionIndex(0),
         offset: Offset::ZERO,
@@ -60,8 +69,7 @@ fn json_of(record: &Record, id: &str, partition: Option<PartitionIndex>) -> Vec<
     };
     // JSON escapes can be six times as long as the text, and exceed the request size limit.
     let base64 = |bytes: &bytes::Bytes| BASE64_STANDARD.encode(bytes).into();
-    let line = PublishLine {
-        id: Some(id.into()),
+    PublishLine {
         key: record.key.as_ref().map(base64),
         message: record.value.as_ref().map(base64),
         headers: record_answer(&only_headers).headers,
@@ -70,9 +78,7 @@ fn json_of(record: &Record, id: &str, partition: Option<PartitionIndex>) -> Vec<
         key_encoding: Encoding::Base64,
         message_encoding: Encoding::Base64,
         ..PublishLine::default()
-    };
-    // Serializing strings and numbers cannot fail.
-    serde_json::to_vec(&line).unwrap_or_default()
+    }
 }
 
 /// Returns the body of `POST /publish` for a batch that [has an id](ClosedBatch::has_id).

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker::{Acks, Client, Publish, Published};
-use futures_util::future::join_all;
+use broker::{Acks, Client, Delayed, Publish, Published};
+use futures_util::future::{join, join_all};
 use model::{ErrorCode, PartitionIndex, Record, TopicName};
 
 use super::{Message, no_receipt, receipt};
@@ -20,6 +20,8 @@ struct Wave(BTreeMap<TopicName, TopicLanes>);
 struct TopicLanes {
     acks: Acks,
     lanes: BTreeMap<Option<PartitionIndex>, Lane>,
+    /// The delayed messages, each with its index within the round.
+    delayed: Vec<(usize, Delayed)>,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +60,9 @@ impl Wave {
     fn has_room_for(&self, message: &Message) -> bool {
         self.0.get(&message.topic).is_none_or(|topic| {
             topic.acks == message.acks
-                && topic.lanes.contains_key(&None) == message.partition.is_none()
+                && (message.due.is_some()
+                    || topic.lanes.is_empty()
+                    || topic.lanes.contains_key(&None) == message.partition.is_none())
         })
     }
 
@@ -66,20 +70,41 @@ impl Wave {
         let topic = self.0.entry(message.topic).or_insert_with(|| TopicLanes {
             acks: message.acks,
             lanes: BTreeMap::new(),
+            delayed: Vec::new(),
         });
+        if let Some(due) = message.due {
+            let delayed = Delayed {
+                due,
+                partition: message.partition,
+                record: message.record,
+            };
+            return topic.delayed.push((position, delayed));
+        }
         let lane = topic.lanes.entry(message.partition).or_default();
         lane.positions.push(position);
         lane.records.push(message.record);
     }
 
     async fn publish(self, client: &Client, to: &mut Vec<(usize, Outcome)>) {
-        let mut calls = Vec::new();
-        for (topic, TopicLanes { acks, lanes }) in &self.0 {
+        let (mut calls, mut schedules) = (Vec::new(), Vec::new());
+        for (
+            topic,
+            TopicLanes {
+                acks,
+                lanes,
+                delayed,
+            },
+        ) in &self.0
+        {
+            if !delayed.is_empty() {
+                schedules.push(schedule(client, topic, delayed, *acks));
+            }
             for (partition, lane) in lanes {
                 calls.push(lane.publish(client, topic, *partition, *acks));
             }
         }
-        to.extend(join_all(calls).await.into_iter().flatten());
+        let (published, scheduled) = join(join_all(calls), join_all(schedules)).await;
+        to.extend(published.into_iter().chain(scheduled).flatten());
     }
 }
 
@@ -125,4 +150,46 @@ impl Lane {
         }
         self.positions.iter().copied().zip(outcomes).collect()
     }
+}
+
+async fn schedule(
+    client: &Client,
+    topic: &TopicName,
+    messages: &[(usize, Delayed)],
+    acks: Acks,
+) -> Vec<(usize, Outcome)> {
+    use ErrorCode::{IdReused, InvalidBatch, InvalidRequest, MessageTooLarge, UnknownPartition};
+    let (mut outcomes, mut parts) = (Vec::with_capacity(messages.len()), vec![messages]);
+    let receipt = |it: broker::ScheduleReceipt| grpc_api::Receipt {
+        topic: topic.to_string(),
+        copies: it.copies.into(),
+        duplicate: it.duplicate,
+        deliver_at: Some(it.deliver_at.as_millis()),
+        id: it.id,
+        ..grpc_api::Receipt::default()
+    };
+    while let Some(part) = parts.pop() {
+        let positions = part.iter().map(|(position, _)| *position);
+        let delayed = part.iter().map(|(_, it)| it.clone()).collect();
+        match client.schedule(topic, delayed, acks).await {
+            Ok(receipts) => {
+                outcomes.extend(positions.zip(receipts.into_iter().map(receipt).map(Ok)))
+            }
+            // Nothing was stored. Bisect, so that only the offending message fails.
+            Err(error)
+                if matches!(
+                    error.code(),
+                    IdReused | InvalidBatch | InvalidRequest | MessageTooLarge | UnknownPartition
+                ) && part.len() > 1 =>
+            {
+                let (first, second) = part.split_at(part.len() / 2);
+                parts.extend([second, first]);
+            }
+            Err(error) => {
+                let refusal = GrpcError::from(error);
+                outcomes.extend(positions.map(|position| (position, Err(refusal.clone()))));
+            }
+        }
+    }
+    outcomes
 }

@@ -39,6 +39,11 @@ fn publishing(schemas: &mut Components) {
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
         "nodes": [0],
     }));
+    schemas.add::<ScheduleReceipt>(&json!({"topic": "orders", "id": "order-17", "deliver_at": TIME, "copies": 3}));
+    let scheduled = schemas.add::<ScheduledMessageAnswer<'_>>(&json!({
+        "id": "order-17", "deliver_at": TIME, "key": "customer-7", "message": "hello", "headers": {},
+    }));
+    schemas.add::<ScheduledAnswer<'_>>(&json!({"messages": [scheduled], "total": 1}));
     schemas.add::<BatchReceipt>(&json!({
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
         "duplicate": true, "last_offset": 49,

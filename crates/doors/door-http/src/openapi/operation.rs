@@ -40,6 +40,7 @@ fn path_parameter(name: &str, is_feed: bool) -> Value {
         }
         "topic" => topic_name(&mut schema),
         "group" => group_name(&mut schema),
+        "id" => description = "The message id.".into(),
         "node" => {
             node_name(&mut schema);
             description = "The node's name, or its id in decimal or in binary after `0b`.".into();

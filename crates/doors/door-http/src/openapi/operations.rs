@@ -17,6 +17,7 @@ use crate::nodes::LossQuery;
 use crate::poll::PollQuery;
 use crate::publish::{PublishQuery, RecordsQuery};
 use crate::queues::MessagesQuery;
+use crate::scheduled::{CancelQuery, ScheduledQuery};
 use crate::status::ReadyQuery;
 
 const OCTETS: &str = "application/octet-stream";
@@ -45,7 +46,8 @@ fn publish() -> Vec<Operation> {
     vec![
         op("POST /publish", "publish", "Publish one message")
             .query::<PublishQuery>().request_header("Idempotency-Key", "acks", id).body::<PublishRequest>()
-            .ok::<Receipt>("The message is on disk.").status::<BulkReceipt>(202, accepted),
+            .ok_either::<Receipt, ScheduleReceipt>("The message is on disk. A delayed one gets a `ScheduleReceipt`.")
+            .status::<BulkReceipt>(202, accepted),
         op("POST /topics/{topic}/records", "publishRecords", "Publish raw bytes, or many messages as NDJSON")
             .describe(&[
                 "NDJSON is published as it arrives. The body size limit applies to each line, not to the whole body.",
@@ -55,8 +57,14 @@ fn publish() -> Vec<Operation> {
             .query::<RecordsQuery>().request_header("Idempotency-Key", "acks", id)
             .body_as(OCTETS, binary("One message. Every content type other than NDJSON is treated this way."))
             .body_as("application/x-ndjson", reference::<PublishLine<'_>>())
-            .ok_either::<Receipt, BulkReceipt>("On disk: a `Receipt` for raw bytes, a `BulkReceipt` for NDJSON.")
+            .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON.", &[(JSON, json!({
+                "oneOf": [reference::<Receipt>(), reference::<BulkReceipt>(), reference::<ScheduleReceipt>()],
+            }))])
             .status::<BulkReceipt>(202, accepted),
+        op("GET /topics/{topic}/scheduled", "listScheduled", "List a topic's scheduled messages")
+            .query::<ScheduledQuery>().ok::<ScheduledAnswer<'_>>("One page of messages, soonest first."),
+        op("DELETE /topics/{topic}/scheduled/{id}", "cancelScheduled", "Cancel a scheduled message")
+            .query::<CancelQuery>().ok::<DeletedAnswer>("The message will never be delivered."),
         op("POST /producers", "newProducer", "Allocate an idempotent producer id")
             .describe(&["With `topic`, also returns the topic's metadata, and creates the topic as a publish would."])
             .query::<ProducerQuery>().ok::<ProducerAnswer>("The new producer id."),

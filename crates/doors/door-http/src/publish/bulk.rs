@@ -14,8 +14,8 @@ use listener_http::BodyReader;
 use model::{ErrorCode, PartitionIndex, TopicName};
 use tokio::task::{JoinError, JoinHandle};
 
-use super::accepted;
 use super::lines::{Chunk, LineBuffer};
+use super::{Placement, accepted};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::reply::{self, Reply};
@@ -30,14 +30,14 @@ const BLOCK_BYTES: usize = 128 * 1024;
 pub(super) async fn publish_lines(
     door: &Door,
     topic: TopicName,
-    partition: Option<PartitionIndex>,
+    default: Placement,
     acks: Acks,
     reader: BodyReader<'_>,
 ) -> Reply {
     let mut bulk = BulkPublisher {
         door: door.clone(),
         topic,
-        partition,
+        default,
         acks,
         pending: Chunk::new(1),
         reader,
@@ -60,7 +60,7 @@ pub(super) async fn publish_lines(
 struct BulkPublisher<'a> {
     door: Door,
     topic: TopicName,
-    partition: Option<PartitionIndex>,
+    default: Placement,
     acks: Acks,
     /// Parsed lines that are not yet being published.
     pending: Chunk,
@@ -89,7 +89,7 @@ impl BulkPublisher<'_> {
             // Parse at once if nothing is in flight, for low latency. Otherwise collect a larger block.
             if buffer.ready() >= BLOCK_BYTES || self.in_flight.is_none() {
                 self.pending
-                    .extend(&buffer.take(), &self.topic, self.partition)?;
+                    .extend(&buffer.take(), &self.topic, self.default)?;
             }
             self.check_line(&buffer)?;
             if self.pending.size() >= CHUNK_BYTES_MAX {
@@ -98,7 +98,7 @@ impl BulkPublisher<'_> {
             self.start_if_idle();
         }
         self.pending
-            .extend(&buffer.take_rest(), &self.topic, self.partition)
+            .extend(&buffer.take_rest(), &self.topic, self.default)
     }
 
     async fn next_event(&mut self) -> Result<Event, HttpError> {
@@ -158,6 +158,7 @@ struct ChunkResult {
     last_line: u64,
     records: u64,
     duplicates: u64,
+    scheduled: u64,
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
 
@@ -171,6 +172,7 @@ async fn send(
         last_line: chunk.next_line() - 1,
         records: chunk.records.values().map(|it| it.len() as u64).sum(),
         duplicates: 0,
+        scheduled: chunk.delayed.len() as u64,
         ranges: BTreeMap::new(),
     };
     let largest_line = chunk.largest_line();
@@ -196,6 +198,12 @@ async fn send(
             extend(&mut done.ranges, &range(receipt));
         }
     }
+    if done.scheduled > 0 {
+        let scheduled = door.client().schedule(topic, chunk.delayed, acks).await;
+        let receipts = scheduled.map_err(|error| refusal(error, largest_line))?;
+        done.records += done.scheduled;
+        done.duplicates += receipts.iter().filter(|it| it.duplicate).count() as u64;
+    }
     Ok(done)
 }
 
@@ -214,9 +222,10 @@ fn receipts_with_ids(
 }
 
 /// Converts a publish error. For "record too large", names the line of the chunk's largest record.
-fn refusal(error: PublishError, largest_line: u64) -> HttpError {
+fn refusal(error: impl Into<HttpError>, largest_line: u64) -> HttpError {
+    let error: HttpError = error.into();
     let line = (error.code() == ErrorCode::MessageTooLarge).then_some(largest_line);
-    HttpError::from(error).at_line(line, 0)
+    error.at_line(line, 0)
 }
 
 /// The totals of all acknowledged chunks.
@@ -226,6 +235,7 @@ struct Acknowledged {
     lines: u64,
     records: u64,
     duplicates: u64,
+    scheduled: u64,
     has_failed: bool,
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
@@ -246,6 +256,7 @@ impl Acknowledged {
         self.lines = done.last_line;
         self.records += done.records;
         self.duplicates += done.duplicates;
+        self.scheduled += done.scheduled;
         for range in done.ranges.values() {
             extend(&mut self.ranges, range);
         }
@@ -255,7 +266,8 @@ impl Acknowledged {
     fn receipt(self, topic: &TopicName) -> BulkReceipt {
         BulkReceipt {
             topic: topic.to_string(),
-            count: self.ranges.values().map(|range| range.count).sum(),
+            count: self.scheduled + self.ranges.values().map(|it| it.count).sum::<u64>(),
+            scheduled: (self.scheduled > 0).then_some(self.scheduled),
             duplicates: (self.duplicates > 0).then_some(self.duplicates),
             partitions: self.ranges.into_values().collect(),
         }

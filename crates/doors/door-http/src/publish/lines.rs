@@ -2,15 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use broker::Delayed;
 use bytes::{Bytes, BytesMut};
 use http_api::{PublishLine, with_whole_number};
 use listener::Blocks;
 use memchr::{memchr, memchr_iter, memrchr};
 use model::{ErrorCode, PartitionIndex, Record, TopicName};
 
+use super::Placement;
 use crate::convert::line_record;
 use crate::error::HttpError;
 use crate::input::{json_refusal, json_text, refuse_list};
+
+/// The memory that scheduling takes for each message, beyond its size: its id, its log entry and its receipt.
+const DELAYED_OVERHEAD_BYTES: usize = 200;
 
 #[derive(Debug, Default)]
 pub(crate) struct LineBuffer {
@@ -72,6 +77,8 @@ pub(crate) struct Chunk {
     pub(crate) records: BTreeMap<Option<PartitionIndex>, Vec<Record>>,
     /// The line numbers of the records that have an id, by their place in `records`.
     pub(super) id_lines: BTreeMap<Option<PartitionIndex>, Vec<(usize, u64)>>,
+    /// The messages to schedule, in line order.
+    pub(super) delayed: Vec<Delayed>,
     pub(super) bytes: usize,
     /// The total size of the records. It exceeds `bytes` if headers repeat a long name.
     pub(super) record_bytes: usize,
@@ -88,6 +95,7 @@ impl Chunk {
         Self {
             records: BTreeMap::new(),
             id_lines: BTreeMap::new(),
+            delayed: Vec::new(),
             bytes: 0,
             record_bytes: 0,
             first_line,
@@ -101,10 +109,10 @@ impl Chunk {
         &mut self,
         block: &Bytes,
         topic: &TopicName,
-        partition: Option<PartitionIndex>,
+        default: Placement,
     ) -> Result<(), HttpError> {
         for line in lines(block) {
-            self.add(line, block, topic, partition)
+            self.add(line, block, topic, default)
                 .map_err(|refusal| refusal.at_line(Some(self.next_line()), 0))?;
             self.lines += 1;
             self.bytes += line.len();
@@ -144,7 +152,7 @@ impl Chunk {
         line: &[u8],
         block: &Bytes,
         topic: &TopicName,
-        partition: Option<PartitionIndex>,
+        default: Placement,
     ) -> Result<(), HttpError> {
         // Check every line: concatenated files may each start with a byte order mark.
         let line = json_text(line)?.trim_ascii();
@@ -158,7 +166,16 @@ impl Chunk {
         let size = record.size();
         self.record_bytes += size;
         self.largest = self.largest.max((size, self.next_line()));
-        let (partition, number) = (named.or(partition), self.next_line());
+        let (partition, number) = (named.partition.or(default.partition), self.next_line());
+        if let Some(due) = named.due.or(default.due) {
+            self.record_bytes += DELAYED_OVERHEAD_BYTES;
+            self.delayed.push(Delayed {
+                due,
+                partition,
+                record,
+            });
+            return Ok(());
+        }
         let records = self.records.entry(partition).or_default();
         if record.headers.iter().any(|it| it.name == broker::ID_HEADER) {
             let id_lines = self.id_lines.entry(partition).or_default();
@@ -178,12 +195,12 @@ fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Parses a line into its requested partition and its record. `line` must be a slice of `block`.
+/// Parses a line into its placement and its record. `line` must be a slice of `block`.
 pub(crate) fn parse_line(
     line: &[u8],
     block: &Bytes,
     topic: &TopicName,
-) -> Result<(Option<PartitionIndex>, Record), HttpError> {
+) -> Result<(Placement, Record), HttpError> {
     refuse_list(line)?;
     let parsed: PublishLine<'_> = match serde_json::from_slice(line) {
         Ok(parsed) => parsed,
@@ -194,8 +211,8 @@ pub(crate) fn parse_line(
         },
     };
     check_topic(&parsed, topic)?;
-    let partition = parsed.partition.map(PartitionIndex);
-    Ok((partition, line_record(parsed, block)?))
+    let placement = Placement::new(parsed.partition, parsed.delay_ms, parsed.deliver_at)?;
+    Ok((placement, line_record(parsed, block)?))
 }
 
 fn check_topic(line: &PublishLine<'_>, topic: &TopicName) -> Result<(), HttpError> {

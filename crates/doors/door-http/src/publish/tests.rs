@@ -6,7 +6,9 @@ use super::lines::{Chunk, LineBuffer};
 fn parse(text: &'static str) -> (Chunk, Option<String>) {
     let block = Bytes::from_static(text.as_bytes());
     let mut chunk = Chunk::new(10);
-    let refusal = chunk.extend(&block, &"t".parse().unwrap(), None).err();
+    let refusal = chunk
+        .extend(&block, &"t".parse().unwrap(), Default::default())
+        .err();
     let fault = refusal.map(|refusal| {
         let body = refusal.body();
         format!(

@@ -1,20 +1,20 @@
 //! Publishes a WebSocket client's messages, and returns their outcomes in order.
 
 use std::future::ready;
+use std::sync::Arc;
 
 use broker::Acks;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
-use http_api::Receipt;
 use memory::Hold;
 use model::{ErrorCode, TopicName};
 
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::json_text;
-use crate::publish::{parse_line, publish_one};
+use crate::publish::{AnyReceipt, parse_line, publish_one};
 
 /// Maximum number of unacknowledged messages per client.
 const MESSAGES_MAX: usize = 64;
@@ -29,6 +29,8 @@ pub(super) struct Publishes {
     waiting: Option<WaitingMessage>,
     in_flight: FuturesOrdered<BoxFuture<'static, Done>>,
     bytes: usize,
+    /// Held while a delayed message is scheduled, so that messages due at the same time keep their order.
+    scheduling: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct WaitingMessage {
@@ -37,7 +39,7 @@ struct WaitingMessage {
 }
 
 struct Done {
-    outcome: Result<Receipt, HttpError>,
+    outcome: Result<AnyReceipt, HttpError>,
     bytes: usize,
 }
 
@@ -45,7 +47,7 @@ pub(super) enum Progress {
     /// A message that waited for memory is now being published, so the socket can be read again.
     Begun,
     /// The outcome of the oldest message.
-    Done(Result<Receipt, HttpError>),
+    Done(Result<AnyReceipt, HttpError>),
 }
 
 impl Publishes {
@@ -56,6 +58,7 @@ impl Publishes {
             waiting: None,
             in_flight: FuturesOrdered::new(),
             bytes: 0,
+            scheduling: Arc::default(),
         }
     }
 
@@ -101,7 +104,8 @@ impl Publishes {
         let Some(topic) = self.topic.clone() else {
             return self.refuse(needs_one_topic());
         };
-        let (door, bytes) = (self.door.clone(), text.len());
+        let door = self.door.clone();
+        let (bytes, scheduling) = (text.len(), Arc::clone(&self.scheduling));
         self.bytes += bytes;
         let parsed = memory.and_then(|memory| {
             let line = json_text(&text)?;
@@ -109,9 +113,13 @@ impl Publishes {
         });
         self.in_flight.push_back(Box::pin(async move {
             let outcome = match parsed {
-                Ok(((partition, record), memory)) => {
+                Ok(((placement, record), memory)) => {
+                    let _turn = match placement.due {
+                        Some(_) => Some(scheduling.lock().await),
+                        None => None,
+                    };
                     let acks = Acks::Usual;
-                    let published = publish_one(&door, &topic, partition, record, memory, acks);
+                    let published = publish_one(&door, &topic, placement, record, memory, acks);
                     let without =
                         || HttpError::new(ErrorCode::InternalError, "there is no receipt");
                     published.await.and_then(|it| it.ok_or_else(without))

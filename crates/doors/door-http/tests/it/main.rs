@@ -34,6 +34,7 @@ mod poll;
 mod publish;
 mod queues;
 mod rights;
+mod scheduled;
 mod server;
 mod slow;
 mod status;

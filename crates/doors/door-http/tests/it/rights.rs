@@ -41,6 +41,7 @@ POST /topics/{topic}/stream | {} | read a topic
 GET /topics/{topic}/ws | UPGRADE | read a topic
 GET /topics/{topic}/browse | | read a topic
 POST /topics/{topic}/browse | {"search":"m"} | read a topic
+GET /topics/{topic}/scheduled | | read a topic
 GET /topics/{topic}/last | | read a topic
 GET /topics/{topic}/last?key=k | | read a topic
 POST /poll | {"topic":"t","group":"g","consumer":"c","timeout_ms":0} | read or commit

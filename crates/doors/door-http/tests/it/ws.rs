@@ -74,6 +74,21 @@ async fn a_message_with_an_id_is_stored_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delayed_message_gets_a_receipt_and_arrives() {
+    let node = node().await;
+    node.create(json!({"name": "t"})).await;
+    let mut socket = open(&node, "/topics/t/ws?from=earliest").await;
+    send(
+        &mut socket,
+        json!({"message": "a", "id": "1", "deliver_at": 0}),
+    )
+    .await;
+    let frames = [next(&mut socket).await, next(&mut socket).await];
+    assert!(frames.iter().any(|it| it["receipt"]["id"] == "1"));
+    assert!(frames.iter().any(|it| it["record"]["message"] == "a"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn receipts_and_refusals_come_in_order() {
     let node = node().await;
     node.publish("other", "m").await;

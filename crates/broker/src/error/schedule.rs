@@ -1,0 +1,54 @@
+//! The errors of scheduling, listing and cancelling delayed messages.
+
+use thiserror::Error;
+
+use super::{Denied, PublishError, TopicError};
+use crate::api::{DELAY_DAYS_MAX, SCHEDULED_PAGE_MAX};
+
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum ScheduleError {
+    #[error(transparent)]
+    Publish(#[from] PublishError),
+    #[error(
+        "a message can be delayed by at most {DELAY_DAYS_MAX} days (the limit is fixed); times and delays are in milliseconds"
+    )]
+    TooFar,
+    #[error("a delayed message cannot wait for a number of copies; use acks=all")]
+    Copies,
+    #[error("the id of a delayed message must be UTF-8 text")]
+    IdNotText,
+    #[error("another message with this id is scheduled; cancel it first, or use a new id")]
+    IdReused,
+    #[error(
+        "a node holds at most {messages} scheduled messages and {bytes} bytes of them; wait until some are delivered, or cancel some"
+    )]
+    Limit { messages: u64, bytes: u64 },
+    #[error("no message with this id is scheduled; it may have been delivered or cancelled")]
+    Unknown,
+    #[error("the message is due and is being delivered, so it can no longer be cancelled")]
+    Delivering,
+    #[error("'max' must lie between 1 and {SCHEDULED_PAGE_MAX}")]
+    PageSize,
+    #[error("'after' must be the 'next' of an earlier page")]
+    InvalidPage,
+}
+codes!(ScheduleError, Self::Publish(inner) => inner {
+    Self::TooFar | Self::IdNotText | Self::PageSize => InvalidRequest;
+    Self::Copies => InvalidSetting;
+    Self::IdReused => IdReused;
+    Self::Limit { .. } => LimitReached;
+    Self::Unknown | Self::Delivering => UnknownMessage;
+    Self::InvalidPage => InvalidCursor;
+});
+
+impl From<TopicError> for ScheduleError {
+    fn from(error: TopicError) -> Self {
+        Self::Publish(error.into())
+    }
+}
+
+impl From<Denied> for ScheduleError {
+    fn from(denied: Denied) -> Self {
+        Self::Publish(denied.into())
+    }
+}

@@ -1,0 +1,123 @@
+//! Requests to the node that holds a log of scheduled messages.
+
+use model::{PartitionIndex, Timestamp, TopicId, TopicName};
+
+use crate::api::ScheduledMessage;
+use crate::error::ScheduleError;
+use crate::remote::codec::Rpc;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ScheduleRequest {
+    pub(crate) log: ScheduleLog,
+    pub(crate) target: Target,
+    pub(crate) operation: ScheduleOperation,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ScheduleLog {
+    /// The node's own log, which has no replicas.
+    Local,
+    /// A partition of `__scheduled`.
+    Replicated(PartitionIndex),
+}
+
+/// The topic that a scheduled message is for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Target {
+    /// The id of the topic's chain, which survives changes of mode and partition count, but not a deletion.
+    pub(crate) id: TopicId,
+    pub(crate) name: TopicName,
+}
+
+/// A message's place in the delivery order of its log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Position {
+    pub(crate) deliver_at: Timestamp,
+    /// Counts the log's messages in order of arrival.
+    pub(crate) sequence: u64,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum ScheduleOperation {
+    Add {
+        messages: Vec<ScheduledMessage>,
+        /// True if another log has accepted the messages already, so that they must not be refused.
+        is_transfer: bool,
+    },
+    List {
+        from: Position,
+        max: u32,
+    },
+    Cancel {
+        id: String,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum ScheduleResponse {
+    Added {
+        /// For each message, the time of the waiting message that it repeats, if any.
+        originals: Vec<Option<Timestamp>>,
+        copies: u16,
+    },
+    Listed {
+        /// The messages with their sequence numbers.
+        messages: Vec<(u64, ScheduledMessage)>,
+        total: u64,
+        has_more: bool,
+    },
+    Cancelled,
+}
+
+impl ScheduleOperation {
+    /// Returns true if the operation may be sent again after an unknown outcome. A repeated cancellation would report
+    /// its own success as an unknown message.
+    pub(crate) const fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Cancel { .. })
+    }
+
+    /// Returns the approximate size of the messages that the operation carries.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Add { messages, .. } => messages.iter().map(ScheduledMessage::size).sum(),
+            Self::List { .. } | Self::Cancel { .. } => 0,
+        }
+    }
+}
+
+impl ScheduledMessage {
+    /// Returns the approximate size in memory and on the wire.
+    pub(crate) fn size(&self) -> usize {
+        self.record.size() + self.id.len() + 32
+    }
+}
+
+wire::coded! { Rpc:
+    struct ScheduleRequest { log, target, operation }
+    enum ScheduleLog { 0 => Local, 1 => Replicated(index) }
+    struct Target { id, name }
+    struct Position { deliver_at, sequence }
+    struct ScheduledMessage { id, deliver_at, partition, record }
+    enum ScheduleOperation {
+        1 => Add { messages, is_transfer },
+        2 => List { from, max },
+        3 => Cancel { id },
+    }
+    enum ScheduleResponse {
+        1 => Added { originals, copies },
+        2 => Listed { messages, total, has_more },
+        3 => Cancelled,
+    }
+    enum ScheduleError {
+        1 => Publish(error),
+        2 => TooFar,
+        3 => Copies,
+        4 => IdNotText,
+        5 => IdReused,
+        6 => Limit { messages, bytes },
+        7 => Unknown,
+        8 => Delivering,
+        9 => PageSize,
+        10 => InvalidPage,
+    }
+}

@@ -1,0 +1,53 @@
+//! Treats a jump of the local wall clock as uncertainty, until it has lasted long enough to be a correction.
+
+use std::time::Duration;
+
+use model::Instant;
+
+use super::SKEW_MIN_MS;
+
+/// The time after which a jump is believed.
+const SETTLING_TIME: Duration = Duration::from_secs(60);
+
+/// Readings are the process's start time by the local clock, in milliseconds since the Unix epoch.
+#[derive(Debug, Default)]
+pub(super) struct JumpFilter {
+    trusted: Option<i64>,
+    differs_since: Option<Instant>,
+}
+
+impl JumpFilter {
+    /// Records a reading, and returns the lowest and the highest value that may be right.
+    pub(super) fn record(&mut self, began: i64, now: Instant) -> (i64, i64) {
+        let before = self.trusted.unwrap_or(began);
+        let has_jumped = before.abs_diff(began) >= SKEW_MIN_MS.unsigned_abs();
+        if has_jumped && now.since(*self.differs_since.get_or_insert(now)) < SETTLING_TIME {
+            return (before.min(began), before.max(began));
+        }
+        (self.trusted, self.differs_since) = (Some(began), None);
+        (began, began)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jump_is_believed_after_a_minute() {
+        let rows = [
+            (0, 5_000, (5_000, 5_000)),
+            (1, 5_010, (5_010, 5_010)),
+            (2, 9_000, (5_010, 9_000)),
+            (50, 5_010, (5_010, 5_010)),
+            (51, 1_000, (1_000, 5_010)),
+            (110, 1_000, (1_000, 5_010)),
+            (111, 1_000, (1_000, 1_000)),
+        ];
+        let mut filter = JumpFilter::default();
+        for (second, began, expected) in rows {
+            let now = Instant::ZERO.after(Duration::from_secs(second));
+            assert_eq!(filter.record(began, now), expected, "second {second}");
+        }
+    }
+}

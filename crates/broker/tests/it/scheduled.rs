@@ -1,0 +1,274 @@
+//! Delayed messages on one node, whose clock the tests control.
+
+mod cluster;
+
+use std::time::Duration;
+
+use broker::{
+    Acks, Broker, BrokerOptions, Delayed, Due, ScheduleError, ScheduleReceipt, Start, TopicChanges,
+    set_id,
+};
+use model::{Mode, PartitionIndex, TopicName};
+use seglog::{AppendError, Reader as _, Store as _};
+
+use crate::memory::MemoryStore;
+use crate::node::{
+    Engine, Node, error_code, eventually, on_both_engines, options, poll, record, texts, time,
+    topic,
+};
+use crate::progress::until;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+on_both_engines!(messages_survive_a_restart_and_arrive_in_order);
+
+/// Returns a message whose id is its text.
+fn delayed(text: &str, delay: Duration) -> Delayed {
+    let mut record = record(text);
+    set_id(&mut record, Some(text.to_owned().into())).unwrap();
+    Delayed {
+        due: Due::After(delay),
+        partition: None,
+        record,
+    }
+}
+
+async fn schedule(
+    broker: &Broker,
+    name: &TopicName,
+    message: Delayed,
+) -> Result<ScheduleReceipt, ScheduleError> {
+    let receipts = broker.schedule(name, vec![message], Acks::Usual).await;
+    Ok(receipts?.remove(0))
+}
+
+/// Returns the ids of all waiting messages, read in pages of two; `None` if a request fails.
+async fn waiting(broker: &Broker, name: &TopicName) -> Option<Vec<String>> {
+    let (mut ids, mut after) = (Vec::new(), None);
+    loop {
+        let page = broker.scheduled(name, after.as_deref(), 2).await.ok()?;
+        ids.extend(page.messages.into_iter().map(|it| it.id));
+        after = page.next;
+        if after.is_none() {
+            return Some(ids);
+        }
+    }
+}
+
+/// Waits until exactly `left` are waiting, and then until the topic holds exactly `delivered`.
+async fn expect(broker: &Broker, name: &TopicName, delivered: &[&str], left: &[&str]) {
+    let is_left = |ids: &Option<Vec<String>>| ids.as_ref().is_some_and(|it| it == left);
+    until(async || waiting(broker, name).await, is_left).await;
+    let read = async || {
+        let mut poll = poll(name, Start::Earliest);
+        poll.wait = Duration::from_millis(if delivered.is_empty() { 0 } else { 500 });
+        broker.poll(poll).await.map(|it| texts(&it.records))
+    };
+    until(read, |read| read.as_ref().is_ok_and(|it| it == delivered)).await;
+}
+
+async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
+    let (node, name) = (Node::new(engine).await, topic("t"));
+    let hours = [("c", 2), ("b", 1), ("gone", 1), ("a", 1), ("d", 3)];
+    let messages = hours.map(|(text, hours)| delayed(text, HOUR * hours));
+    let scheduled = node.broker.schedule(&name, messages.to_vec(), Acks::Usual);
+    assert_eq!(scheduled.await.unwrap()[1].deliver_at, time(4_600_000));
+    node.broker.cancel_scheduled(&name, "gone").await.unwrap();
+    let node = node.reopen(engine).await;
+    expect(&node.broker, &name, &[], &["b", "a", "c", "d"]).await;
+    assert_eq!(node.broker.monitor().scheduled().messages, 4);
+    node.clock.pass(HOUR * 2);
+    expect(&node.broker, &name, &["b", "a", "c"], &["d"]).await;
+    for id in ["gone", "a"] {
+        let cancelled = node.broker.cancel_scheduled(&name, id);
+        assert_eq!(error_code!(cancelled), "unknown_message");
+    }
+    let node = node.reopen_at(engine, options(), 100_000_000).await;
+    expect(&node.broker, &name, &["b", "a", "c", "d"], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_is_checked_when_it_is_scheduled() {
+    let mut options = options();
+    options.memory.limit.bytes = 1_000;
+    let node = Node::on(MemoryStore::new(), options).await;
+    let (broker, name) = (&node.broker, &node.topic("t", 1).await);
+    let first = schedule(broker, name, delayed("a", HOUR)).await.unwrap();
+    let changed = |change: fn(&mut Delayed)| {
+        let mut message = delayed("a", HOUR);
+        change(&mut message);
+        message
+    };
+    let refused = [
+        (changed(|it| it.record.value = None), "id_reused"),
+        (
+            changed(|it| it.record.value = Some(vec![0; 2 << 20].into())),
+            "message_too_large",
+        ),
+        (
+            changed(|it| it.partition = Some(PartitionIndex(1))),
+            "unknown_partition",
+        ),
+        (
+            changed(|it| it.due = Due::After(Duration::MAX)),
+            "invalid_request",
+        ),
+        (
+            changed(|it| it.due = Due::At(time(1 << 60))),
+            "invalid_request",
+        ),
+    ];
+    for (message, code) in refused {
+        assert_eq!(error_code!(schedule(broker, name, message)), code);
+    }
+    schedule(broker, name, delayed("b", HOUR * 24 * 3650))
+        .await
+        .unwrap();
+    assert_eq!(
+        error_code!(schedule(broker, name, delayed("c", HOUR))),
+        "limit_reached"
+    );
+    let again = schedule(broker, name, delayed("a", HOUR * 2))
+        .await
+        .unwrap();
+    assert_eq!(
+        (again.deliver_at, again.duplicate),
+        (first.deliver_at, true)
+    );
+    node.clock.pass(HOUR * 24 * 365);
+    expect(broker, name, &["a"], &["b"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_jump_of_the_clock_counts_only_when_it_lasts() {
+    let (node, name) = (Node::on_memory(&MemoryStore::new()).await, topic("t"));
+    schedule(&node.broker, &name, delayed("later", HOUR))
+        .await
+        .unwrap();
+    node.clock.set(100_000_000);
+    let past = Delayed {
+        due: Due::At(time(0)),
+        ..delayed("past", HOUR)
+    };
+    schedule(&node.broker, &name, past).await.unwrap();
+    node.clock.pass(Duration::from_secs(1));
+    expect(&node.broker, &name, &["past"], &["later"]).await;
+    node.clock.pass(Duration::from_secs(60));
+    expect(&node.broker, &name, &["past", "later"], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_release_that_is_interrupted_for_longer_than_ids_last_delivers_once() {
+    let store = MemoryStore::new();
+    let (node, name) = (Node::on_memory(&store).await, topic("t"));
+    schedule(&node.broker, &name, delayed("a", HOUR))
+        .await
+        .unwrap();
+    store.hold();
+    node.clock.pass(HOUR);
+    for step in ["the release is recorded", "the message is published"] {
+        eventually(step, || store.queued() == 1).await;
+        let cancelled = node.broker.cancel_scheduled(&name, "a").await;
+        assert_eq!(cancelled, Err(ScheduleError::Delivering));
+        store.let_through(1);
+    }
+    eventually("the message is removed", || store.queued() == 1).await;
+    store.fail_with(Some(AppendError::Full));
+    store.release();
+    eventually("the removal has failed", || store.queued() == 0).await;
+    node.clock.pass(HOUR);
+    store.fail_with(None);
+    expect(&node.broker, &name, &["a"], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let (broker, name) = (&node.broker, &node.topic("t", 4).await);
+    schedule(broker, name, delayed("old", HOUR)).await.unwrap();
+    broker.delete_topic(name).await.unwrap();
+    node.topic("t", 4).await;
+    let pinned = Delayed {
+        partition: Some(PartitionIndex(3)),
+        ..delayed("a", HOUR)
+    };
+    schedule(broker, name, pinned).await.unwrap();
+    broker.switch_mode(name, Mode::Gossip, None).await.unwrap();
+    schedule(broker, name, delayed("b", HOUR * 2))
+        .await
+        .unwrap();
+    broker
+        .switch_mode(name, Mode::Leader, Some(1))
+        .await
+        .unwrap();
+    until(
+        async || waiting(broker, name).await,
+        |it| *it == Some(vec!["a".into(), "b".into()]),
+    )
+    .await;
+    node.clock.pass(HOUR * 2);
+    eventually("no message is left", || {
+        broker.monitor().scheduled().messages == 0
+    })
+    .await;
+    let polled = broker.last(name).await.unwrap();
+    assert_eq!(polled.map(|it| it.partition), Some(PartitionIndex(0)));
+    assert_eq!(broker.monitor().counters().published.records, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let (broker, name) = (&node.broker, &topic("t"));
+    let mut large = delayed("large", HOUR);
+    large.record.value = Some(vec![b'x'; 100_000].into());
+    let messages = vec![delayed("a", HOUR), large, delayed("b", HOUR)];
+    broker.schedule(name, messages, Acks::Usual).await.unwrap();
+    let limit = |bytes| TopicChanges {
+        max_message_bytes: Some(bytes),
+        ..TopicChanges::default()
+    };
+    broker
+        .configure_topic(name, limit(Some(2_000)))
+        .await
+        .unwrap();
+    node.clock.pass(HOUR);
+    expect(broker, name, &["a", "b"], &["large"]).await;
+    broker.configure_topic(name, limit(None)).await.unwrap();
+    node.clock.pass(HOUR);
+    expect(broker, name, &["a", "b", &"x".repeat(100_000)], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_shrinks_around_the_messages_that_still_wait() {
+    let store = MemoryStore::new();
+    let (node, name) = (Node::on_memory(&store).await, topic("t"));
+    let first = vec![delayed("a", HOUR), delayed("b", HOUR)];
+    node.broker
+        .schedule(&name, first, Acks::Usual)
+        .await
+        .unwrap();
+    for _ in 0..12 {
+        let mut large = delayed("large", HOUR);
+        large.record.value = Some(vec![0; 1 << 20].into());
+        schedule(&node.broker, &name, large).await.unwrap();
+        node.broker.cancel_scheduled(&name, "large").await.unwrap();
+    }
+    let size = || -> u64 {
+        let partitions = store.partitions().into_iter();
+        let batches = partitions.filter_map(|id| {
+            store
+                .read(id, store.bounds(id).ok()?.start, usize::MAX)
+                .ok()
+        });
+        batches.flatten().map(|it| it.bytes().len() as u64).sum()
+    };
+    eventually("the log is compacted", || size() < 5 << 20).await;
+    node.broker.close().await;
+    let node = node.reopen_on(store.clone()).await.unwrap();
+    schedule(&node.broker, &name, delayed("c", HOUR))
+        .await
+        .unwrap();
+    node.clock.pass(HOUR);
+    expect(&node.broker, &name, &["a", "b", "c"], &[]).await;
+}

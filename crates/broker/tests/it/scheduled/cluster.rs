@@ -1,0 +1,163 @@
+//! Delayed messages in a cluster. Delays are either short or an hour, so no test depends on its speed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{Acks, BrokerOptions, NewTopic, NodeChange, NodeState};
+use model::{NodeId, TopicName};
+
+use super::{HOUR, delayed, expect, schedule, waiting};
+use crate::cluster::{ClusterNode, Hub, until_applied};
+use crate::gossip::cluster_with;
+use crate::node::{error_code, eventually, options, topic};
+use crate::progress::until;
+
+const SOON: Duration = Duration::from_millis(500);
+
+/// Starts three nodes, and schedules "later" for an hour from now. Also returns the node that holds it.
+async fn replicated() -> (Arc<Hub>, Vec<ClusterNode>, TopicName, usize) {
+    let options = BrokerOptions {
+        default_copies: 3,
+        ..options()
+    };
+    let ((hub, nodes), name) = (Hub::with_options(3, options).await, topic("t"));
+    let scheduled = async || schedule(&nodes[0].broker, &name, delayed("later", HOUR)).await;
+    assert_eq!(until(scheduled, Result::is_ok).await.unwrap().copies, 3);
+    until_applied(&nodes).await;
+    let holds = |node: &ClusterNode| node.broker.monitor().scheduled().messages == 1;
+    let holder = nodes.iter().position(holds).unwrap();
+    (hub, nodes, name, holder)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_delivers_what_was_not_cancelled() {
+    let (hub, nodes, name, holder) = replicated().await;
+    let other = &nodes[(holder + 1) % 3].broker;
+    let messages = vec![
+        delayed("gone", HOUR),
+        delayed("a", SOON),
+        delayed("b", SOON),
+    ];
+    other.schedule(&name, messages, Acks::Usual).await.unwrap();
+    other.cancel_scheduled(&name, "gone").await.unwrap();
+    hub.cut(nodes[holder].id, true);
+    hub.fence(nodes[holder].id, true);
+    expect(other, &name, &["a", "b"], &["later"]).await;
+    let again = schedule(other, &name, delayed("later", HOUR))
+        .await
+        .unwrap();
+    assert_eq!((again.duplicate, again.copies), (true, 2));
+    // The old leader is cut off, and must not confirm a cancellation that the new one knows nothing of.
+    hub.move_to_minority(nodes[holder].id);
+    let stale = nodes[holder].broker.cancel_scheduled(&name, "later");
+    assert_ne!(error_code!(stale), "unknown_message");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_wrong_clock_neither_releases_nor_delays() {
+    let (hub, nodes, name, holder) = replicated().await;
+    hub.set_clock(nodes[holder].id, HOUR * 2);
+    let broker = &nodes[holder].broker;
+    let scheduled = async || schedule(broker, &name, delayed("a", SOON)).await;
+    eventually("all clocks are compared", || {
+        broker.monitor().status().clocks_off.len() == 1
+    })
+    .await;
+    until(scheduled, Result::is_ok).await.unwrap();
+    expect(broker, &name, &["a"], &["later"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unavailable_topic_delays_no_other() {
+    let (hub, nodes, name, holder) = replicated().await;
+    let (broker, victim) = (&nodes[holder].broker, nodes[(holder + 1) % 3].id);
+    let new = NewTopic {
+        partitions: Some(3),
+        replication_factor: Some(1),
+        ..NewTopic::named(topic("fragile"))
+    };
+    let fragile = broker.create_topic(new).await.unwrap();
+    let lost = fragile
+        .partitions
+        .iter()
+        .find(|it| it.leader == Some(victim));
+    let mut stuck = delayed("stuck", Duration::ZERO);
+    stuck.partition = Some(lost.unwrap().index);
+    hub.cut(victim, true);
+    hub.fence(victim, true);
+    let scheduled = async || schedule(broker, &fragile.name, stuck.clone()).await;
+    until(scheduled, Result::is_ok).await.unwrap();
+    schedule(broker, &name, delayed("a", SOON)).await.unwrap();
+    expect(broker, &name, &["a"], &["later"]).await;
+    let is_overdue = |node: &ClusterNode| !node.broker.monitor().scheduled().overdue.is_zero();
+    assert!(nodes.iter().any(is_overdue));
+    hub.fence(victim, false);
+    hub.cut(victim, false);
+    expect(broker, &fragile.name, &["stuck"], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
+    let (hub, mut nodes, name) = cluster_with(3, 3).await;
+    schedule(&nodes[0].broker, &name, delayed("first", HOUR))
+        .await
+        .unwrap();
+    hub.cut(NodeId(2), true);
+    hub.move_to_minority(NodeId(2));
+    let alone = nodes.remove(2);
+    let receipt = schedule(&alone.broker, &name, delayed("second", HOUR * 2)).await;
+    assert_eq!(receipt.unwrap().copies, 1);
+    let page = nodes[1].broker.scheduled(&name, None, 10).await.unwrap();
+    assert_eq!((page.total, page.is_incomplete), (1, true));
+    let unreachable = nodes[1].broker.cancel_scheduled(&name, "second");
+    assert_eq!(error_code!(unreachable), "leader_unavailable");
+
+    // It restarts with a wrong clock, which it cannot compare with any other.
+    alone.broker.close().await;
+    hub.forget(alone.id);
+    hub.set_clock(alone.id, HOUR * 3);
+    let (dir, store) = alone.crash();
+    let alone = hub
+        .start_on(NodeId(2), dir, store, options())
+        .await
+        .unwrap();
+    schedule(&alone.broker, &name, delayed("soon", SOON))
+        .await
+        .unwrap();
+    expect(&alone.broker, &name, &["soon"], &["second"]).await;
+
+    hub.return_to_majority(alone.id);
+    hub.cut(alone.id, false);
+    expect(&nodes[1].broker, &name, &["soon"], &["first", "second"]).await;
+    nodes[1]
+        .broker
+        .cancel_scheduled(&name, "second")
+        .await
+        .unwrap();
+    assert_eq!(alone.broker.monitor().scheduled().messages, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drained_gossip_node_hands_its_messages_over() {
+    let (hub, nodes, name) = cluster_with(3, 3).await;
+    let (leaving, broker) = (NodeId(2), &nodes[0].broker);
+    schedule(&nodes[2].broker, &name, delayed("a", HOUR))
+        .await
+        .unwrap();
+    let drain = NodeChange::State(NodeState::Draining);
+    broker.change_node(leaving, drain).await.unwrap();
+    let remove = async || {
+        let lose_partitions = false;
+        broker
+            .change_node(leaving, NodeChange::Remove { lose_partitions })
+            .await
+            .is_ok()
+    };
+    until(remove, |is_removed| *is_removed).await;
+    hub.cut(leaving, true);
+    until(
+        async || waiting(broker, &name).await,
+        |it| *it == Some(vec!["a".into()]),
+    )
+    .await;
+}

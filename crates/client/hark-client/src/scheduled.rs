@@ -1,0 +1,150 @@
+//! Delayed messages: scheduling, listing and cancelling them.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use http_api::{BulkReceipt, DeletedAnswer, DeliverAt, PublishLine};
+use model::PartitionIndex;
+use serde::de::DeserializeOwned;
+
+use crate::batcher::line_of;
+use crate::error::topic_name;
+use crate::{Acks, Backoff, Client, Error, Message, Request, ScheduleReceipt, ScheduledPage};
+
+/// The retry period, which covers a failover.
+const RETRY_FOR: Duration = Duration::from_secs(30);
+
+/// The time at which messages are to be delivered, and the options of their publish.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct Schedule {
+    delay_ms: Option<u64>,
+    deliver_at: Option<DeliverAt>,
+    partition: Option<u32>,
+    acks: Option<Acks>,
+    retry_for: Option<Duration>,
+}
+
+impl Schedule {
+    /// Delivers this long after the cluster has accepted a message.
+    pub fn after(delay: Duration) -> Self {
+        let millis = delay.as_nanos().div_ceil(1_000_000);
+        Self::new(Some(millis.try_into().unwrap_or(u64::MAX)), None)
+    }
+
+    /// Delivers at this time, in milliseconds since 1970. A time in the past means now.
+    pub const fn at_ms(millis: u64) -> Self {
+        Self::new(None, Some(DeliverAt(millis)))
+    }
+
+    /// Sets the partition. By default the key selects it, or else the id.
+    pub const fn partition(mut self, partition: u32) -> Self {
+        self.partition = Some(partition);
+        self
+    }
+
+    /// Sets the acknowledgement level. With `all`, the messages of a gossip topic are replicated while they wait.
+    pub fn acks(mut self, acks: Acks) -> Self {
+        self.acks = Some(acks);
+        self
+    }
+
+    /// Sets the retry period. The default is 30 seconds.
+    pub const fn retry_for(mut self, period: Duration) -> Self {
+        self.retry_for = Some(period);
+        self
+    }
+
+    const fn new(delay_ms: Option<u64>, deliver_at: Option<DeliverAt>) -> Self {
+        Self {
+            delay_ms,
+            deliver_at,
+            partition: None,
+            acks: None,
+            retry_for: None,
+        }
+    }
+
+    /// Appends a message as a line of JSON. It gets an id if it has none, which makes retries safe.
+    fn write(&self, topic: &str, Message { record, id }: Message, to: &mut Vec<u8>) {
+        let has_header = record.headers.iter().any(|it| it.name == "hark-id");
+        let id = id.or_else(|| (!has_header).then(random_id));
+        let line = PublishLine {
+            topic: Some(topic.into()),
+            id: id.map(Into::into),
+            delay_ms: self.delay_ms,
+            deliver_at: self.deliver_at,
+            ..line_of(&record, self.partition.map(PartitionIndex))
+        };
+        // Serializing strings and numbers cannot fail.
+        let _ = serde_json::to_writer(&mut *to, &line);
+        to.push(b'\n');
+    }
+}
+
+impl Client {
+    /// Publishes a message later. Returns once the cluster has it on disk; the receipt's id can cancel it.
+    pub async fn schedule(
+        &self,
+        topic: &str,
+        message: impl Into<Message>,
+        schedule: &Schedule,
+    ) -> Result<ScheduleReceipt, Error> {
+        let mut body = Vec::new();
+        schedule.write(topic_name(topic)?.as_str(), message.into(), &mut body);
+        let request = Request::post(&["publish"]).body("application/json", body);
+        self.send_scheduled(request, schedule).await
+    }
+
+    /// Publishes many messages later, in order and with one request. After an error, some may be scheduled.
+    pub async fn schedule_all(
+        &self,
+        topic: &str,
+        messages: impl IntoIterator<Item = Message>,
+        schedule: &Schedule,
+    ) -> Result<(), Error> {
+        let (topic, mut body) = (topic_name(topic)?, Vec::new());
+        for message in messages {
+            schedule.write(topic.as_str(), message, &mut body);
+        }
+        let request = Request::post(&["topics", topic.as_str(), "records"]);
+        let request = request.body("application/x-ndjson", body);
+        let sent = self.send_scheduled::<BulkReceipt>(request, schedule);
+        sent.await.map(drop)
+    }
+
+    /// Returns up to `max` of a topic's scheduled messages, soonest first. `after` is the `next` of the previous page.
+    pub async fn scheduled(
+        &self,
+        topic: &str,
+        after: Option<&str>,
+        max: usize,
+    ) -> Result<ScheduledPage<'static>, Error> {
+        let request = Request::get(&["topics", topic_name(topic)?.as_str(), "scheduled"]);
+        let request = request.query("max", max).query_opt("after", after);
+        Ok(self.call(&request).await?)
+    }
+
+    /// Cancels a scheduled message, so that it is never delivered. Fails with `unknown_message` if it is too late.
+    pub async fn cancel_scheduled(&self, topic: &str, id: &str) -> Result<(), Error> {
+        let request = Request::delete(&["topics", topic_name(topic)?.as_str(), "scheduled", "-"]);
+        self.call::<DeletedAnswer>(&request.query("id", id)).await?;
+        Ok(())
+    }
+
+    async fn send_scheduled<T: DeserializeOwned>(
+        &self,
+        request: Request,
+        schedule: &Schedule,
+    ) -> Result<T, Error> {
+        let request = request.query_opt("acks", schedule.acks.as_ref().map(|Acks(acks)| acks));
+        let backoff = Backoff::lasting(schedule.retry_for.unwrap_or(RETRY_FOR));
+        Ok(self.call_with(&request.harmless(), backoff).await?)
+    }
+}
+
+/// Returns 128 bits in hexadecimal, from a hash whose random key differs for each call.
+fn random_id() -> String {
+    let key = RandomState::new();
+    format!("{:016x}{:016x}", key.hash_one(0), key.hash_one(1))
+}

@@ -1,0 +1,74 @@
+//! The routes that list and cancel scheduled messages.
+
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use broker::{SCHEDULED_PAGE_DEFAULT, ScheduledMessage};
+use http_api::{DeletedAnswer, ScheduledAnswer, ScheduledMessageAnswer, scheduled_answer};
+use model::ErrorCode;
+use serde::Deserialize;
+
+use crate::door::Door;
+use crate::error::HttpError;
+use crate::input::{Query, Topic, topic_name};
+use crate::reply::{self, Reply};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct ScheduledQuery {
+    /// The maximum number of messages, from 1 to 1,000. Defaults to 100.
+    max: Option<usize>,
+    /// The `next` of the previous page.
+    after: Option<String>,
+}
+
+/// `GET /topics/{topic}/scheduled`
+pub(crate) async fn list(
+    door: Door,
+    Topic(topic): Topic,
+    Query(query): Query<ScheduledQuery>,
+) -> Reply {
+    let (after, max) = (query.after.as_deref(), query.max);
+    let max = max.unwrap_or(SCHEDULED_PAGE_DEFAULT);
+    let page = door.client().scheduled(&topic, after, max).await?;
+    reply::ok(&ScheduledAnswer {
+        messages: page.messages.iter().map(answer).collect(),
+        total: page.total,
+        next: page.next.clone(),
+        incomplete: page.is_incomplete,
+    })
+}
+
+fn answer(it: &ScheduledMessage) -> ScheduledMessageAnswer<'_> {
+    scheduled_answer(&it.id, it.deliver_at, it.partition, &it.record)
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct CancelQuery {
+    /// The message id, if the path has `-` in its place. Needed for ids such as `..`, which clients and proxies
+    /// normalize in a path.
+    id: Option<String>,
+}
+
+/// `DELETE /topics/{topic}/scheduled/{id}`
+pub(crate) async fn cancel(
+    door: Door,
+    path: Result<Path<(String, String)>, PathRejection>,
+    Query(query): Query<CancelQuery>,
+) -> Reply {
+    let not_text = |_| HttpError::new(ErrorCode::InvalidPath, "the path is not UTF-8");
+    let Path((topic, in_path)) = path.map_err(not_text)?;
+    let topic = topic_name(&topic)?;
+    let id = match query.id {
+        None => in_path,
+        Some(id) if in_path == "-" => id,
+        Some(_) => {
+            let message = "with 'id' in the query, the path ends in /scheduled/-";
+            return Err(HttpError::new(ErrorCode::InvalidQuery, message));
+        }
+    };
+    door.client().cancel_scheduled(&topic, &id).await?;
+    reply::ok(&DeletedAnswer { deleted: id })
+}

@@ -1,0 +1,94 @@
+//! Delayed messages: `delay_ms`, `deliver_at`, and the routes that list and cancel.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::node::{Node, execute, messages, node};
+
+const LIST: &str = "/topics/t/scheduled";
+
+async fn send(node: &Node, method: Method, path: &str, body: &str) -> (u16, Value) {
+    let request = node.request(method, path).body(body.to_owned());
+    let request = match body.ends_with('\n') {
+        true => request.header("content-type", "application/x-ndjson"),
+        false => request,
+    };
+    execute(request).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_are_scheduled_listed_and_cancelled() {
+    let node = node().await;
+    let message = json!({"topic": "t", "message": "a", "id": "..", "delay_ms": 3.6e6});
+    let receipt = node.post_ok("/publish", message).await;
+    let due = receipt["deliver_at"].as_u64().unwrap();
+    assert_eq!(
+        receipt,
+        json!({"topic": "t", "id": "..", "deliver_at": due, "copies": 1})
+    );
+    let path = format!("/topics/t/records?key=k&deliver_at={}", due + 1);
+    let (_, raw) = send(&node, Method::POST, &path, "b").await;
+    let lines = "{\"message\":\"c\",\"id\":\"x/y\"}\n{\"message\":\"now\",\"deliver_at\":\"1970-01-01T02:00:00+01:00\"}\n";
+    let (_, bulk) = send(
+        &node,
+        Method::POST,
+        "/topics/t/records?delay_ms=7200000",
+        lines,
+    )
+    .await;
+    assert_eq!(
+        bulk,
+        json!({"topic": "t", "count": 2, "scheduled": 2, "partitions": []})
+    );
+    let polled = node
+        .get_ok("/poll?topic=t&from=earliest&timeout_ms=30000")
+        .await;
+    assert_eq!(messages(&polled), ["now"]);
+
+    for (path, id) in [("-?id=..", ".."), ("x%2Fy", "x/y")] {
+        let cancelled = send(&node, Method::DELETE, &format!("{LIST}/{path}"), "").await;
+        assert_eq!(cancelled, (200, json!({"deleted": id})));
+    }
+    let listed =
+        json!({"id": raw["id"], "deliver_at": due + 1, "key": "k", "message": "b", "headers": {}});
+    assert_eq!(
+        node.get_ok(LIST).await,
+        json!({"messages": [listed], "total": 1})
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_input_is_refused() {
+    let node = node().await;
+    node.create(json!({"name": "t"})).await;
+    let rows = [
+        ("POST", "records?delay_ms=1&deliver_at=1", "invalid_request"),
+        ("POST", "records?delay_ms=-1", "invalid_query"),
+        ("POST", "records?deliver_at=10m", "invalid_query"),
+        (
+            "POST",
+            "records?deliver_at=2027-01-31T12:00:00",
+            "invalid_query",
+        ),
+        (
+            "POST",
+            "records?delay_ms=18446744073709551615",
+            "invalid_request",
+        ),
+        (
+            "POST",
+            "records?deliver_at=1800000000000000",
+            "invalid_request",
+        ),
+        ("GET", "scheduled?max=0", "invalid_request"),
+        ("GET", "scheduled?after=x", "invalid_cursor"),
+        ("DELETE", "scheduled/x", "unknown_message"),
+        ("DELETE", "scheduled/x?id=y", "invalid_query"),
+    ];
+    for (method, path, code) in rows {
+        let (method, path) = (method.parse().unwrap(), format!("/topics/t/{path}"));
+        let (_, refusal) = send(&node, method, &path, "").await;
+        assert_eq!(refusal["error"]["code"], code, "{path}");
+    }
+    assert_eq!(node.get_ok(LIST).await, json!({"messages": [], "total": 0}));
+}
