@@ -75,11 +75,16 @@ enum Scenario {
 }
 
 pub fn run(seed: u64) -> Result<Report, Violation> {
-    simulate(seed, false, Scenario::Replicated, live).0
+    simulate(seed, false, Scenario::Replicated, async |it| {
+        live(it, seed).await
+    })
+    .0
 }
 
 pub fn trace(seed: u64) -> String {
-    format_trace(simulate(seed, true, Scenario::Replicated, live))
+    format_trace(simulate(seed, true, Scenario::Replicated, async |it| {
+        live(it, seed).await
+    }))
 }
 
 fn simulate(
@@ -124,7 +129,7 @@ fn simulate(
     lived
 }
 
-async fn live(world: &World) -> Result<(), Violation> {
+async fn live(world: &World, seed: u64) -> Result<(), Violation> {
     drop(tokio::spawn(world.clone().run_controller()));
     // The remaining machines join later.
     let first = {
@@ -134,7 +139,8 @@ async fn live(world: &World) -> Result<(), Violation> {
     };
     (0..first).for_each(|machine| world.start(machine));
     let topic = world.create_workload_topic().await?;
-    let clients = world.clients(&topic);
+    // A quarter of the seeds use message ids.
+    let clients = world.clients(&topic, seed % 8 < 2);
     world.storm(FAULT_PHASE).await?;
     world.converge_replicas(&topic).await?;
     clients.iter().for_each(JoinHandle::abort);
@@ -182,12 +188,13 @@ impl World {
         Err(Violation::new(HARNESS, last))
     }
 
-    fn clients(&self, topic: &Topic) -> Vec<JoinHandle<()>> {
+    fn clients(&self, topic: &Topic, has_ids: bool) -> Vec<JoinHandle<()>> {
         let idempotent = (0..3).map(|_| {
             let publishing = self.clone().publish_idempotently(topic.clone());
             tokio::spawn(publishing)
         });
-        let plain = (0..2).map(|_| tokio::spawn(self.clone().publish_plainly(topic.clone())));
+        let plain = [false, has_ids]
+            .map(|has_ids| tokio::spawn(self.clone().publish_singly(topic.clone(), has_ids)));
         let readers = (0..2).map(|_| tokio::spawn(self.clone().read(topic.clone())));
         let members = (0..2).map(|number| {
             let reading = self.clone().read_as_member(topic.clone(), number);

@@ -26,6 +26,8 @@ pub(super) struct PartitionHistory {
     pub(super) checked: BTreeMap<NodeId, (u64, u64)>,
     /// Records below this offset may be deleted.
     pub(super) deleted: Offset,
+    /// The end at which the latest message with an id was first sent. Deleting that message could make a node forget its id.
+    pub(super) kept_from: Option<Offset>,
     pub(super) delivered: BTreeSet<Offset>,
     places: BTreeMap<BatchNumber, Offset>,
 }

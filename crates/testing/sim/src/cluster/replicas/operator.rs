@@ -118,7 +118,10 @@ impl World {
                 let index = PartitionIndex(state.rng.below(topic.partitions.into()) as u32);
                 let percent = state.rng.below(101);
                 let known = state.history.of(topic.partition(index));
-                let held = known.end().since(known.deleted);
+                let held = known
+                    .kept_from
+                    .unwrap_or_else(|| known.end())
+                    .since(known.deleted);
                 let before = known.deleted.saturating_add(held * percent / 100);
                 known.deleted = before;
                 (index, before)

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, ProducerGrant, PublishError, Receipt};
+use broker::{Acks, Broker, ID_HEADER, ProducerGrant, Publish, PublishError, Receipt};
 use bytes::Bytes;
-use model::{Offset, PartitionId, PartitionIndex, Record, Sequence, TopicId, TopicName};
+use model::{Header, Offset, PartitionId, PartitionIndex, Record, Sequence, TopicId, TopicName};
 use tokio::time::{sleep, timeout};
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
@@ -18,6 +18,8 @@ use crate::Violation;
 use crate::batch::MARK;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+/// Few enough to end within the window of message ids.
+const ATTEMPTS_WITH_ID: u32 = 15;
 
 #[derive(Debug, Clone)]
 pub(super) struct Topic {
@@ -71,17 +73,56 @@ impl World {
         }
     }
 
-    pub(super) async fn publish_plainly(self, topic: Topic) {
+    /// Publishes single records without a producer id. Only a record with a message id is retried.
+    pub(super) async fn publish_singly(self, topic: Topic, has_ids: bool) {
         loop {
             let (index, number) = {
                 let mut state = self.lock();
                 let index = state.rng.below(topic.partitions.into());
                 (index as u32, state.history.next_batch())
             };
-            let batch = self.batch(None, number, 1);
-            self.deliver(&topic, PartitionIndex(index), number, &batch)
-                .await;
+            let index = PartitionIndex(index);
+            if has_ids {
+                self.deliver_with_id(&topic, index, number).await;
+            } else {
+                let batch = self.batch(None, number, 1);
+                self.deliver(&topic, index, number, &batch).await;
+            }
             self.think(60).await;
+        }
+    }
+
+    /// Publishes a record until it has two receipts. The history checks that they, and all readers, see one offset.
+    async fn deliver_with_id(&self, topic: &Topic, index: PartitionIndex, number: BatchNumber) {
+        let id = Header {
+            name: ID_HEADER.into(),
+            value: Some(number.to_string().into()),
+        };
+        let record = Record {
+            value: Some(value(number, 0)),
+            headers: vec![id],
+            ..Record::default()
+        };
+        {
+            let mut state = self.lock();
+            let known = state.history.of(topic.partition(index));
+            known.kept_from = Some(known.end());
+        }
+        let mut receipts = 0;
+        for _ in 0..ATTEMPTS_WITH_ID {
+            if let Some((_, life, broker)) = self.any_broker()
+                && let publish = Publish::new(&topic.name, vec![record.clone()]).to(index)
+                && let published = life.run_until_exit(broker.publish(publish, Acks::Usual))
+                && let Ok(Some(Ok(all))) = timeout(REQUEST_TIMEOUT, published).await
+            {
+                let learned = self.acknowledged(topic.partition(index), number, 1, &all[0]);
+                self.record_violation(learned);
+                receipts += 1;
+            }
+            if receipts == 2 {
+                return;
+            }
+            self.think(100).await;
         }
     }
 
