@@ -244,6 +244,7 @@ fn silent(topic: &TopicDescription) -> Vec<Unavailable> {
             reason: partition.silence.clone()?,
             partition: partition.index.0,
             node: partition.leader.map(fields::node),
+            topic: String::new(),
         })
     });
     silent.collect()
