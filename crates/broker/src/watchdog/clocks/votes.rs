@@ -87,7 +87,7 @@ impl ClockVotes {
     /// the first comparison has begun.
     pub(crate) fn began_given(&self, own: (i64, i64), others: &[NodeId]) -> Option<(i64, i64)> {
         let (earliest, latest) = self.median(Some(own), others);
-        self.own.and(earliest.zip(latest))
+        earliest.zip(latest).filter(|_| self.own.is_some())
     }
 
     pub(crate) fn has_reading(&self, node: NodeId) -> bool {

@@ -173,7 +173,7 @@ async fn schedule(
         let delayed = part.iter().map(|(_, it)| it.clone()).collect();
         match client.schedule(topic, delayed, acks).await {
             Ok(receipts) => {
-                outcomes.extend(positions.zip(receipts.into_iter().map(receipt).map(Ok)))
+                outcomes.extend(positions.zip(receipts.into_iter().map(receipt).map(Ok)));
             }
             // Nothing was stored. Bisect, so that only the offending message fails.
             Err(error)
