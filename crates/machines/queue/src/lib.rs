@@ -18,8 +18,8 @@
 //!
 //! A lease that expires makes its message ready at once.
 //!
-//! **Order by key.** At most one message of a key is ready, leased or waiting. No key belongs to a worker, so nothing is
-//! ever rebalanced.
+//! **Order by key.** Only the oldest unfinished message of a key can be ready, and only while the key has no lease. No
+//! key belongs to a worker, so nothing is ever rebalanced.
 //!
 //! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its message
 //! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.

@@ -87,14 +87,13 @@ impl State {
             Self::Failed => "failed",
         }
     }
-
-    /// Returns true if a message in this state blocks the other messages of its key.
-    pub(crate) const fn holds_key(self) -> bool {
-        matches!(self, Self::Ready | Self::Leased | Self::Waiting)
-    }
 }
 
 impl Status {
+    pub(crate) fn take(&self) -> u64 {
+        self.holder.as_ref().map_or(0, |it| it.take)
+    }
+
     pub(crate) fn period(&self) -> Duration {
         Duration::from_millis(self.period_ms.into())
     }

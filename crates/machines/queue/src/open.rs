@@ -1,12 +1,21 @@
-//! The open messages of a queue, indexed by state, key and deadline. This module alone enforces the order of keys.
+//! The open messages of a queue, indexed by state, key, position, holder and deadline.
+//!
+//! This module alone enforces the order of keys. The unfinished messages of a key form a *line*: leased ones first, then
+//! the others by age. Only the head of a line can be ready. `Ready` and `Blocked` thus follow from the other states, and
+//! a switch between them needs no write.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
-use model::Instant;
+use model::{Instant, Offset, PartitionId};
 
 use crate::message::Status;
 use crate::{Counts, KeyHash, Message, MessageNumber, State};
+
+const FIRST: MessageNumber = MessageNumber(0);
+const LAST: MessageNumber = MessageNumber(u64::MAX);
 
 #[derive(Debug)]
 pub(crate) struct Entry {
@@ -18,22 +27,33 @@ pub(crate) struct Entry {
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenMessages {
-    entries: BTreeMap<MessageNumber, Entry>,
+    /// Boxed, because ascending inserts leave the nodes of a B-tree half empty.
+    entries: BTreeMap<MessageNumber, Box<Entry>>,
     index: Index,
-    /// The one message of each key that is ready, leased or waiting.
-    key_holders: BTreeMap<KeyHash, MessageNumber>,
+    positions: BTreeMap<PartitionId, BTreeSet<(Offset, MessageNumber)>>,
     /// The messages whose status changed, or that were closed, since [`Self::take_changed`].
     changed: Vec<MessageNumber>,
 }
 
+/// The indexes that depend on the status of a message.
 #[derive(Debug, Default)]
 struct Index {
+    key_order: bool,
     counts: Counts,
     ready: BTreeSet<MessageNumber>,
     ready_bytes: usize,
-    blocked: BTreeSet<(KeyHash, MessageNumber)>,
+    /// Empty without `key_order`.
+    lines: BTreeSet<(KeyHash, Rank, MessageNumber)>,
+    /// The leased messages, by the take that holds them.
+    leased: BTreeSet<(u64, MessageNumber)>,
     failed: BTreeSet<MessageNumber>,
     deadlines: BTreeSet<(Instant, MessageNumber)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Leased,
+    Queued,
 }
 
 impl OpenMessages {
@@ -50,7 +70,7 @@ impl OpenMessages {
     }
 
     pub(crate) fn get(&self, number: MessageNumber) -> Option<&Entry> {
-        self.entries.get(&number)
+        self.entries.get(&number).map(|it| &**it)
     }
 
     pub(crate) fn since(
@@ -58,11 +78,11 @@ impl OpenMessages {
         first: MessageNumber,
     ) -> impl Iterator<Item = (MessageNumber, &Entry)> {
         let entries = self.entries.range(first..);
-        entries.map(|(number, entry)| (*number, entry))
+        entries.map(|(number, entry)| (*number, &**entry))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (MessageNumber, &Entry)> {
-        self.since(MessageNumber::default())
+        self.since(FIRST)
     }
 
     pub(crate) fn first_ready(&self) -> Option<(MessageNumber, &Entry)> {
@@ -74,54 +94,71 @@ impl OpenMessages {
         self.index.failed.range(first..).copied()
     }
 
+    pub(crate) fn leased_to(
+        &self,
+        takes: RangeInclusive<u64>,
+    ) -> impl Iterator<Item = MessageNumber> {
+        let range = (*takes.start(), FIRST)..=(*takes.end(), LAST);
+        self.index.leased.range(range).map(|(_, number)| *number)
+    }
+
+    /// Returns the messages of a partition whose offsets are below `end`.
+    pub(crate) fn before(
+        &self,
+        partition: PartitionId,
+        end: Offset,
+    ) -> impl Iterator<Item = MessageNumber> {
+        let offsets = self.positions.get(&partition).into_iter();
+        offsets.flat_map(move |it| it.range(..(end, FIRST)).map(|(_, number)| *number))
+    }
+
+    /// Returns the lowest offset in each partition that has open messages.
+    pub(crate) fn first_offsets(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
+        let partitions = self.positions.iter();
+        partitions.filter_map(|(partition, offsets)| Some((*partition, offsets.first()?.0)))
+    }
+
     pub(crate) fn first_deadline(&self) -> Option<(Instant, MessageNumber)> {
         self.index.deadlines.first().copied()
     }
 
-    /// Returns the message that blocks the most others, and their number.
+    /// Returns the head of the longest line, and the number of messages behind it.
     pub(crate) fn worst_blocker(&self) -> Option<(&Entry, u64)> {
-        let mut keys = self.index.blocked.iter().map(|(key, _)| *key).peekable();
-        let runs = core::iter::from_fn(|| {
-            let key = keys.next()?;
-            let others = core::iter::from_fn(|| keys.next_if_eq(&key)).count();
-            Some((others as u64 + 1, key))
+        if self.index.counts.blocked == 0 {
+            return None;
+        }
+        let mut places = self.index.lines.iter().peekable();
+        let lines = core::iter::from_fn(|| {
+            let (key, _, head) = places.next()?;
+            let behind = core::iter::from_fn(|| places.next_if(|it| it.0 == *key)).count();
+            Some((behind as u64, *head))
         });
-        let (count, key) = runs.max()?;
-        Some((self.get(*self.key_holders.get(&key)?)?, count))
+        let (behind, head) = lines.max()?;
+        Some((self.get(head)?, behind))
     }
 
-    /// Adds a message. It is blocked if another message holds its key.
     pub(crate) fn insert(&mut self, number: MessageNumber, message: Message, status: Status) {
+        let offsets = self.positions.entry(message.partition).or_default();
+        offsets.insert((message.offset, number));
         let deadline = None;
-        let mut entry = Entry {
+        let entry = Entry {
             message,
             status,
             deadline,
         };
-        claim_key(&mut self.key_holders, number, &mut entry);
-        self.index.add(number, &entry);
-        self.entries.insert(number, entry);
+        self.insert_entry(number, Box::new(entry));
     }
 
-    /// Changes a message, and passes its key on if it has failed.
     pub(crate) fn update(&mut self, number: MessageNumber, change: impl FnOnce(&mut Entry)) {
         let Some(entry) = self.entries.get_mut(&number) else {
             return;
         };
         self.index.remove(number, entry);
-        let held_key = entry.status.state.holds_key();
         change(entry);
-        let freed = match (held_key, entry.status.state.holds_key()) {
-            (false, true) => {
-                claim_key(&mut self.key_holders, number, entry);
-                None
-            }
-            (true, false) => entry.message.key,
-            _ => None,
-        };
         self.index.add(number, entry);
         self.changed.push(number);
-        self.pass_key(freed);
+        let key = entry.message.key;
+        self.advance_line(key);
     }
 
     /// Starts the full period of a lease or retry delay. Deadlines are not stored, so this needs no write.
@@ -136,23 +173,33 @@ impl OpenMessages {
     }
 
     pub(crate) fn remove(&mut self, number: MessageNumber) -> Option<Entry> {
-        let entry = self.entries.remove(&number)?;
+        let entry = *self.entries.remove(&number)?;
+        let Message {
+            partition, offset, ..
+        } = entry.message;
+        if let Some(offsets) = self.positions.get_mut(&partition)
+            && offsets.remove(&(offset, number))
+            && offsets.is_empty()
+        {
+            self.positions.remove(&partition);
+        }
         self.index.remove(number, &entry);
         self.changed.push(number);
-        self.pass_key(entry.message.key.filter(|_| entry.status.state.holds_key()));
+        self.advance_line(entry.message.key);
         Some(entry)
     }
 
-    /// Drops the keys of all messages, which unblocks them.
-    pub(crate) fn forget_keys(&mut self) {
-        self.key_holders.clear();
-        for (number, entry) in &mut self.entries {
-            self.index.remove(*number, entry);
-            entry.message.key = None;
-            if entry.status.state == State::Blocked {
-                entry.status.state = State::Ready;
-            }
-            self.index.add(*number, entry);
+    /// Applies the setting to all open messages. Leases stay, so a key may have several until they end.
+    pub(crate) fn set_key_order(&mut self, key_order: bool) {
+        if key_order == self.index.key_order {
+            return;
+        }
+        self.index = Index {
+            key_order,
+            ..Index::default()
+        };
+        for (number, entry) in core::mem::take(&mut self.entries) {
+            self.insert_entry(number, entry);
         }
     }
 
@@ -167,69 +214,94 @@ impl OpenMessages {
         changed
     }
 
-    /// Makes the key's oldest blocked message ready. A restored queue derives this state itself, so it needs no write.
-    fn pass_key(&mut self, key: Option<KeyHash>) {
+    fn insert_entry(&mut self, number: MessageNumber, mut entry: Box<Entry>) {
+        let key = entry.message.key;
+        self.index.add(number, &mut entry);
+        self.entries.insert(number, entry);
+        self.advance_line(key);
+    }
+
+    /// Unblocks the head of a line after one of its messages has changed, and blocks a head that was displaced.
+    fn advance_line(&mut self, key: Option<KeyHash>) {
         let Some(key) = key else { return };
-        let next = self
-            .index
-            .blocked
-            .range((key, MessageNumber::default())..)
-            .next();
-        let next = next.filter(|(of, _)| *of == key).map(|(_, number)| *number);
-        match next.and_then(|number| Some((number, self.entries.get_mut(&number)?))) {
-            Some((number, entry)) => {
-                self.index.remove(number, entry);
-                entry.status.state = State::Ready;
-                self.index.add(number, entry);
-                self.key_holders.insert(key, number);
-            }
-            None => drop(self.key_holders.remove(&key)),
+        let line = (key, Rank::Leased, FIRST)..=(key, Rank::Queued, LAST);
+        let mut line = self.index.lines.range(line).map(|(_, _, number)| *number);
+        let (head, second) = (line.next(), line.next());
+        self.switch(head, State::Blocked, State::Ready);
+        self.switch(second, State::Ready, State::Blocked);
+    }
+
+    fn switch(&mut self, number: Option<MessageNumber>, from: State, to: State) {
+        if let Some(number) = number
+            && let Some(entry) = self.entries.get_mut(&number)
+            && entry.status.state == from
+        {
+            self.index.remove_state(number, entry);
+            entry.status.state = to;
+            self.index.add_state(number, entry);
         }
     }
 }
 
-fn claim_key(
-    holders: &mut BTreeMap<KeyHash, MessageNumber>,
-    number: MessageNumber,
-    entry: &mut Entry,
-) {
-    if let Some(key) = entry.message.key.filter(|_| entry.status.state.holds_key())
-        && *holders.entry(key).or_insert(number) != number
-    {
-        entry.status.state = State::Blocked;
-    }
-}
-
 impl Index {
-    fn add(&mut self, number: MessageNumber, entry: &Entry) {
-        *self.counts.of_mut(entry.status.state) += 1;
+    /// Indexes a message. One that joins a line is blocked until [`OpenMessages::advance_line`] finds it at the head.
+    fn add(&mut self, number: MessageNumber, entry: &mut Entry) {
+        let place = self.place(number, entry);
+        if matches!(entry.status.state, State::Ready | State::Blocked) {
+            entry.status.state = place.map_or(State::Ready, |_| State::Blocked);
+        }
+        self.lines.extend(place);
         self.deadlines.extend(entry.deadline.map(|at| (at, number)));
+        self.add_state(number, entry);
+    }
+
+    fn remove(&mut self, number: MessageNumber, entry: &Entry) {
+        if let Some(place) = self.place(number, entry) {
+            self.lines.remove(&place);
+        }
+        if let Some(at) = entry.deadline {
+            self.deadlines.remove(&(at, number));
+        }
+        self.remove_state(number, entry);
+    }
+
+    /// Returns the place of a message in the line of its key, if it belongs in one.
+    fn place(
+        &self,
+        number: MessageNumber,
+        entry: &Entry,
+    ) -> Option<(KeyHash, Rank, MessageNumber)> {
+        let key = entry.message.key.filter(|_| self.key_order)?;
+        match entry.status.state {
+            State::Leased => Some((key, Rank::Leased, number)),
+            State::Ready | State::Blocked | State::Waiting => Some((key, Rank::Queued, number)),
+            State::Failed => None,
+        }
+    }
+
+    fn add_state(&mut self, number: MessageNumber, entry: &Entry) {
+        *self.counts.of_mut(entry.status.state) += 1;
         match entry.status.state {
             State::Ready => {
                 self.ready.insert(number);
                 self.ready_bytes += entry.message.bytes as usize;
             }
-            State::Blocked => self
-                .blocked
-                .extend(entry.message.key.map(|key| (key, number))),
+            State::Leased => drop(self.leased.insert((entry.status.take(), number))),
             State::Failed => drop(self.failed.insert(number)),
-            State::Leased | State::Waiting => {}
+            State::Blocked | State::Waiting => {}
         }
     }
 
-    fn remove(&mut self, number: MessageNumber, entry: &Entry) {
+    fn remove_state(&mut self, number: MessageNumber, entry: &Entry) {
         *self.counts.of_mut(entry.status.state) -= 1;
-        if let Some(at) = entry.deadline {
-            self.deadlines.remove(&(at, number));
-        }
-        match (entry.status.state, entry.message.key) {
-            (State::Ready, _) => {
+        match entry.status.state {
+            State::Ready => {
                 self.ready.remove(&number);
                 self.ready_bytes -= entry.message.bytes as usize;
             }
-            (State::Blocked, Some(key)) => drop(self.blocked.remove(&(key, number))),
-            (State::Failed, _) => drop(self.failed.remove(&number)),
-            _ => {}
+            State::Leased => drop(self.leased.remove(&(entry.status.take(), number))),
+            State::Failed => drop(self.failed.remove(&number)),
+            State::Blocked | State::Waiting => {}
         }
     }
 }

@@ -9,7 +9,7 @@ mod take;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use model::Instant;
+use model::{Instant, Offset, PartitionId};
 use wire::Cursor;
 
 use self::storage::Storage;
@@ -22,6 +22,7 @@ use crate::{
     Token, Totals,
 };
 
+/// Beyond this, the oldest message is forgotten, and an ack with any of its leases counts as a repeat.
 const SUPERSEDED_MAX: usize = 4096;
 
 /// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no
@@ -69,19 +70,13 @@ impl Queue {
 
     pub(crate) fn restored(now: Instant, stored: Stored, needs_snapshot: bool) -> Self {
         let mut open = OpenMessages::default();
-        let mut messages = stored.messages;
-        // Leased and waiting messages claim their keys first, because a redriven message may be older than they are.
-        let is_timed =
-            |_: &_, (_, it): &mut (_, Status)| matches!(it.state, State::Leased | State::Waiting);
-        for (number, (message, status)) in messages.extract_if(.., is_timed) {
+        open.set_key_order(stored.definition.settings.key_order);
+        for (number, (message, status)) in stored.messages {
+            let is_timed = matches!(status.state, State::Leased | State::Waiting);
             open.insert(number, message, status);
-            open.start_timer(number, now);
-        }
-        for (number, (message, mut status)) in messages {
-            if status.state == State::Blocked {
-                status.state = State::Ready;
+            if is_timed {
+                open.start_timer(number, now);
             }
-            open.insert(number, message, status);
         }
         Self {
             now,
@@ -114,7 +109,7 @@ impl Queue {
             },
             Input::EndWait(token) => self.end_wait(token),
             Input::Found { from, to, messages } if from == self.cursors.topic => {
-                self.cursors.topic = to;
+                self.move_cursor(to);
                 self.open_all(messages);
             }
             Input::Undelivered { leases, delay } => self.give_back(&leases, delay),
@@ -123,8 +118,7 @@ impl Queue {
                 self.totals.in_failed_topic += self.close_latest(&leases, |it| it == State::Failed);
             }
             Input::Trimmed(partition, start) => {
-                self.totals.lost +=
-                    self.close_unleased(|it| it.partition == partition && it.offset < start);
+                self.totals.lost += self.close_before(partition, start);
             }
             Input::TopicDeleted(topic) => self.on_topic_deleted(topic),
             Input::DoneBefore(marks) => self.skip_done(marks),
@@ -143,7 +137,8 @@ impl Queue {
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        self.open.first_deadline().map(|(at, _)| at)
+        let timer = self.open.first_deadline().map(|(at, _)| at);
+        timer.into_iter().chain(self.storage.deadline()).min()
     }
 
     /// Returns the answer to send after the next write, or `None` for a take that waits.
@@ -153,9 +148,7 @@ impl Queue {
         }
         Ok(Some(match request {
             Request::Take(take) => return Ok(self.on_take(token, take)),
-            Request::Answer { leases, verdict } => {
-                Answer::Answered(leases.iter().map(|it| self.answer(*it, &verdict)).collect())
-            }
+            Request::Answer { leases, verdict } => self.answer_all(&leases, &verdict),
             Request::Bind { topic, start } => self.bind(topic, start)?,
             Request::Configure(change) => self.configure(&change)?,
             Request::Redrive { max } => self.redrive(max),
@@ -191,9 +184,17 @@ impl Queue {
         }
     }
 
+    fn move_cursor(&mut self, to: Cursor) {
+        // A start at the unknown end of a partition must be resolved only once. A second time would skip messages.
+        let is_resolved = |&(index, at): &_| at == Offset::MAX && to.position(index) != Some(at);
+        if self.cursors.topic.positions().iter().any(is_resolved) {
+            self.storage.require_write();
+        }
+        self.cursors.topic = to;
+    }
+
     fn open_all(&mut self, messages: Vec<Message>) {
-        for mut message in messages {
-            message.key = message.key.filter(|_| self.definition.settings.key_order);
+        for message in messages {
             self.open.insert(self.next, message, Status::default());
             self.next.0 += 1;
         }
@@ -222,15 +223,24 @@ impl Queue {
         (before - self.open.len()) as u64
     }
 
-    /// Closes the matching messages, and returns their number. Leased ones stay, because they must keep their keys.
-    fn close_unleased(&mut self, matches: impl Fn(&Message) -> bool) -> u64 {
-        let found = self
-            .open
-            .iter()
-            .filter(|(_, it)| it.status.state != State::Leased && matches(&it.message));
-        let numbers: Vec<MessageNumber> = found.map(|(number, _)| number).collect();
+    /// Closes a partition's messages below `end`, and returns their number. Leased ones stay, because they must keep
+    /// their keys.
+    fn close_before(&mut self, partition: PartitionId, end: Offset) -> u64 {
+        let is_unleased = |number: &MessageNumber| {
+            let entry = self.open.get(*number);
+            entry.is_some_and(|it| it.status.state != State::Leased)
+        };
+        let numbers = Vec::from_iter(self.open.before(partition, end).filter(is_unleased));
         numbers.iter().for_each(|it| self.close(*it, false));
         numbers.len() as u64
+    }
+
+    /// Closes the unleased messages of the matching partitions, and returns their number.
+    fn close_partitions(&mut self, matches: impl Fn(&PartitionId) -> bool) -> u64 {
+        let partitions = self.open.first_offsets().map(|(partition, _)| partition);
+        let partitions = Vec::from_iter(partitions.filter(matches));
+        let closed = partitions.into_iter();
+        closed.map(|it| self.close_before(it, Offset::MAX)).sum()
     }
 }
 

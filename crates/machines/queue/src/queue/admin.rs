@@ -1,6 +1,5 @@
 //! Changes by operators, and changes of the queue's topic.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use model::{Offset, PartitionId, TopicId, TopicName};
@@ -32,10 +31,7 @@ impl Queue {
         let after = before
             .changed(change, self.definition.topic.as_ref())
             .map_err(Error::Setting)?;
-        if before.key_order && !after.key_order {
-            self.open.forget_keys();
-            self.storage.require_snapshot();
-        }
+        self.open.set_key_order(after.key_order);
         self.definition.settings = after;
         self.storage.require_write();
         Ok(Answer::Done)
@@ -84,7 +80,7 @@ impl Queue {
 
     pub(super) fn reset(&mut self, cursor: Cursor) -> Result<Answer, Error> {
         self.check_unused()?;
-        self.close_unleased(|_| true);
+        self.close_partitions(|_| true);
         self.cursors.topic = cursor;
         self.storage.require_snapshot();
         Ok(Answer::Done)
@@ -97,24 +93,19 @@ impl Queue {
 
     /// Closes the topic's messages. A new topic of the same name is read from its start.
     pub(super) fn on_topic_deleted(&mut self, topic: TopicId) {
-        self.totals.lost += self.close_unleased(|it| it.partition.topic == topic);
+        self.totals.lost += self.close_partitions(|it| it.topic == topic);
         if self.cursors.topic.topic() == topic {
             self.cursors.topic = Cursor::awaiting();
         }
     }
 
     pub(super) fn skip_done(&mut self, marks: Vec<(PartitionId, Offset)>) {
-        let cursor = &mut self.cursors.topic;
-        for (id, mark) in &marks {
-            if id.topic == cursor.topic() && cursor.position(id.index).unwrap_or_default() < *mark {
-                cursor.set(id.index, *mark);
+        for (id, mark) in marks {
+            let cursor = &mut self.cursors.topic;
+            if id.topic == cursor.topic() && cursor.position(id.index).unwrap_or_default() < mark {
+                cursor.set(id.index, mark);
             }
+            self.close_before(id, mark);
         }
-        let marks = BTreeMap::from_iter(marks);
-        self.close_unleased(|it| {
-            marks
-                .get(&it.partition)
-                .is_some_and(|mark| it.offset < *mark)
-        });
     }
 }

@@ -1,17 +1,28 @@
 //! Ends leases: by a worker's answer, or by expiry.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::time::Duration;
 
 use super::Queue;
 use crate::message::Status;
-use crate::{Lease, LeaseError, MessageNumber, State, Verdict};
+use crate::{Answer, Lease, LeaseError, MessageNumber, State, Verdict};
 
 const EXPIRED: &str = "the lease expired";
 
 impl Queue {
-    pub(super) fn answer(&mut self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {
+    pub(super) fn answer_all(&mut self, leases: &[Lease], verdict: &Verdict) -> Answer {
+        let results: Vec<_> = leases.iter().map(|it| self.answer(*it, verdict)).collect();
+        // An unknown lease may come from this coordinator's successor. Only a write proves that there is none.
+        let is_unknown = |it: &_| matches!(it, Err(LeaseError::Invalid | LeaseError::Foreign));
+        if results.iter().any(is_unknown) {
+            self.storage.require_write();
+        }
+        Answer::Answered(results)
+    }
+
+    fn answer(&mut self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {
         let number = lease.number;
         if lease.queue != self.definition.id {
             return Err(LeaseError::Foreign);

@@ -72,9 +72,9 @@ impl Queue {
         let mut marks: BTreeMap<_, _> = positions
             .map(|&(index, at)| (PartitionId { topic, index }, at))
             .collect();
-        for (_, Entry { message, .. }) in self.open.iter() {
-            let mark = marks.entry(message.partition).or_insert(message.offset);
-            *mark = message.offset.min(*mark);
+        for (partition, first) in self.open.first_offsets() {
+            let mark = marks.entry(partition).or_insert(first);
+            *mark = first.min(*mark);
         }
         marks
     }

@@ -7,11 +7,15 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use model::Instant;
 use wire::Cursor;
 
 use super::{Cursors, Queue};
 use crate::record::{Change, Source};
 use crate::{Answer, Error, MessageNumber, Output, Record, Token};
+
+/// A snapshot costs time for each open message, so the one after a failed write waits 1 ms for this many of them.
+const MESSAGES_PER_RETRY_MS: u64 = 500;
 
 type Reply = (Token, Answer);
 
@@ -26,8 +30,8 @@ pub(super) struct Storage {
     in_flight: Option<Vec<Reply>>,
     /// The replies that wait for the next write.
     held: Vec<Reply>,
-    /// True after a failed write. Only a request causes the next one, so a full disk is not retried in a loop.
-    has_failed: bool,
+    /// The earliest time of the write after a failed one. Only a request causes it, so a full disk is not retried in a loop.
+    retry_at: Option<Instant>,
     is_deleted: bool,
 }
 
@@ -58,13 +62,17 @@ impl Storage {
             },
             in_flight: None,
             held: Vec::new(),
-            has_failed: false,
+            retry_at: None,
             is_deleted: false,
         }
     }
 
     pub(super) fn hold(&mut self, token: Token, answer: Answer) {
         self.held.push((token, answer));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.retry_at.filter(|_| !self.held.is_empty())
     }
 
     pub(super) fn require_write(&mut self) {
@@ -89,9 +97,11 @@ impl Queue {
     /// Starts the next write, unless one is in flight.
     pub(super) fn flush(&mut self) {
         let storage = &mut self.storage;
-        if storage.in_flight.is_some() || storage.has_failed && storage.held.is_empty() {
+        let must_wait = |at| self.now < at || storage.held.is_empty();
+        if storage.in_flight.is_some() || storage.retry_at.is_some_and(must_wait) {
             return;
         }
+        storage.retry_at = None;
         let held = core::mem::take(&mut storage.held);
         if storage.due == Due::Nothing && !self.open.has_changes() {
             return self.confirm(held);
@@ -108,10 +118,11 @@ impl Queue {
 
     pub(super) fn on_write_ended(&mut self, is_stored: bool) {
         let replies = self.storage.in_flight.take().unwrap_or_default();
-        self.storage.has_failed = !is_stored;
         if is_stored {
             return self.confirm(replies);
         }
+        let delay = Duration::from_millis(self.open.len() as u64 / MESSAGES_PER_RETRY_MS);
+        self.storage.retry_at = Some(self.now.after(delay));
         self.storage.require_snapshot();
         // A deletion that is still held gets a write of its own.
         self.storage.is_deleted &= !self.storage.held.is_empty();

@@ -14,17 +14,8 @@ impl Queue {
     /// Returns the leases of an earlier attempt of this take, or else queues the take.
     pub(super) fn on_take(&mut self, token: Token, take: Take) -> Option<Answer> {
         if take.retries > 0 {
-            let is_own = |entry: &Entry| {
-                let holder = entry.status.holder.as_ref();
-                entry.status.state == State::Leased
-                    && holder.is_some_and(|it| it.take.wrapping_sub(take.id) < take.retries.into())
-            };
-            let own: Vec<MessageNumber> = self
-                .open
-                .iter()
-                .filter(|(_, it)| is_own(it))
-                .map(|it| it.0)
-                .collect();
+            let earlier = take.id..=take.id.saturating_add(u64::from(take.retries) - 1);
+            let own: Vec<MessageNumber> = self.open.leased_to(earlier).collect();
             if !own.is_empty() {
                 let holder = take.holder();
                 return Some(Answer::Leased(
@@ -105,7 +96,7 @@ impl Take {
     fn holder(&self) -> Arc<Holder> {
         Arc::new(Holder {
             consumer: Arc::clone(&self.consumer),
-            take: self.id.wrapping_add(self.retries.into()),
+            take: self.id.saturating_add(self.retries.into()),
         })
     }
 }
