@@ -1,0 +1,15 @@
+//! Tests of the queue through its public API: scripted scenarios, random histories, large queues and stored formats.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test fails by panicking"
+)]
+
+mod history;
+mod host;
+mod reading;
+mod records;
+mod scale;
+mod scenarios;
+mod script;

@@ -1,0 +1,92 @@
+//! Formats replies and the state of a queue for a scenario's trace.
+
+use queue::{
+    Answer, Error, Grant, KeyHash, Lease, Message, MessageNumber, OpenMessage, Queue, State,
+};
+
+use crate::host::PARTITION;
+
+pub(super) fn reply(result: &Result<Answer, Error>) -> String {
+    match result {
+        Ok(Answer::Done) => "ok".to_owned(),
+        Ok(Answer::Count(count)) => count.to_string(),
+        Ok(Answer::Leased(grants)) => join(grants.iter().map(grant)),
+        Ok(Answer::Answered(results)) => join(results.iter().map(|it| match it {
+            Ok(()) => "ok".to_owned(),
+            Err(error) => format!("{error:?}"),
+        })),
+        Err(Error::Setting(why)) => why.to_string(),
+        Err(error) => format!("{error:?}"),
+    }
+}
+
+pub(super) fn list(queue: &Queue) -> Vec<String> {
+    let lines = Vec::from_iter(queue.messages(MessageNumber(0), None).map(open_message));
+    match lines.is_empty() {
+        true => vec!["no open messages".to_owned()],
+        false => lines,
+    }
+}
+
+pub(super) fn summary(queue: &Queue) -> String {
+    let summary = queue.summary();
+    let totals = summary.totals;
+    let open = State::ALL.map(|it| (summary.open.of(it), it.as_str()));
+    let totals = [
+        (totals.acked, "acked"),
+        (totals.nacked, "nacked"),
+        (totals.expired, "expired"),
+        (totals.failed, "failed"),
+        (totals.lost, "lost"),
+        (totals.in_failed_topic, "in the failed topic"),
+    ];
+    let mut text = format!("open: {}; totals: {}", counts(&open), counts(&totals));
+    if let Some(mark) = queue.done_before().get(&PARTITION) {
+        text += &format!("; done before {mark}");
+    }
+    if let Some(it) = summary.blocker {
+        text += &format!("; offset {} blocks {}", it.message.offset, it.blocked);
+    }
+    text
+}
+
+fn grant(grant: &Grant) -> String {
+    let name = name(grant.lease, &grant.message);
+    format!("{name} attempt {}", grant.attempt)
+}
+
+fn open_message(open: OpenMessage) -> String {
+    let (name, state) = (name(open.lease, &open.message), open.state.as_str());
+    let details = [
+        Some(format!("{name} {state}")),
+        (open.attempts > 0).then(|| format!("attempts {}", open.attempts)),
+        open.consumer.map(|it| format!("by {it}")),
+        open.remaining.map(|it| format!("{it:?} left")),
+        open.reason.map(|it| format!("'{it}'")),
+    ];
+    join(details.into_iter().flatten())
+}
+
+/// Returns the lease, the key, and the position unless it equals the message's number.
+fn name(lease: Lease, message: &Message) -> String {
+    let mut text = format!("{}#{}", lease.number.0, lease.serial);
+    if let Some(key) = (b'a'..=b'z').find(|it| message.key == Some(KeyHash::of(&[*it]))) {
+        text += &format!(" key {}", char::from(key));
+    }
+    if message.partition != PARTITION {
+        text += " (copy)";
+    } else if message.offset.get() != lease.number.0 {
+        text += &format!(" (offset {})", message.offset);
+    }
+    text
+}
+
+fn counts(counts: &[(u64, &str)]) -> String {
+    let present = counts.iter().filter(|(count, _)| *count > 0);
+    join(present.map(|(count, name)| format!("{count} {name}")))
+}
+
+fn join(parts: impl Iterator<Item = String>) -> String {
+    let joined = parts.reduce(|all, part| format!("{all}, {part}"));
+    joined.unwrap_or_else(|| "none".to_owned())
+}
