@@ -128,6 +128,14 @@ impl GrpcError {
         self.refusal.message()
     }
 
+    /// Converts the error of one item in a call that continues.
+    pub(crate) fn to_field(&self) -> grpc_api::Error {
+        grpc_api::Error {
+            code: self.code().to_string(),
+            message: self.message().to_owned(),
+        }
+    }
+
     /// Counts this error as a missing login if the call was anonymous and its operation needs a login.
     pub(crate) fn count_if_unauthenticated(&self, door: &Door) {
         if self.status == Status::Unauthenticated {

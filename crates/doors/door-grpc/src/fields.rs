@@ -1,5 +1,7 @@
 //! Conversions of fields that several methods share. In protobuf, an empty string means that the field is not set.
 
+use std::time::Duration;
+
 use broker::Start;
 use door::Door;
 use grpc_api::{Assignment, NodeName};
@@ -20,6 +22,23 @@ pub(crate) fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
 pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, GrpcError> {
     let invalid = || GrpcError::new(ErrorCode::InvalidFrom, format!("'start' is {STARTS}"));
     door::parse_start(text, now).ok_or_else(invalid)
+}
+
+pub(crate) fn label(topic: Option<&TopicName>) -> String {
+    topic.map(TopicName::to_string).unwrap_or_default()
+}
+
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Validates an entry of `reset`. `was_set` says whether the request also sets it, and is `None` for an unknown field.
+pub(crate) fn check_reset(field: &str, was_set: Option<bool>) -> Result<(), GrpcError> {
+    Err(GrpcError::request(match was_set {
+        Some(false) => return Ok(()),
+        Some(true) => format!("'{field}' is given twice"),
+        None => format!("'reset' has '{field}', which is no setting"),
+    }))
 }
 
 /// Narrows a field to `u16`, a type that protobuf lacks.

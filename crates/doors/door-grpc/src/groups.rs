@@ -8,7 +8,7 @@ use grpc_api::{
 };
 
 use crate::error::GrpcError;
-use crate::fields;
+use crate::{fields, queues};
 
 pub(crate) async fn commit(door: &Door, request: CommitRequest) -> Result<Done, GrpcError> {
     let consumer = fields::non_empty(&request.consumer).map(str::to_owned);
@@ -60,10 +60,10 @@ pub(crate) async fn delete(door: &Door, request: GroupRequest) -> Result<Done, G
     Ok(Done {})
 }
 
-fn group(group: GroupDescription) -> Group {
-    let positions = group.commits.iter().chain(&group.uncommitted);
+pub(crate) fn group(group: GroupDescription) -> Group {
     Group {
-        lag: positions.map(|position| position.lag).sum(),
+        lag: group.lag(),
+        queue: queues::queue(&group),
         name: group.name,
         state: group.state.to_owned(),
         generation: group.generation,

@@ -138,9 +138,28 @@ impl Incoming<'_> {
         }
     }
 
-    /// Completes when other clients need the memory of the buffered bytes.
-    pub(crate) fn is_wanted(&self) -> impl Future<Output = ()> + Send {
-        self.reader.is_wanted()
+    /// Awaits the sending of responses. If the client does not read them, its next messages pile up in the HTTP/2 window.
+    /// So the window's size is reserved as an upload, and the send fails when other clients need that memory.
+    pub(crate) fn unless_stalled(
+        &self,
+        send: impl Future<Output = Result<(), GrpcError>> + Send,
+    ) -> impl Future<Output = Result<(), GrpcError>> + Send {
+        let (budget, is_wanted) = (self.budget, self.reader.is_wanted());
+        async move {
+            let stalled = async {
+                let (limits, mut window) = (budget.limits(), budget.upload());
+                let reserved = window.grow(limits.stream_window(), limits.memory_timeout);
+                if reserved.await.is_ok() {
+                    window.is_wanted().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                sent = send => sent,
+                () = stalled => Err(LimitError::TooSlow.into()),
+                () = is_wanted => Err(LimitError::TooSlow.into()),
+            }
+        }
     }
 
     fn has_room(&self, bytes: usize) -> bool {

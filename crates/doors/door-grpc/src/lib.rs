@@ -10,8 +10,10 @@ mod frames;
 mod groups;
 mod health;
 mod incoming;
+mod leases;
 mod outgoing;
 mod publish;
+mod queues;
 mod reflection;
 mod scheduled;
 mod serve;
@@ -20,5 +22,6 @@ mod subscribe;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod topics;
+mod work;
 
 pub use serve::handler;

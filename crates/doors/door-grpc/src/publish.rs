@@ -19,7 +19,7 @@ use model::{ErrorCode, Header, PartitionIndex, Record, Timestamp, TopicName};
 use crate::error::{GrpcError, Status};
 use crate::fields::{non_empty, topic_name};
 use crate::frames;
-use crate::incoming::{Incoming, Messages, Payload};
+use crate::incoming::{Messages, Payload};
 use crate::outgoing::{HEARTBEAT, Outgoing};
 
 /// A round is full once it has this many messages or bytes.
@@ -86,7 +86,7 @@ pub(crate) async fn stream(
             done = &mut published => done,
             () = incoming.receive_ahead(ROUND_BYTES) => published.await,
         };
-        send(&door, &incoming, &outgoing, responses).await?;
+        incoming.unless_stalled(outgoing.send(responses)).await?;
         denied.map_or(Ok(()), Err)?;
     }
 }
@@ -126,42 +126,12 @@ async fn publish(
                 ) {
                     denied.get_or_insert_with(|| refusal.clone());
                 }
-                let (code, message) = (refusal.code().to_string(), refusal.message().to_owned());
-                Outcome::Error(grpc_api::Error { code, message })
+                Outcome::Error(refusal.to_field())
             }
         });
         frames::append(&mut responses, &PublishResponse { outcome });
     }
     (responses.freeze(), denied)
-}
-
-/// Sends the responses of a round. If the client does not read them, its next messages pile up in the HTTP/2 window. So
-/// the window's size is reserved as an upload, and the send fails when other clients need that memory.
-fn send<'a>(
-    door: &'a Door,
-    incoming: &'a Incoming<'a>,
-    outgoing: &'a Outgoing,
-    responses: Bytes,
-) -> impl Future<Output = Result<(), GrpcError>> + Send + 'a {
-    let is_wanted = incoming.is_wanted();
-    async move {
-        let stalled = async {
-            let (limits, mut window) = (door.limits(), door.budget().upload());
-            if window
-                .grow(limits.stream_window(), limits.memory_timeout)
-                .await
-                .is_ok()
-            {
-                window.is_wanted().await;
-            }
-        };
-        tokio::select! {
-            biased;
-            sent = outgoing.send(responses) => sent,
-            () = stalled => Err(LimitError::TooSlow.into()),
-            () = is_wanted => Err(LimitError::TooSlow.into()),
-        }
-    }
 }
 
 impl Message {

@@ -17,7 +17,9 @@ use crate::error::{GrpcError, Status, status_of};
 use crate::frames::encode;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{Outgoing, StreamingCall, refused, single, streamed};
-use crate::{groups, health, publish, reflection, scheduled, status, subscribe, topics};
+use crate::{
+    groups, health, leases, publish, queues, reflection, scheduled, status, subscribe, topics, work,
+};
 
 #[derive(Clone, Copy)]
 enum Method {
@@ -45,6 +47,7 @@ macro_rules! streaming {
 
 /// The prefix of the methods that need authentication. Health and reflection do not.
 const SERVICE: &str = "/hark.v1.Hark/";
+const TAKE: &str = "/hark.v1.Hark/Take";
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// The metrics label for calls to unknown methods.
 const UNMATCHED: &str = "unmatched";
@@ -58,6 +61,9 @@ const METHODS: &[(&str, Method)] = &[
     ("/hark.v1.Hark/Subscribe", streaming!(subscribe::subscribe)),
     ("/hark.v1.Hark/Commit", unary!(groups::commit)),
     ("/hark.v1.Hark/Unsubscribe", unary!(groups::unsubscribe)),
+    (TAKE, Method::Unary(|door, payload| Box::pin(leases::take(door, payload)))),
+    ("/hark.v1.Hark/Answer", unary!(leases::answer)),
+    ("/hark.v1.Hark/Work", streaming!(work::work)),
     ("/hark.v1.Hark/CreateTopic", unary!(topics::create)),
     ("/hark.v1.Hark/ListTopics", unary!(topics::list)),
     ("/hark.v1.Hark/DescribeTopic", unary!(topics::describe)),
@@ -68,6 +74,11 @@ const METHODS: &[(&str, Method)] = &[
     ("/hark.v1.Hark/DescribeGroup", unary!(groups::describe)),
     ("/hark.v1.Hark/ResetGroup", unary!(groups::reset)),
     ("/hark.v1.Hark/DeleteGroup", unary!(groups::delete)),
+    ("/hark.v1.Hark/CreateQueue", unary!(queues::create)),
+    ("/hark.v1.Hark/ConfigureQueue", unary!(queues::configure)),
+    ("/hark.v1.Hark/ListQueueMessages", unary!(queues::messages)),
+    ("/hark.v1.Hark/Redrive", unary!(queues::redrive)),
+    ("/hark.v1.Hark/DiscardFailed", unary!(queues::discard)),
     ("/hark.v1.Hark/Status", unary!(status::status)),
     (HEALTH_CHECK, unary!(health::check)),
     ("/grpc.health.v1.Health/Watch", streaming!(health::watch)),
@@ -173,6 +184,12 @@ async fn call(
     };
     let (mut parts, body) = request.into_parts();
     let payload = Payload::new(&parts.headers, body)?;
+    // Waiting takes count as streams, so that they leave room on the connection for answers.
+    if (matches!(method, Method::Streaming(_)) || path == TAKE)
+        && let Some(slot) = parts.extensions.remove::<StreamingSlot>()
+    {
+        slot.acquire().await?;
+    }
     match method {
         Method::Unary(run) => {
             let answer = deadline.limit(run(door.clone(), payload)).await;
@@ -181,14 +198,9 @@ async fn call(
             calls.add(path, status_of(None));
             Ok(response)
         }
-        Method::Streaming(run) => {
-            if let Some(slot) = parts.extensions.remove::<StreamingSlot>() {
-                slot.acquire().await?;
-            }
-            Ok(streamed(&door, Arc::clone(calls), path, deadline, |to| {
-                run(door.clone(), payload, to)
-            }))
-        }
+        Method::Streaming(run) => Ok(streamed(&door, Arc::clone(calls), path, deadline, |to| {
+            run(door.clone(), payload, to)
+        })),
     }
 }
 

@@ -15,7 +15,7 @@ use model::{PartitionIndex, TopicName};
 use tokio::time::Instant;
 
 use crate::error::GrpcError;
-use crate::fields::{self, non_empty};
+use crate::fields::{self, label, non_empty};
 use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{HEARTBEAT, Outgoing};
@@ -244,11 +244,7 @@ fn next_response(
     response
 }
 
-fn label(topic: Option<&TopicName>) -> String {
-    topic.map(TopicName::to_string).unwrap_or_default()
-}
-
-fn record(
+pub(crate) fn record(
     topic: String,
     Delivered {
         partition,
@@ -271,7 +267,7 @@ fn record(
     }
 }
 
-fn gap(topic: String, gap: broker::Gap) -> Gap {
+pub(crate) fn gap(topic: String, gap: broker::Gap) -> Gap {
     let reason = match gap.reason {
         GapReason::Deleted => "deleted",
         GapReason::Damaged => "damaged",
@@ -285,7 +281,7 @@ fn gap(topic: String, gap: broker::Gap) -> Gap {
     }
 }
 
-fn unavailable(topic: Option<&TopicName>, away: broker::Unavailable) -> Unavailable {
+pub(crate) fn unavailable(topic: Option<&TopicName>, away: broker::Unavailable) -> Unavailable {
     Unavailable {
         topic: label(topic),
         partition: away.partition.0,

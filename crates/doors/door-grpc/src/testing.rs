@@ -2,9 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use grpc_api::reflection::ServerReflectionRequest;
-use grpc_api::{ConfigureTopicRequest, CreateTopicRequest, PublishRequest, SubscribeRequest};
+use grpc_api::{
+    AnswerRequest, ConfigureTopicRequest, CreateTopicRequest, PublishRequest, SubscribeRequest,
+    TakeRequest, WorkRequest,
+};
 
 use crate::frames::{decode, split};
+use crate::leases::answer_of;
 use crate::publish::Message;
 
 /// Feeds a body to the framing in chunks of this size. Returns a line for each message that says which request types it
@@ -29,6 +33,11 @@ fn requests(bytes: &Bytes) -> String {
             .and_then(Message::try_from)
             .is_ok(),
         decode::<SubscribeRequest>(bytes.clone()).is_ok(),
+        decode::<TakeRequest>(bytes.clone()).is_ok(),
+        decode::<AnswerRequest>(bytes.clone())
+            .and_then(answer_of)
+            .is_ok(),
+        decode::<WorkRequest>(bytes.clone()).is_ok(),
         decode::<CreateTopicRequest>(bytes.clone()).is_ok(),
         decode::<ConfigureTopicRequest>(bytes.clone()).is_ok(),
         decode::<ServerReflectionRequest>(bytes.clone()).is_ok(),

@@ -14,7 +14,7 @@ use grpc_api::{
 };
 
 use crate::error::GrpcError;
-use crate::fields::{self, narrow_to_u16, non_empty, topic_name};
+use crate::fields::{self, millis, narrow_to_u16, non_empty, topic_name};
 
 const CLEANUP: [&str; 2] = ["delete", "compact"];
 const INTEGRITY: [&str; 2] = ["link", "signed"];
@@ -152,21 +152,13 @@ fn reset(changes: &mut Reconfiguration, field: &str) -> Result<(), GrpcError> {
         "min_isr" => copies.in_sync_min.replace(None).is_some(),
         "replication_factor" => copies.copies.replace(None).is_some(),
         "cleanup" => changes.is_compacted.replace(false).is_some(),
-        _ => {
-            return Err(GrpcError::request(format!(
-                "'reset' has '{field}', which is no setting"
-            )));
-        }
+        _ => return fields::check_reset(field, None),
     };
-    match is_set_too {
-        true => Err(GrpcError::request(format!("'{field}' is given twice"))),
-        false => Ok(()),
-    }
+    fields::check_reset(field, Some(is_set_too))
 }
 
 fn topic(door: &Door, topic: &TopicDescription) -> Topic {
     let word = |[off, on]: [&str; 2], is_on| if is_on { on } else { off }.to_owned();
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let (given, effective) = (&topic.settings, &topic.effective);
     let config = TopicConfig {
         retention_ms: given.retention.map(millis),

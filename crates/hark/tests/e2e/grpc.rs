@@ -6,6 +6,7 @@ mod faults;
 mod multi_topic;
 mod protocol;
 mod python;
+mod queues;
 mod scheduled;
 
 use std::collections::BTreeMap;

@@ -295,6 +295,184 @@ pub struct UnsubscribeRequest {
     pub consumer: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The queue's name.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The worker's name, which operators see beside its leases. It need not be unique.
+    #[prost(string, tag = "3")]
+    pub consumer: ::prost::alloc::string::String,
+    /// The maximum number of records. Defaults to 1. Values above 1,000 count as 1,000.
+    #[prost(uint32, optional, tag = "4")]
+    pub max: ::core::option::Option<u32>,
+    /// The maximum time to wait for a record. Defaults to 30 seconds, and is at most 5 minutes.
+    #[prost(uint64, optional, tag = "5")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// The duration of the leases, from 1 second to 12 hours. Defaults to the queue's `lease_ms`.
+    #[prost(uint64, optional, tag = "6")]
+    pub lease_ms: ::core::option::Option<u64>,
+    /// The start position of a new queue, in any form that `SubscribeRequest.start` accepts. Defaults to "earliest".
+    #[prost(string, tag = "7")]
+    pub start: ::prost::alloc::string::String,
+    /// Leases to acknowledge first, which saves a call and a write to disk. At most 1,000.
+    #[prost(string, repeated, tag = "8")]
+    pub ack: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakeResponse {
+    /// Empty if the take timed out.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<LeasedRecord>,
+    /// One result for each lease in `ack`, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub results: ::prost::alloc::vec::Vec<LeaseResult>,
+    /// Offset ranges that were deleted before the queue finished them. Each is reported to one worker.
+    #[prost(message, repeated, tag = "3")]
+    pub gaps: ::prost::alloc::vec::Vec<Gap>,
+    /// Partitions that cannot be read now. Their messages are delivered later.
+    #[prost(message, repeated, tag = "4")]
+    pub unavailable: ::prost::alloc::vec::Vec<Unavailable>,
+}
+/// A message that is leased to a worker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeasedRecord {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    #[prost(int64, tag = "3")]
+    pub timestamp: i64,
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Unset if the key was deleted.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub message: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "6")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// Opaque text that identifies this delivery in an answer.
+    #[prost(string, tag = "7")]
+    pub lease: ::prost::alloc::string::String,
+    /// The time after which the message is delivered again, unless the worker answers or extends the lease.
+    #[prost(uint64, tag = "8")]
+    pub lease_ms: u64,
+    /// The number of this attempt, from 1.
+    #[prost(uint32, tag = "9")]
+    pub attempt: u32,
+}
+/// The outcome of an answer for one lease.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseResult {
+    /// True if the answer is on disk.
+    #[prost(bool, tag = "1")]
+    pub ok: bool,
+    /// "lease_lost" or "invalid_lease", if the answer had no effect. In a Work stream, it may also be an error for which
+    /// Answer would fail, such as "coordinator_unavailable".
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// The lease. Set only in a Work stream.
+    #[prost(string, tag = "3")]
+    pub lease: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnswerRequest {
+    /// The queue's name. It may be unset in a Work stream.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The `lease` of each record. At most 1,000.
+    #[prost(string, repeated, tag = "2")]
+    pub leases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(oneof = "answer_request::Verdict", tags = "3, 4, 5, 6")]
+    pub verdict: ::core::option::Option<answer_request::Verdict>,
+}
+/// Nested message and enum types in `AnswerRequest`.
+pub mod answer_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Verdict {
+        #[prost(message, tag = "3")]
+        Ack(super::Ack),
+        #[prost(message, tag = "4")]
+        Nack(super::Nack),
+        #[prost(message, tag = "5")]
+        Extend(super::Extend),
+        #[prost(message, tag = "6")]
+        Reject(super::Reject),
+    }
+}
+/// The messages are done.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Ack {}
+/// The messages are to be delivered again.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Nack {
+    /// The delay before the next attempt, up to 7 days. Defaults to the queue's backoff, or to 0 if `count` is false.
+    #[prost(uint64, optional, tag = "1")]
+    pub delay_ms: ::core::option::Option<u64>,
+    /// False to give the messages back without using an attempt. Defaults to true.
+    #[prost(bool, optional, tag = "2")]
+    pub count: ::core::option::Option<bool>,
+    /// The cause of the failure, for operators. It is truncated to 512 bytes.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// The worker needs more time.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Extend {
+    /// The duration from now, from 1 second to 12 hours. Defaults to the current duration of each lease.
+    #[prost(uint64, optional, tag = "1")]
+    pub lease_ms: ::core::option::Option<u64>,
+}
+/// The messages have failed, regardless of their remaining attempts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reject {
+    /// The cause of the failure, for operators. It is truncated to 512 bytes.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// If the queue refuses all leases, the call fails with the error of the first one instead.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AnswerResponse {
+    /// One result for each lease, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<LeaseResult>,
+}
+/// The first request sets `topic` and `group`, and may set `consumer`, `lease_ms` and `start`, all as in a take. Later
+/// requests leave them unset, or repeat them. Closing the stream withdraws the credit, and ends the call after the last
+/// result.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub consumer: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "4")]
+    pub lease_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub start: ::prost::alloc::string::String,
+    /// The number of further messages to lease. Each record uses one credit, and an answer does not return it.
+    #[prost(uint32, tag = "6")]
+    pub credit: u32,
+    /// Answers for at most 1,000 leases in all.
+    #[prost(message, repeated, tag = "7")]
+    pub answers: ::prost::alloc::vec::Vec<AnswerRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<LeasedRecord>,
+    /// Each answered lease gets one result, in the order of the requests.
+    #[prost(message, repeated, tag = "2")]
+    pub results: ::prost::alloc::vec::Vec<LeaseResult>,
+    #[prost(message, repeated, tag = "3")]
+    pub gaps: ::prost::alloc::vec::Vec<Gap>,
+    /// Partitions that cannot be read now. They are reported with records, and in heartbeats while there is credit.
+    #[prost(message, repeated, tag = "4")]
+    pub unavailable: ::prost::alloc::vec::Vec<Unavailable>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
@@ -553,6 +731,183 @@ pub struct Group {
     pub lag: ::core::option::Option<u64>,
     #[prost(int64, optional, tag = "8")]
     pub last_commit: ::core::option::Option<i64>,
+    /// Set if the group is a queue. It then has no members, `commits` is the position up to which it has opened messages,
+    /// and `lag` counts all messages that are neither acknowledged nor failed.
+    #[prost(message, optional, tag = "9")]
+    pub queue: ::core::option::Option<Queue>,
+}
+/// The state of a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Queue {
+    /// Empty before the first take, or if the client may not describe the topic.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The settings in effect, including defaults.
+    #[prost(message, optional, tag = "2")]
+    pub config: ::core::option::Option<QueueConfig>,
+    /// The number of messages that are neither leased, acknowledged nor failed, including those that are not open yet.
+    /// Unset if a partition's leader does not respond.
+    #[prost(uint64, optional, tag = "3")]
+    pub backlog: ::core::option::Option<u64>,
+    /// Open messages that the next take can get.
+    #[prost(uint64, tag = "4")]
+    pub ready: u64,
+    /// Open messages behind another message with the same key.
+    #[prost(uint64, tag = "5")]
+    pub blocked: u64,
+    #[prost(uint64, tag = "6")]
+    pub leased: u64,
+    /// Open messages in the delay before a retry.
+    #[prost(uint64, tag = "7")]
+    pub waiting: u64,
+    /// Failed messages that a redrive would deliver again, including those in the failed topic.
+    #[prost(uint64, tag = "8")]
+    pub failed: u64,
+    /// The number of takes that wait for a message.
+    #[prost(uint64, tag = "9")]
+    pub waiting_takes: u64,
+    /// True if `max_open` or the node's memory stops the queue from reading its topic.
+    #[prost(bool, tag = "10")]
+    pub is_full: bool,
+    #[prost(message, optional, tag = "11")]
+    pub totals: ::core::option::Option<QueueTotals>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueConfig {
+    /// The duration of a lease, unless the take chooses one: 1 second to 12 hours. Defaults to 30 seconds.
+    #[prost(uint64, optional, tag = "1")]
+    pub lease_ms: ::core::option::Option<u64>,
+    /// The number of attempts after which a message has failed. Defaults to 10.
+    #[prost(uint32, optional, tag = "2")]
+    pub max_attempts: ::core::option::Option<u32>,
+    /// The delay after the first nack, which doubles with each attempt. Defaults to 1 second.
+    #[prost(uint64, optional, tag = "3")]
+    pub retry_ms: ::core::option::Option<u64>,
+    /// The longest delay after a nack. Defaults to 5 minutes.
+    #[prost(uint64, optional, tag = "4")]
+    pub retry_max_ms: ::core::option::Option<u64>,
+    /// True (the default) to lease the messages of each key in order, one at a time.
+    #[prost(bool, optional, tag = "5")]
+    pub key_order: ::core::option::Option<bool>,
+    /// The dead-letter topic. Without one, failed messages stay in the queue and count towards `max_open`.
+    #[prost(string, tag = "6")]
+    pub failed_topic: ::prost::alloc::string::String,
+    /// True to deliver no messages. Answers are still accepted.
+    #[prost(bool, optional, tag = "7")]
+    pub paused: ::core::option::Option<bool>,
+    /// The number of open messages at which the queue stops reading its topic: 1 to 1,000,000. Defaults to 100,000.
+    #[prost(uint32, optional, tag = "8")]
+    pub max_open: ::core::option::Option<u32>,
+}
+/// Counters over the lifetime of a queue.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueTotals {
+    #[prost(uint64, tag = "1")]
+    pub acked: u64,
+    #[prost(uint64, tag = "2")]
+    pub nacked: u64,
+    /// Leases that ended without an answer.
+    #[prost(uint64, tag = "3")]
+    pub expired: u64,
+    #[prost(uint64, tag = "4")]
+    pub failed: u64,
+    /// Open messages whose records were deleted.
+    #[prost(uint64, tag = "5")]
+    pub lost: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateQueueRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The queue's topic. If unset, the first take chooses it.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The start position in `topic`, in any form that `SubscribeRequest.start` accepts. Defaults to "earliest".
+    #[prost(string, tag = "3")]
+    pub start: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub config: ::core::option::Option<QueueConfig>,
+}
+/// Unset fields stay unchanged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfigureQueueRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub config: ::core::option::Option<QueueConfig>,
+    /// The names of the fields of `config` to restore to their defaults.
+    #[prost(string, repeated, tag = "3")]
+    pub reset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueueMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// "ready", "blocked", "leased", "waiting" or "failed". Defaults to all open messages. Only "failed" includes the
+    /// messages in the failed topic.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    /// The `next` of the previous page.
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+    /// The maximum number of messages. Defaults to 50. Values above 1,000 count as 1,000.
+    #[prost(uint32, optional, tag = "4")]
+    pub max: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueueMessagesResponse {
+    /// Failed messages in the failed topic follow those that are still in the queue.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
+    /// The `after` of the following page. Empty on the last page; a page without messages may have one.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+/// An open or failed message of a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueMessage {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// "ready", "blocked", "leased", "waiting" or "failed".
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    /// The number of attempts so far.
+    #[prost(uint32, tag = "4")]
+    pub attempts: u32,
+    /// The worker that has, or last had, the lease.
+    #[prost(string, tag = "5")]
+    pub consumer: ::prost::alloc::string::String,
+    /// The cause of the latest failed attempt.
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    /// The time until the lease or the retry delay ends.
+    #[prost(uint64, optional, tag = "7")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// True if the message has moved to the failed topic.
+    #[prost(bool, tag = "8")]
+    pub in_failed_topic: bool,
+    /// Unset if the record was deleted, or cannot be read now.
+    #[prost(message, optional, tag = "9")]
+    pub record: ::core::option::Option<Record>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The maximum number of messages, oldest first. Defaults to all.
+    #[prost(uint64, optional, tag = "2")]
+    pub max: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveResponse {
+    /// The number of messages that were redriven or discarded.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// The number of failed messages that are left. A redrive stops at `max_open`, and after a few seconds.
+    #[prost(uint64, tag = "2")]
+    pub remaining: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Member {

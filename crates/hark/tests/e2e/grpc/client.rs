@@ -69,7 +69,7 @@ impl Hark {
         Ok(answer)
     }
 
-    async fn stream<Q: Message + 'static, A: Message + Default + 'static>(
+    pub(crate) async fn stream<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         method: &str,
         messages: impl Stream<Item = Q> + Send + 'static,

@@ -1,0 +1,180 @@
+//! The `Take` and `Answer` methods, for the workers of a queue.
+
+use std::time::Duration;
+
+use broker::{LeaseAnswer, LeaseError, Start, Take, Verdict, lease_error_code};
+use bytes::Bytes;
+use door::Door;
+use grpc_api::{
+    AnswerRequest, AnswerResponse, LeaseResult, LeasedRecord, TakeRequest, TakeResponse,
+    answer_request,
+};
+use model::limits::{POLL_TIMEOUT_DEFAULT, POLL_TIMEOUT_MAX};
+use prost::Message as _;
+
+use crate::error::GrpcError;
+use crate::fields::{self, non_empty};
+use crate::frames;
+use crate::incoming::{Payload, SMALL_BYTES_MAX};
+use crate::subscribe::{gap, record, unavailable};
+
+/// The default limit of most gRPC libraries for a received message.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+pub(crate) async fn take(door: Door, payload: Payload) -> Result<Bytes, GrpcError> {
+    // A take may wait for minutes, and keeps little of its request, so it does not hold the request's memory.
+    let (request, _) = payload.one(door.budget(), SMALL_BYTES_MAX).await?;
+    let leased = lease(&door, take_of(&door, request)?);
+    let response = door.wait_for_records(Box::pin(leased)).await??;
+    Ok(frames::encode(&response))
+}
+
+/// Fails if no lease was accepted, so that a client with one lease cannot overlook it.
+pub(crate) async fn answer(
+    door: &Door,
+    request: AnswerRequest,
+) -> Result<AnswerResponse, GrpcError> {
+    let results = door.client().answer(answer_of(request)?).await?;
+    match results.first() {
+        Some(Err(error)) if results.iter().all(Result::is_err) => Err(lease_error(*error)),
+        _ => Ok(AnswerResponse {
+            results: results.into_iter().map(lease_result).collect(),
+        }),
+    }
+}
+
+/// Runs a take. Gives back the records that would make the response too large: a client that rejects a response would
+/// use up their attempts without ever seeing them.
+pub(crate) async fn lease(door: &Door, take: Take) -> Result<TakeResponse, GrpcError> {
+    let group = take.group.clone();
+    let taken = door.client().take(take).await?;
+    let gaps = taken.gaps.into_iter().map(|it| gap(String::new(), it));
+    let away = taken.unavailable.into_iter();
+    let mut response = TakeResponse {
+        records: taken.records.into_iter().map(leased_record).collect(),
+        results: taken.acks.into_iter().map(lease_result).collect(),
+        gaps: gaps.collect(),
+        unavailable: away.map(|it| unavailable(None, it)).collect(),
+    };
+    let leases = trim(&mut response);
+    if !leases.is_empty() {
+        let verdict = Verdict::Nack {
+            delay: None,
+            counts: false,
+            reason: None,
+        };
+        let answer = LeaseAnswer {
+            group,
+            leases,
+            verdict,
+        };
+        // After a failure, these leases expire.
+        let _ = door.client().answer(answer).await;
+    }
+    Ok(response)
+}
+
+pub(crate) fn take_of(door: &Door, request: TakeRequest) -> Result<Take, GrpcError> {
+    if request.max == Some(0) {
+        return Err(GrpcError::request("'max' is at least 1"));
+    }
+    let start = non_empty(&request.start).map(|text| fields::start(text, door.client().now()));
+    let wait = request.timeout_ms.map(Duration::from_millis);
+    Ok(Take {
+        topic: fields::topic_name(&request.topic)?,
+        start: start.transpose()?.unwrap_or(Start::Earliest),
+        group: request.group,
+        consumer: request.consumer,
+        max_records: request.max.map_or(1, |max| max as usize),
+        wait: wait.unwrap_or(POLL_TIMEOUT_DEFAULT).min(POLL_TIMEOUT_MAX),
+        lease: request.lease_ms.map(Duration::from_millis),
+        acks: request.ack,
+    })
+}
+
+pub(crate) fn answer_of(request: AnswerRequest) -> Result<LeaseAnswer, GrpcError> {
+    let verdict = match request.verdict {
+        Some(answer_request::Verdict::Ack(_)) => Verdict::Ack,
+        Some(answer_request::Verdict::Nack(nack)) => Verdict::Nack {
+            delay: nack.delay_ms.map(Duration::from_millis),
+            counts: nack.count.unwrap_or(true),
+            reason: non_empty(&nack.reason).map(Into::into),
+        },
+        Some(answer_request::Verdict::Extend(extend)) => Verdict::Extend {
+            lease: extend.lease_ms.map(Duration::from_millis),
+        },
+        Some(answer_request::Verdict::Reject(reject)) => Verdict::Reject {
+            reason: non_empty(&reject.reason).map(Into::into),
+        },
+        None => {
+            let why = "an answer has one of 'ack', 'nack', 'extend' and 'reject'";
+            return Err(GrpcError::request(why));
+        }
+    };
+    Ok(LeaseAnswer {
+        group: request.group,
+        leases: request.leases,
+        verdict,
+    })
+}
+
+pub(crate) fn lease_result(result: broker::LeaseResult) -> LeaseResult {
+    LeaseResult {
+        ok: result.is_ok(),
+        error: result.err().map(|it| lease_error(it).to_field()),
+        lease: String::new(),
+    }
+}
+
+fn lease_error(error: LeaseError) -> GrpcError {
+    GrpcError::new(lease_error_code(error), error)
+}
+
+/// Removes records from the end until the response fits, but keeps the first. Returns their leases.
+fn trim(response: &mut TakeResponse) -> Vec<String> {
+    let (mut bytes, mut leases) = (response.encoded_len(), Vec::new());
+    while bytes > RESPONSE_BYTES_MAX
+        && response.records.len() > 1
+        && let Some(last) = response.records.pop()
+    {
+        bytes -= last.encoded_len();
+        leases.push(last.lease);
+    }
+    leases
+}
+
+fn leased_record(leased: broker::LeasedRecord) -> LeasedRecord {
+    let record = record(String::new(), leased.delivered);
+    LeasedRecord {
+        partition: record.partition,
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key,
+        message: record.message,
+        headers: record.headers,
+        lease: leased.lease.to_string(),
+        lease_ms: fields::millis(leased.duration),
+        attempt: leased.attempt,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_fits_the_default_limit_of_clients_or_has_one_record() {
+        for (count, bytes, kept) in [(3, 1 << 20, 3), (4, 1 << 20, 3), (2, 5 << 20, 1)] {
+            let record = LeasedRecord {
+                message: Some(vec![0; bytes].into()),
+                ..LeasedRecord::default()
+            };
+            let mut response = TakeResponse {
+                records: vec![record; count],
+                ..TakeResponse::default()
+            };
+            assert_eq!(trim(&mut response).len(), count - kept);
+            assert_eq!(response.records.len(), kept);
+        }
+    }
+}
