@@ -10,7 +10,7 @@ const SAMPLES: &str = include_str!("../../crates/machines/queue/tests/golden/rec
 
 begin_with!(|| {
     let bytes = |hex: &str| -> Vec<u8> {
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         (0..hex.len()).step_by(2).map(byte).collect()
     };
     let samples = SAMPLES.lines().filter_map(|line| line.split(' ').nth(1));
