@@ -38,4 +38,5 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("late-write-is-acknowledged", "replicas --seed 36 --seeds 1"),
     ("cut-off-start-takes-nothing", "gossip --seed 25 --seeds 1"),
     ("a-guard-leaves-out-the-rules", "access --seed 4 --seeds 1"),
+    ("last-attempt-drops-the-message", "queues --seed 6 --seeds 1"),
 ];
