@@ -26,6 +26,53 @@ tests:
         eval_time: 25m
         exp_samples: [{ labels: '{group="stuck"}', value: 1 }, { labels: '{group="slow"}', value: 1 }]
 
+  - name: a backlog is an alarm only if the queue has no workers and is not paused
+    interval: 1m
+    input_series:
+      - { series: 'hark_queue_backlog{job="hark",instance="a",queue="abandoned"}', values: 5x20 }
+      - { series: 'hark_queue_idle_seconds{job="hark",instance="a",queue="abandoned"}', values: 0+60x20 }
+      - { series: 'hark_queue_paused{job="hark",instance="a",queue="abandoned"}', values: 0x20 }
+      - { series: 'hark_queue_backlog{job="hark",instance="a",queue="paused"}', values: 5x20 }
+      - { series: 'hark_queue_idle_seconds{job="hark",instance="a",queue="paused"}', values: 0+60x20 }
+      - { series: 'hark_queue_paused{job="hark",instance="a",queue="paused"}', values: 1x20 }
+      - { series: 'hark_queue_backlog{job="hark",instance="a",queue="busy"}', values: 90000x20 }
+      - { series: 'hark_queue_idle_seconds{job="hark",instance="a",queue="busy"}', values: 0x20 }
+      - { series: 'hark_queue_backlog{job="hark",instance="a",queue="empty"}', values: 0x20 }
+      - { series: 'hark_queue_idle_seconds{job="hark",instance="a",queue="empty"}', values: 0+60x20 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 12m, exp_samples: [] }
+      - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{ labels: '{alertname="HarkQueueHasNoWorkers",queue="abandoned"}', value: 1 }]
+
+  - name: the alarms of a queue last through a change of its coordinator, and brief trouble raises none
+    interval: 1m
+    input_series:
+      - { series: 'hark_queue_failed_messages{job="hark",instance="a",queue="moved"}', values: 3x8 }
+      - { series: 'hark_queue_failed_messages{job="hark",instance="b",queue="moved"}', values: _x9 3x3 }
+      - { series: 'hark_queue_oldest_message_age_seconds{job="hark",instance="a",queue="old"}', values: 3700+60x12 }
+      - { series: 'hark_queue_full{job="hark",instance="a",queue="full"}', values: 1x12 }
+      - { series: 'hark_queue_failed_messages{job="hark",instance="a",queue="brief"}', values: 0x8 3 3 3 0 }
+      - { series: 'hark_queue_oldest_message_age_seconds{job="hark",instance="a",queue="brief"}', values: 0x8 9000x3 }
+      - { series: 'hark_queue_full{job="hark",instance="a",queue="brief"}', values: 0x8 1x3 }
+    promql_expr_test:
+      - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="HarkQueueHasFailedMessages",queue="moved"}', value: 1 }
+          - { labels: '{alertname="HarkQueueMessageIsOld",queue="old"}', value: 1 }
+          - { labels: '{alertname="HarkQueueIsFull",queue="full"}', value: 1 }
+
+  - name: scheduled messages that stay overdue are an alarm, a burst is not
+    interval: 1m
+    input_series:
+      - { series: 'hark_scheduled_overdue_seconds{job="hark",instance="a"}', values: 0+60x10 }
+      - { series: 'hark_scheduled_overdue_seconds{job="hark",instance="b"}', values: 0x6 60 120 90 0 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="HarkScheduledMessagesOverdue",instance="a"}', value: 1 }]
+
   - name: a disk that fills up is one alarm, however many nodes report it
     interval: 1m
     input_series:
@@ -62,11 +109,20 @@ tests:
         values: 600x60
       - series: 'hark_group_lag{job="hark",instance="a",group="x",topic="x",partition="x",exported_group="g",exported_topic="t",exported_partition="1"}'
         values: 600x60
+      - { series: 'hark_queue_backlog{job="hark",instance="a",queue="x",exported_queue="q"}', values: 5x60 }
+      - { series: 'hark_queue_idle_seconds{job="hark",instance="a",queue="x",exported_queue="q"}', values: 900x60 }
+      - { series: 'hark_queue_failed_messages{job="hark",instance="a",queue="x",exported_queue="q"}', values: 1x60 }
+      - { series: 'hark_queue_oldest_message_age_seconds{job="hark",instance="a",queue="x",exported_queue="q"}', values: 9000x60 }
+      - { series: 'hark_queue_full{job="hark",instance="a",queue="x",exported_queue="q"}', values: 1x60 }
     promql_expr_test:
-      - expr: count by (alertname, node, group, topic) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, node, group, topic, queue) (ALERTS{alertstate="firing"})
         eval_time: 60m
         exp_samples:
           - { labels: '{alertname="HarkDiskAlmostFull",node="1"}', value: 1 }
           - { labels: '{alertname="HarkDiskFillsUp",node="1"}', value: 1 }
           - { labels: '{alertname="HarkGroupFallsBehind",group="g",topic="t"}', value: 1 }
           - { labels: '{alertname="HarkNodeDown"}', value: 1 }
+          - { labels: '{alertname="HarkQueueHasFailedMessages",queue="q"}', value: 1 }
+          - { labels: '{alertname="HarkQueueHasNoWorkers",queue="q"}', value: 1 }
+          - { labels: '{alertname="HarkQueueIsFull",queue="q"}', value: 1 }
+          - { labels: '{alertname="HarkQueueMessageIsOld",queue="q"}', value: 1 }

@@ -74,6 +74,52 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value }} messages behind in {{ $labels.topic }}"
           description: "It does not catch up. hark group describe shows its members, and when each was last heard."
 
+      - alert: HarkQueueHasFailedMessages
+        expr: |
+          max by (job, queue) (label_replace(hark_queue_failed_messages, "queue", "$1", "exported_queue", "(.+)")) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Failed messages in queue {{ $labels.queue }}: {{ $value }}"
+          description: "The console shows their reasons. Fix the cause, then redrive or discard them."
+
+      - alert: HarkQueueHasNoWorkers
+        expr: |
+          max by (job, queue) (label_replace(hark_queue_backlog, "queue", "$1", "exported_queue", "(.+)")) > 0
+          and max by (job, queue) (label_replace(hark_queue_idle_seconds, "queue", "$1", "exported_queue", "(.+)")) > 600
+          unless max by (job, queue) (label_replace(hark_queue_paused, "queue", "$1", "exported_queue", "(.+)")) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.queue }} has a backlog of {{ $value }}, but no worker"
+          description: "No worker has asked for a message for ten minutes. Start one, or delete the queue."
+
+      - alert: HarkQueueMessageIsOld
+        expr: |
+          max by (job, queue) (label_replace(hark_queue_oldest_message_age_seconds, "queue", "$1", "exported_queue", "(.+)")) > 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The oldest message of queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old"
+          description: "The queue is paused, its workers are too slow, or one is stuck. hark group describe says which."
+
+      - alert: HarkQueueIsFull
+        expr: |
+          max by (job, queue) (label_replace(hark_queue_full, "queue", "$1", "exported_queue", "(.+)")) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.queue }} is full, and reads no further"
+          description: "hark group describe says why. Redrive or discard failed messages, or raise max_open."
+
+      - alert: HarkScheduledMessagesOverdue
+        expr: hark_scheduled_overdue_seconds > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} delivers scheduled messages {{ $value | humanizeDuration }} late"
+          description: "Their topic accepts no messages, or more are due than the node can deliver."
+
       - alert: HarkDiskAlmostFull
         expr: |
           max by (job, node) (label_replace(

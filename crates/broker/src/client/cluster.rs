@@ -89,4 +89,9 @@ impl Monitor {
     pub fn local_groups(&self) -> BoxFuture<'_, Vec<GroupDescription>> {
         Box::pin(self.0.groups.groups_of_this_node())
     }
+
+    /// Describes the same groups as [`Self::local_groups`], without calling other nodes for end offsets.
+    pub fn local_groups_without_lags(&self) -> Vec<GroupDescription> {
+        self.0.groups.running_groups()
+    }
 }

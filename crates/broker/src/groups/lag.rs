@@ -52,9 +52,13 @@ impl Groups {
 
     /// Describes the groups of this node's running coordinators, with lags. Does not wait for starting coordinators.
     pub(crate) async fn groups_of_this_node(&self) -> Vec<GroupDescription> {
-        let (mut groups, _) = self.groups_of(&self.coordinators.all(), None, usize::MAX);
+        let mut groups = self.running_groups();
         self.add_offsets_and_lags(&mut groups).await;
         groups
+    }
+
+    pub(crate) fn running_groups(&self) -> Vec<GroupDescription> {
+        self.groups_of(&self.coordinators.all(), None, usize::MAX).0
     }
 
     /// Adds the lags for one topic name; `topics` are its predecessors and the current topic. Returns the commits in

@@ -10,7 +10,7 @@ use model::ErrorCode;
 
 use crate::ServerOptions;
 use crate::error::HttpError;
-use crate::metrics::Lags;
+use crate::metrics::GroupMetricsCache;
 
 /// The protocol-neutral door of one client, plus the HTTP-specific state. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -22,18 +22,18 @@ pub(crate) struct Door {
 #[derive(Debug)]
 struct HttpState {
     options: ServerOptions,
-    lags: Lags,
+    group_metrics: GroupMetricsCache,
     requests: Arc<::door::RequestCounter>,
 }
 
 impl Door {
     pub(crate) fn new(common: ::door::Door, options: ServerOptions) -> Self {
-        let lags = Lags::default();
+        let group_metrics = GroupMetricsCache::default();
         let requests =
             common.register_counter("http_requests", "Requests answered", ["route", "status"]);
         let http = Arc::new(HttpState {
             options,
-            lags,
+            group_metrics,
             requests,
         });
         Self { common, http }
@@ -57,8 +57,8 @@ impl Door {
         self.http.requests.add(route, status.as_u16());
     }
 
-    pub(crate) fn lags(&self) -> &Lags {
-        &self.http.lags
+    pub(crate) fn group_metrics(&self) -> &GroupMetricsCache {
+        &self.http.group_metrics
     }
 }
 

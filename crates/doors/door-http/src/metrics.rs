@@ -4,6 +4,7 @@ mod cluster;
 mod format;
 mod groups;
 mod page;
+mod queues;
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use axum::http::{HeaderMap, StatusCode};
 use broker::{Counters, Health, LoginMode, Monitor, NodeStatus, Waits};
 use memory::{Memory, Pool, expanded};
 
-pub(crate) use self::groups::Lags;
+pub(crate) use self::groups::GroupMetricsCache;
 use self::page::Page;
 use crate::door::Door;
 use crate::input::NoQuery;
@@ -23,7 +24,7 @@ const PUBLISHER_PERIOD: Duration = Duration::from_secs(300);
 
 pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
-    door.lags().refresh(&monitor).await;
+    door.group_metrics().refresh(&monitor).await;
     let (counters, memory) = (monitor.counters(), door.budget().memory());
     let format = format::wanted(&headers);
     let mut page = Page::new(format != format::PLAIN);
@@ -34,7 +35,7 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
     cluster::write(&mut page, &monitor);
     store_waits(&mut page, &monitor.waits());
     memory_use(&mut page, &counters, memory);
-    door.lags().write(&mut page);
+    door.group_metrics().write(&mut page, door.client().now());
     totals(&mut page, &counters, memory);
     gauges(&mut page, &counters, memory, &monitor.status());
     Ok(reply::plain(StatusCode::OK, format, page.finish()))

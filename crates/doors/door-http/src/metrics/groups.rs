@@ -1,23 +1,30 @@
-//! The lag and the members of groups. A node exports only the groups that it coordinates, so each group appears once.
+//! The lag and the members of consumer groups. A node exports only the groups that it coordinates, so each appears once.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{GroupDescription, Monitor};
+use model::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::SERIES_MAX;
 use super::page::Page;
+use super::queues::QueueSnapshot;
 
-/// Timeout for fetching end offsets from other nodes. After a timeout, the previous values are exported.
+/// Timeout for fetching end offsets from other nodes. After a timeout, consumer groups keep their previous values,
+/// and queues have no backlog.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The lag of each group in each partition, as of the last refresh.
+/// The metrics of this node's consumer groups and queues, as of the last refresh.
 #[derive(Debug, Default)]
-pub(crate) struct Lags(Mutex<LagSnapshot>);
+pub(crate) struct GroupMetricsCache {
+    lags: Mutex<LagSnapshot>,
+    queues: Mutex<QueueSnapshot>,
+}
 
+/// The lag of each consumer group in each partition.
 #[derive(Debug, Default)]
 struct LagSnapshot {
     rows: Vec<Row>,
@@ -34,20 +41,29 @@ struct Row {
     lag: u64,
 }
 
-impl Lags {
+impl GroupMetricsCache {
     pub(super) async fn refresh(&self, monitor: &Monitor) {
-        let Ok(groups) = timeout(REFRESH_TIMEOUT, monitor.local_groups()).await else {
+        let Ok(mut groups) = timeout(REFRESH_TIMEOUT, monitor.local_groups()).await else {
+            *self.queues.lock() = QueueSnapshot::of(monitor.local_groups_without_lags(), false);
             return;
         };
-        *self.0.lock() = LagSnapshot::of(&groups);
+        let queues = groups.extract_if(.., |it| it.queue.is_some()).collect();
+        *self.queues.lock() = QueueSnapshot::of(queues, true);
+        *self.lags.lock() = LagSnapshot::of(&groups);
     }
 
-    pub(super) fn write(&self, page: &mut Page) {
-        let snapshot = self.0.lock();
+    pub(super) fn write(&self, page: &mut Page, now: Timestamp) {
+        self.lags.lock().write(page);
+        self.queues.lock().write(page, now);
+    }
+}
+
+impl LagSnapshot {
+    fn write(&self, page: &mut Page) {
         let help =
             "Messages that a group has not finished, of the groups that this node coordinates";
         page.gauge("group_lag", help);
-        for row in &snapshot.rows {
+        for row in &self.rows {
             let (group, topic, index) = (&row.group, &row.topic, &row.partition);
             page.labelled(
                 &[("group", group), ("topic", topic), ("partition", index)],
@@ -55,17 +71,14 @@ impl Lags {
             );
         }
         let help = "Partitions of groups that have no hark_group_lag because there are too many";
-        page.gauge("group_lags_left_out", help)
-            .value(snapshot.left_out);
+        page.gauge("group_lags_left_out", help).value(self.left_out);
         let help = "Members of a group, of the groups that this node coordinates";
         page.gauge("group_members", help);
-        for (group, count) in &snapshot.members {
+        for (group, count) in &self.members {
             page.labelled(&[("group", group)], count);
         }
     }
-}
 
-impl LagSnapshot {
     fn of(groups: &[GroupDescription]) -> Self {
         // Sum the lags: after a mode switch, a group can lag on the same partition index of the old and new topic.
         let mut lags: BTreeMap<_, u64> = BTreeMap::new();

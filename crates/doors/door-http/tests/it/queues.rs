@@ -250,3 +250,42 @@ async fn bad_requests_get_their_errors_and_leave_the_lease_intact() {
     );
     assert_eq!(mixed["results"][1], json!({"ok": true}));
 }
+
+#[tokio::test]
+async fn a_queue_has_its_own_metrics_and_none_of_a_consumer_group() {
+    let node = node().await;
+    for timestamp in [1, 2, 1_000_000, 1_000_001, 1_000_002] {
+        let message = json!({"topic": "jobs", "message": "m", "timestamp": timestamp});
+        node.post_ok("/publish", message).await;
+    }
+    for route in ["/ack", "/reject"] {
+        let taken = take(&node, json!({})).await;
+        let answered = answer(&node, route, &[&taken["records"][0]["lease"]]).await;
+        assert_eq!(answered.0, 200);
+    }
+    take(&node, json!({})).await;
+
+    let (_, metrics) = node.get("/metrics").await;
+    let metrics = metrics.as_str().unwrap();
+    let value = |series: &str| {
+        let mut lines = metrics.lines();
+        let found = lines.find_map(|it| it.strip_prefix("hark_queue_")?.strip_prefix(series));
+        found.map(|it| it.trim().parse::<u64>().unwrap())
+    };
+    for (series, expected) in [
+        (r#"backlog{queue="q"}"#, 2),
+        (r#"open_messages{queue="q",state="leased"}"#, 1),
+        (r#"failed_messages{queue="q"}"#, 1),
+        (r#"idle_seconds{queue="q"}"#, 0),
+        (r#"paused{queue="q"}"#, 0),
+        (r#"acks_total{queue="q"}"#, 1),
+        (r#"failures_total{queue="q"}"#, 1),
+        (r#"nacks_total{queue="q"}"#, 0),
+    ] {
+        assert_eq!(value(series), Some(expected), "{series}: {metrics}");
+    }
+    let age = value(r#"oldest_message_age_seconds{queue="q"}"#).unwrap();
+    let now = node.get_ok("/whoami").await["time"].as_u64().unwrap() / 1000;
+    assert!((now - 1500..=now - 1000).contains(&age), "{age} at {now}");
+    assert!(!metrics.contains(r#"group="q""#), "{metrics}");
+}

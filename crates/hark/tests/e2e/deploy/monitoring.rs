@@ -26,13 +26,18 @@ fn the_rules_wait_and_count_as_they_should() {
 }
 
 /// Series with every label that the dashboard selects or groups by. `@` marks a label of the metric.
-const LABELLED_SERIES: [&str; 12] = [
+const LABELLED_SERIES: [&str; 17] = [
     r#"hark_cluster_nodes{@liveness="alive""#,
     r#"hark_cluster_nodes{@liveness="down""#,
     r#"hark_group_lag{@group="g",@topic="t",@partition="0""#,
     r#"hark_group_lag{@group="g",@topic="t",@partition="1""#,
     r#"hark_group_lag{@group="g",@topic="u",@partition="0""#,
     r#"hark_group_lag{@group="h",@topic="t",@partition="0""#,
+    r#"hark_queue_backlog{@queue="q""#,
+    r#"hark_queue_backlog{@queue="r""#,
+    r#"hark_queue_open_messages{@queue="q",@state="ready""#,
+    r#"hark_queue_open_messages{@queue="q",@state="leased""#,
+    r#"hark_queue_open_messages{@queue="r",@state="ready""#,
     r#"hark_node_disk_free_bytes{@node="0""#,
     r#"hark_node_disk_free_bytes{@node="1""#,
     r#"hark_http_requests_total{@status="200""#,
@@ -51,6 +56,8 @@ fn panels_show_the_same_when_targets_have_the_labels_of_the_metrics() {
         "group",
         "topic",
         "partition",
+        "queue",
+        "state",
         "node",
         "status",
         "for",
@@ -93,6 +100,10 @@ fn faults_of_real_nodes_raise_their_alerts_and_each_panel_has_figures() {
     shell.set("HARK_SERVER", cluster.node(0).http);
     let _prometheus = prometheus(&mut shell, &cluster);
     shell.ok("hark topic create t -p 3; hark topic create single -p 3 --rf 1; hark pub t first; hark sub t -g g -n 1 >/dev/null");
+    // The backlog of this queue must not keep the alert for consumer groups firing.
+    shell.until(
+        r#"curl -fsS $HARK_SERVER/admin/groups -d '{"name":"q","kind":"queue","topic":"t"}'"#,
+    );
     alerts_become(&shell, &["CertificateExpiresSoon"]);
 
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
