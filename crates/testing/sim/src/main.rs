@@ -6,13 +6,13 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
-use sim::cluster::replicas::{self, access, gossip, new_topics, queues};
+use sim::cluster::replicas::{self, access, gossip, new_topics, queues, scheduled};
 use sim::cluster::{pure, whole};
 use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, epochs, flip};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -33,6 +33,8 @@ new-topics
         brokers that create topics without a majority, COUNT seeds from N on
 access  brokers whose users lose their rights, COUNT seeds from N on
 queues  brokers with a work queue, COUNT seeds from N on
+scheduled
+        brokers with delayed messages and one wrong clock, COUNT seeds from N on
 epochs  origin log offsets after crashes and lost disks, COUNT schedules from N on
 --op N  cuts the power at that operation only, and shows what led to a violation
 --per-page N  flips that many random bits in each 4 KiB
@@ -76,6 +78,7 @@ fn main() -> ExitCode {
         "new-topics" => every_new_topic(&args),
         "access" => every_access(&args),
         "queues" => every_queue(&args),
+        "scheduled" => every_schedule(&args),
         "epochs" => every_epoch(&args),
         _ => every_crash(&args)
             .and_then(|()| every_flip(&args))
@@ -104,7 +107,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "queues" | "epochs" => {
+            | "access" | "queues" | "scheduled" | "epochs" => {
                 args.what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
@@ -145,6 +148,7 @@ fn print_trace(args: &Args) -> Result<(), String> {
         "new-topics" => Ok(new_topics::trace(args.seed)),
         "access" => Ok(access::trace(args.seed)),
         "queues" => Ok(queues::trace(args.seed)),
+        "scheduled" => Ok(scheduled::trace(args.seed)),
         _ => sim::trace(args.seed, args.steps),
     };
     print!("{}", trace.map_err(|violation| violation.to_string())?);
@@ -302,6 +306,17 @@ fn every_queue(args: &Args) -> Result<(), String> {
     }
     println!(
         "queues: {} seeds, {jobs} jobs, {deliveries} deliveries, {redriven} jobs redriven",
+        args.seeds
+    );
+    Ok(())
+}
+
+fn every_schedule(args: &Args) -> Result<(), String> {
+    let reports = run_seeds(args, "scheduled", scheduled::run)?;
+    let messages: u64 = reports.iter().map(|report| report.acknowledged).sum();
+    let cancelled: u64 = reports.iter().map(|report| report.cancelled).sum();
+    println!(
+        "scheduled: {} seeds, {messages} delayed messages, {cancelled} cancelled",
         args.seeds
     );
     Ok(())

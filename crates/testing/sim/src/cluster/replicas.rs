@@ -22,6 +22,7 @@ mod origins;
 mod publishers;
 pub mod queues;
 mod readers;
+pub mod scheduled;
 mod startup;
 mod store;
 mod storm;
@@ -60,6 +61,8 @@ pub struct Report {
     /// Leases that reached a worker.
     pub deliveries: u64,
     pub redriven: u64,
+    /// Delayed messages whose cancellation was confirmed.
+    pub cancelled: u64,
     /// The longest time that a gossip topic took to converge after publishing stopped.
     pub convergence: Duration,
 }
@@ -72,6 +75,8 @@ enum Scenario {
     Access,
     Queue,
     GossipQueue,
+    Scheduled,
+    GossipScheduled,
 }
 
 pub fn run(seed: u64) -> Result<Report, Violation> {

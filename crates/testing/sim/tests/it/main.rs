@@ -6,6 +6,7 @@ mod gossip;
 mod new_topics;
 mod queues;
 mod replicas;
+mod scheduled;
 
 use std::process::Command;
 use std::thread;

@@ -26,8 +26,16 @@
 //! | Q3 | no key, and no job without a key, has two live leases | `queues::ledger` |
 //! | Q4 | the jobs of a key are finished in order, unless they are redriven | `queues::ledger` |
 //! | Q5 | a queue accepts the answers for a live lease, and its requests fail only with transient errors | `queues` |
+//! | D1 | an acknowledged delayed message arrives, unless it may be cancelled; none arrives twice | `scheduled::ledger` |
+//! | D2 | no delayed message arrives before its time, although one clock is wrong | `scheduled::ledger` |
+//! | D3 | no delayed message arrives if its cancellation was confirmed | `scheduled::ledger` |
+//! | D4 | delayed messages that wait together reach a partition in the order of their times | `scheduled::ledger` |
 
 pub(super) const A1: &str = "A1";
+pub(super) const D1: &str = "D1";
+pub(super) const D2: &str = "D2";
+pub(super) const D3: &str = "D3";
+pub(super) const D4: &str = "D4";
 pub(super) const L1: &str = "L1";
 pub(super) const L2: &str = "L2";
 pub(super) const L3: &str = "L3";

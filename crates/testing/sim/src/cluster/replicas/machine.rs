@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 
 use broker::Broker;
 use catalog::Catalog;
@@ -37,6 +37,8 @@ pub(super) struct SimMachine {
     pub(super) process: Option<Process>,
     pub(super) is_removed: bool,
     pub(super) sync_us: u64,
+    /// The time by which the wall clock is ahead; negative if it is behind.
+    pub(super) clock_error_ms: Arc<AtomicI64>,
     /// Set while the machine is cut off from the controller. Broker traffic is unaffected.
     pub(super) is_cut_off: bool,
 }
@@ -66,6 +68,7 @@ impl SimMachine {
             process: None,
             is_removed: false,
             sync_us: 500,
+            clock_error_ms: Arc::default(),
             is_cut_off: false,
         }
     }

@@ -39,6 +39,17 @@ impl State {
         }
     }
 
+    /// Moves every partition of `__scheduled` to a random in-sync replica.
+    pub(super) fn hand_over_schedules(&mut self, rng: &mut Rng) {
+        let newest = Arc::clone(&self.agreement.newest);
+        for (topic, index, state) in newest.partitions() {
+            if topic.name.as_str() == "__scheduled" && state.isr.len() > 1 {
+                let topic = topic.id;
+                self.transfer(PartitionId { topic, index }, state, rng);
+            }
+        }
+    }
+
     fn transfer(&mut self, partition: PartitionId, state: &PartitionState, rng: &mut Rng) {
         let command = Command::AlterPartition {
             partition,

@@ -1,7 +1,7 @@
 //! Starts and kills broker processes.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use broker::environment::{Clock, Entropy};
@@ -111,7 +111,12 @@ impl World {
         let is_known = claim_id.is_some_and(|id| process.view.catalog().node(id).is_some());
         let scenario = self.lock().scenario;
         let may_wait = match scenario {
-            Scenario::Gossip | Scenario::NewTopics | Scenario::GossipQueue if is_known => {
+            Scenario::Gossip
+            | Scenario::NewTopics
+            | Scenario::GossipQueue
+            | Scenario::GossipScheduled
+                if is_known =>
+            {
                 UNREGISTERED_AFTER
             }
             _ => Duration::MAX,
@@ -121,13 +126,14 @@ impl World {
         let Some(files) = self.lock().machines[machine].files.clone() else {
             return Ok(());
         };
+        let clock_error = Arc::clone(&self.lock().machines[machine].clock_error_ms);
         let member = Member::new(self.clone(), machine, &process);
         let opened = Broker::open(
             &files,
             process.store,
             Arc::new(member),
             options(scenario),
-            Arc::new(SimClock(self.clone())),
+            Arc::new(SimClock(self.clone(), clock_error)),
             Arc::new(Seeded(Mutex::new(Rng::new(seed)))),
         );
         let broker = opened.await.map_err(|error| {
@@ -249,7 +255,7 @@ fn options(scenario: Scenario) -> BrokerOptions {
 }
 
 #[derive(Debug)]
-struct SimClock(World);
+struct SimClock(World, Arc<AtomicI64>);
 
 impl Clock for SimClock {
     fn now(&self) -> Instant {
@@ -257,7 +263,8 @@ impl Clock for SimClock {
     }
 
     fn wall(&self) -> Timestamp {
-        self.0.wall()
+        let millis = self.0.wall().as_millis() + self.1.load(Ordering::Relaxed);
+        Timestamp::from_millis(millis).unwrap_or_default()
     }
 }
 

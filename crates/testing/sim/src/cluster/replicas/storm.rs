@@ -40,7 +40,11 @@ impl FaultSchedule {
             pauses: rng.chance(50),
             slow_disks: rng.chance(30),
             zombies: rng.chance(50),
-            operator: rng.chance(60) && matches!(scenario, Scenario::Replicated | Scenario::Queue),
+            operator: rng.chance(60)
+                && matches!(
+                    scenario,
+                    Scenario::Replicated | Scenario::Queue | Scenario::Scheduled
+                ),
             next_network_fault: RandomTimer::now(now),
             next_fault: RandomTimer::now(now),
             rng,

@@ -1,0 +1,169 @@
+//! Simulates delayed messages. Clients schedule and cancel through random nodes during the faults, while the clock of
+//! one machine jumps. Afterwards the topic must hold each message that was not cancelled, once and in order.
+//!
+//! Every fourth seed uses a gossip topic, whose messages wait on the nodes that accepted them.
+
+mod clients;
+mod ledger;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker::{NewTopic, Poll, Start};
+use model::{Mode, TopicName};
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+
+use self::ledger::Ledger;
+use super::check::{D1, HARNESS};
+use super::world::World;
+use super::{Report, Scenario, format_trace, simulate};
+use crate::check::{Violation, ensure};
+
+const FAULT_PHASE: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The errors of the wrong clock. While a correct node is unreachable, one that is ahead lengthens new delays.
+const CLOCK_ERRORS_MS: [i64; 6] = [0, 700, 4_000, 20_000, -4_000, -3_600_000];
+
+/// A handle to the state that the clients share.
+#[derive(Debug, Clone)]
+struct Workload {
+    world: World,
+    mode: Mode,
+    topic: TopicName,
+    ledger: Arc<Mutex<Ledger>>,
+}
+
+pub fn run(seed: u64) -> Result<Report, Violation> {
+    simulate(seed, false, scenario(seed), live).0
+}
+
+pub fn trace(seed: u64) -> String {
+    format_trace(simulate(seed, true, scenario(seed), live))
+}
+
+const fn scenario(seed: u64) -> Scenario {
+    match seed % 4 {
+        0 => Scenario::GossipScheduled,
+        _ => Scenario::Scheduled,
+    }
+}
+
+async fn live(world: &World) -> Result<(), Violation> {
+    drop(tokio::spawn(world.clone().run_controller()));
+    let machines = world.lock().machines.len();
+    (0..machines).for_each(|machine| world.start(machine));
+    // Long enough for all nodes to learn of each other, so that none trusts its own clock alone.
+    world.pass(Duration::from_secs(6)).await?;
+    let workload = Workload::create(world).await?;
+    let reader = tokio::spawn(workload.clone().read());
+    let mut clients: Vec<_> = (0..3)
+        .map(|_| tokio::spawn(workload.clone().publish()))
+        .collect();
+    clients.push(tokio::spawn(workload.clone().move_clock()));
+    if workload.chance(60) {
+        clients.push(tokio::spawn(workload.clone().move_schedules()));
+    }
+    world.storm(FAULT_PHASE).await?;
+    world.heal();
+    clients.iter().for_each(JoinHandle::abort);
+    workload.converge().await?;
+    reader.abort();
+    Ok(())
+}
+
+impl Workload {
+    async fn create(world: &World) -> Result<Self, Violation> {
+        let name = "reminders".parse();
+        let mut new = NewTopic::named(name.map_err(|error| Violation::new(HARNESS, error))?);
+        let scenario = world.lock().scenario;
+        new.mode = Mode::Gossip;
+        if scenario == Scenario::Scheduled {
+            new.mode = Mode::Leader;
+            new.partitions = Some(1 + world.lock().rng.below(3) as u32);
+            new.replication_factor = Some(3);
+        }
+        Ok(Self {
+            world: world.clone(),
+            mode: new.mode,
+            topic: world.make(new).await?.name,
+            ledger: Arc::default(),
+        })
+    }
+
+    /// Reads the topic from the beginning, forever.
+    async fn read(self) {
+        let mut start = Start::Earliest;
+        loop {
+            self.world.think(10).await;
+            let poll = Poll {
+                topic: self.topic.clone(),
+                partitions: None,
+                start: start.clone(),
+                max_records: 500,
+                wait: Duration::from_millis(300),
+            };
+            let Some(Ok(polled)) = self.request(|it| async move { it.poll(poll).await }).await
+            else {
+                continue;
+            };
+            for delivered in &polled.records {
+                let now = self.world.wall();
+                let checked = self.ledger.lock().on_delivery(delivered, now);
+                self.world.record_violation(checked);
+            }
+            start = Start::Cursor(polled.cursor);
+        }
+    }
+
+    async fn move_clock(self) {
+        let machines = self.world.lock().machines.len();
+        let machine = self.below(machines as u64) as usize;
+        loop {
+            let error = CLOCK_ERRORS_MS[self.below(CLOCK_ERRORS_MS.len() as u64) as usize];
+            let clock = Arc::clone(&self.world.lock().machines[machine].clock_error_ms);
+            clock.store(error, Ordering::Relaxed);
+            self.world.note(format_args!(
+                "the clock of node {machine} is off by {error} ms"
+            ));
+            self.world.think(6_000).await;
+        }
+    }
+
+    async fn move_schedules(self) {
+        let mut rng = self.world.lock().rng.fork();
+        loop {
+            self.world.think(2_500).await;
+            self.world.lock().hand_over_schedules(&mut rng);
+        }
+    }
+
+    /// Waits until no message is scheduled or missing, and a little longer for any duplicate to be read.
+    async fn converge(&self) -> Result<(), Violation> {
+        let until = self.world.now().after(CONVERGENCE_TIMEOUT);
+        loop {
+            self.world.pass(CHECK_INTERVAL).await?;
+            let page = self.request(|it| async move { it.scheduled(&self.topic, None, 1).await });
+            let obstacle = match page.await {
+                Some(Ok(page)) if page.total == 0 && !page.is_incomplete => {
+                    self.ledger.lock().first_missing()
+                }
+                page => Some(format!("messages still wait: {page:?}")),
+            };
+            let Some(obstacle) = obstacle else { break };
+            ensure(self.world.now() < until, D1, || obstacle)?;
+        }
+        self.world.pass(Duration::from_secs(3)).await?;
+        self.ledger.lock().check_order()
+    }
+
+    fn below(&self, bound: u64) -> u64 {
+        self.world.lock().rng.below(bound)
+    }
+
+    fn chance(&self, percent: u64) -> bool {
+        self.world.lock().rng.chance(percent)
+    }
+}

@@ -1,0 +1,115 @@
+//! The clients that schedule and cancel messages. Each request goes through a random node.
+
+use std::time::Duration;
+
+use broker::{Acks, Broker, Delayed, Due, ID_HEADER, ScheduleError};
+use model::{Header, Mode, PartitionIndex, Record};
+use tokio::time::{sleep, timeout};
+
+use super::Workload;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+const DELAY_MS_MAX: u64 = 6_000;
+
+impl Workload {
+    pub(super) async fn publish(self) {
+        loop {
+            self.world.think(150).await;
+            let count = 1 + self.below(3);
+            let (ids, messages): (Vec<_>, Vec<_>) = (0..count).map(|_| self.message()).unzip();
+            // In a gossip topic, a retry through another node would store the messages twice.
+            let attempts = if self.mode == Mode::Leader { 3 } else { 1 };
+            for attempt in 0..attempts {
+                if !self.schedule(messages.clone(), attempt > 0).await {
+                    continue;
+                }
+                // A retry schedules a delivered message again, and cancelling that would prove nothing.
+                if attempt == 0 && self.chance(40) {
+                    drop(tokio::spawn(self.clone().cancel(ids[0].clone())));
+                }
+                break;
+            }
+        }
+    }
+
+    /// Returns a new message, whose value is its id.
+    fn message(&self) -> (String, Delayed) {
+        let id = self.world.lock().history.next_batch().to_string();
+        let delay = Duration::from_millis(self.below(DELAY_MS_MAX));
+        let time = self.world.wall().after(delay);
+        self.ledger.lock().on_created(&id, time);
+        let header = Header {
+            name: ID_HEADER.into(),
+            value: Some(id.clone().into()),
+        };
+        let message = Delayed {
+            due: match self.chance(50) {
+                true => Due::After(delay),
+                false => Due::At(time),
+            },
+            partition: self.chance(20).then_some(PartitionIndex(0)),
+            record: Record {
+                value: Some(id.clone().into()),
+                headers: vec![header],
+                ..Record::default()
+            },
+        };
+        (id, message)
+    }
+
+    /// Returns true if the messages were acknowledged.
+    async fn schedule(&self, messages: Vec<Delayed>, is_retry: bool) -> bool {
+        let sent =
+            self.request(|it| async move { it.schedule(&self.topic, messages, Acks::Usual).await });
+        let outcome = sent.await;
+        let text = format_args!("scheduling: {outcome:?}");
+        self.world.lock().detail(text);
+        let Some(Ok(receipts)) = outcome else {
+            return false;
+        };
+        for receipt in &receipts {
+            self.world.lock().history.acknowledged += 1;
+            let now = self.world.wall();
+            self.ledger.lock().on_receipt(receipt, is_retry, now);
+        }
+        true
+    }
+
+    /// Cancels a message, often at the moment at which it is due.
+    async fn cancel(self, id: String) {
+        let due = self.ledger.lock().not_before(&id);
+        let left = (due.as_millis() - self.world.wall().as_millis()).max(0);
+        let pause = match self.chance(50) {
+            true => left.unsigned_abs() + self.below(20),
+            false => self.below(left.unsigned_abs() + 1),
+        };
+        sleep(Duration::from_millis(pause.saturating_sub(10))).await;
+        self.ledger.lock().set_may_be_cancelled(&id, true);
+        let (topic, id) = (&self.topic, id.as_str());
+        let outcome = self.request(|it| async move { it.cancel_scheduled(topic, id).await });
+        let outcome = outcome.await;
+        let text = format_args!("cancelling {id}: {outcome:?}");
+        self.world.lock().detail(text);
+        match outcome {
+            Some(Ok(())) => {
+                self.world.lock().report.cancelled += 1;
+                let checked = self.ledger.lock().on_cancelled(id);
+                self.world.record_violation(checked);
+            }
+            Some(Err(ScheduleError::Unknown | ScheduleError::Delivering)) => {
+                self.ledger.lock().set_may_be_cancelled(id, false);
+            }
+            _ => {}
+        }
+    }
+
+    /// Makes one attempt. Returns `None` if the node is down or does not respond.
+    pub(super) async fn request<F: Future>(
+        &self,
+        send: impl FnOnce(Broker) -> F,
+    ) -> Option<F::Output> {
+        let (_, life, broker) = self.world.any_broker()?;
+        let response = timeout(REQUEST_TIMEOUT, life.run_until_exit(send(broker)));
+        response.await.ok()?
+    }
+}
