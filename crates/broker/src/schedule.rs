@@ -13,6 +13,7 @@ mod compact;
 pub(crate) mod entry;
 mod index;
 mod log;
+mod placement;
 mod query;
 mod release;
 mod route;
@@ -128,8 +129,7 @@ impl Scheduler {
     }
 
     pub(crate) fn stats(&self) -> ScheduleStats {
-        let now = self.clock.bounds().map(|bounds| bounds.earliest);
-        let now = now.unwrap_or_else(|| self.node.time());
+        let now = self.clock.earliest().unwrap_or_else(|| self.node.time());
         let mut stats = ScheduleStats::default();
         for shard in self.loaded_shards() {
             let (messages, first) = shard.with_index(|it| (it.messages(), it.first_due()));

@@ -137,7 +137,7 @@ pub enum Outage {
     ScheduleLoading,
     #[error("the write failed, or another node has taken over the scheduled messages")]
     ScheduleWrite,
-    #[error("this node has not compared its clock with those of the other nodes yet")]
+    #[error("this node has reached too few other nodes since it started to check its clock")]
     ClocksUnknown,
 
     // Calls to other nodes.

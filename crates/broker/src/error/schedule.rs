@@ -13,6 +13,8 @@ pub enum ScheduleError {
         "a message can be delayed by at most {DELAY_DAYS_MAX} days (the limit is fixed); times and delays are in milliseconds"
     )]
     TooFar,
+    #[error("the time of delivery looks like seconds since 1970; give it in milliseconds")]
+    Seconds,
     #[error("a delayed message cannot wait for a number of copies; use acks=all")]
     Copies,
     #[error("the id of a delayed message must be UTF-8 text")]
@@ -27,17 +29,22 @@ pub enum ScheduleError {
     Unknown,
     #[error("the message is due and is being delivered, so it can no longer be cancelled")]
     Delivering,
+    #[error(
+        "the message is cancelled where it was found, but a node that did not respond may hold a copy; repeat the request"
+    )]
+    PartlyCancelled,
     #[error("'max' must lie between 1 and {SCHEDULED_PAGE_MAX}")]
     PageSize,
     #[error("'after' must be the 'next' of an earlier page")]
     InvalidPage,
 }
 codes!(ScheduleError, Self::Publish(inner) => inner {
-    Self::TooFar | Self::IdNotText | Self::PageSize => InvalidRequest;
+    Self::TooFar | Self::Seconds | Self::IdNotText | Self::PageSize => InvalidRequest;
     Self::Copies => InvalidSetting;
     Self::IdReused => IdReused;
     Self::Limit { .. } => LimitReached;
     Self::Unknown | Self::Delivering => UnknownMessage;
+    Self::PartlyCancelled => OutcomeUnknown;
     Self::InvalidPage => InvalidCursor;
 });
 

@@ -1,10 +1,11 @@
 //! Accepts delayed messages. Checks now whatever could make their publish fail later.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
-use model::{Header, PartitionIndex, Record, Timestamp, TopicName};
+use model::{Header, PartitionIndex, Record, TopicName};
 use wire::BatchBuilder;
 
 use super::Scheduler;
@@ -19,6 +20,8 @@ use crate::publish::batches::unfit;
 use crate::topic::Topic;
 
 const DELAY_MAX: Duration = Duration::from_secs(DELAY_DAYS_MAX * 24 * 3600);
+/// Today's times in seconds. As milliseconds they lie in 1970, and would deliver a message at once.
+const TIMES_IN_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 /// Leaves room in the largest batch for the other fields of an entry, and for the wider lengths of its headers.
 const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX - 16 * 1024;
 /// The size at which a request to a log is split.
@@ -47,16 +50,8 @@ impl Scheduler {
         if !is_local && self.topics.is_provisional(topic.id) {
             return Err(TopicError::Unavailable(Outage::NoMajority).into());
         }
-        let may_wait = self.node.cluster.has_majority();
-        let now = match self.clock.for_acceptance(may_wait).await {
-            Some(now) => now,
-            // An isolated node has only its own clock.
-            None if is_local => Bounds {
-                earliest: Timestamp::default(),
-                latest: self.node.time(),
-            },
-            None => return Err(TopicError::Unavailable(Outage::ClocksUnknown).into()),
-        };
+        let now = self.clock.for_acceptance().await;
+        let now = now.ok_or(TopicError::Unavailable(Outage::ClocksUnknown))?;
         let mut random = [0; 12];
         self.node.entropy.fill(&mut random);
         let prefix: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -82,6 +77,9 @@ impl Scheduler {
         } = message;
         let deliver_at = match due {
             Due::After(delay) if delay <= DELAY_MAX => now.latest.after(delay),
+            Due::At(time) if TIMES_IN_SECONDS.contains(&time.as_millis()) => {
+                return Err(ScheduleError::Seconds);
+            }
             Due::At(time) if time <= now.latest.after(DELAY_MAX) => time.max(now.earliest),
             Due::After(_) | Due::At(_) => return Err(ScheduleError::TooFar),
         };

@@ -72,10 +72,10 @@ impl Log {
         self.leader.is_none()
     }
 
-    /// Returns false once the partition has had another leader epoch.
+    /// Returns false once this node has stopped leading the partition in the epoch in which it opened the log.
     pub(super) fn is_current(&self) -> bool {
         let leader = self.leader.as_ref();
-        leader.is_none_or(|(replica, epoch)| replica.leader_epoch() == *epoch)
+        leader.is_none_or(|(replica, epoch)| replica.serves() && replica.leader_epoch() == *epoch)
     }
 
     pub(super) fn bounds(&self) -> Result<Range<Offset>, ReadError> {

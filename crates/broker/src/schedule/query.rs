@@ -91,15 +91,16 @@ impl Scheduler {
         let mut outcomes: Vec<_> = local.buffered(CONCURRENT_CALLS_MAX).collect().await;
         // Last, because messages move from the local logs to `__scheduled`.
         outcomes.push(ask(None).await);
-        let rank = |outcome: &Result<_, ScheduleError>| match outcome {
-            Err(ScheduleError::Delivering) => 0,
-            Ok(_) => 1,
-            Err(ScheduleError::Unknown) => 3,
-            // The log that did not respond may hold the message.
-            Err(_) => 2,
-        };
-        let outcome = outcomes.into_iter().min_by_key(rank);
-        outcome.map_or(Err(ScheduleError::Unknown), |it| it.map(drop))
+        let is_cancelled = outcomes.iter().any(Result::is_ok);
+        let errors = outcomes.into_iter().filter_map(Result::err);
+        let errors = errors.filter(|error| *error != ScheduleError::Unknown);
+        match errors.min_by_key(|error| *error != ScheduleError::Delivering) {
+            None if is_cancelled => Ok(()),
+            None => Err(ScheduleError::Unknown),
+            // A retry through another node, or an interrupted transfer, leaves a message in two logs.
+            Some(ScheduleError::Publish(_)) if is_cancelled => Err(ScheduleError::PartlyCancelled),
+            Some(error) => Err(error),
+        }
     }
 
     /// Returns the nodes whose local logs may hold messages of a topic: all, if it is or was a gossip topic.

@@ -5,14 +5,13 @@
 //! be cancelled, and fences a deposed leader. After a crash or a failed publish, the next round searches the topic from
 //! those offsets, and publishes only what is missing. The ids cover a publish that is still in flight by then.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use model::{ErrorCode, Offset, PartitionIndex, Timestamp, TopicId};
+use model::{ErrorCode, PartitionIndex, TopicId};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
@@ -21,6 +20,7 @@ use super::accept::to_publish;
 use super::entry::{Entry, Release};
 use super::index::Index;
 use super::log::StoredMessage;
+use super::placement::by_partition;
 use super::shard::Shard;
 use crate::access::Permit;
 use crate::api::{Acks, Publish, ScheduledMessage};
@@ -49,15 +49,6 @@ pub(super) struct RoundMemory {
     retries: Semaphore,
 }
 
-/// The messages that may be released now.
-#[derive(Clone, Copy)]
-struct Horizon {
-    now: Timestamp,
-    /// Set while the cluster's time is unknown. This node's clock then releases only the messages that it has timed
-    /// itself, which are those from this sequence number on.
-    only_from: Option<u64>,
-}
-
 impl Scheduler {
     pub(super) async fn release_due(&self, shard: &Shard) -> Infallible {
         let (mut tasks, mut progress) = (FuturesUnordered::new(), shard.progress.watcher());
@@ -73,18 +64,19 @@ impl Scheduler {
                 let activate = |it: &Target| shard.with_index(|index| index.activate(it.id));
                 activated.extend(changed.iter().filter_map(activate));
             }
-            let now = self.horizon(shard).now;
+            let now = self.clock.earliest();
             let pause = {
                 let mut state = shard.state.lock();
-                activated.extend(std::iter::from_fn(|| state.index.activate_due(now)));
+                activated.extend(std::iter::from_fn(|| state.index.activate_due(now?)));
                 if shard.log.is_local() && state.index.is_empty() && state.committed == state.next {
                     self.set_holds_messages(false);
                 }
-                match state.index.next_due() {
-                    Some(due) => TICK.min(Duration::from_millis(
+                match (state.index.next_due(), now) {
+                    (None, _) => Duration::MAX,
+                    (Some(_), None) => TICK,
+                    (Some(due), Some(now)) => TICK.min(Duration::from_millis(
                         due.as_millis().abs_diff(now.as_millis()),
                     )),
-                    None => Duration::MAX,
                 }
             };
             tasks.extend(activated.into_iter().map(|it| self.serve_topic(shard, it)));
@@ -113,10 +105,6 @@ impl Scheduler {
                     sleep(RETRY_MAX.min(RETRY_MIN * (1 << failures.min(8)))).await;
                 }
             }
-        }
-        if self.horizon(shard).only_from.is_some() {
-            // Messages that are held back would activate the topic again at once.
-            sleep(TICK).await;
         }
         target.id
     }
@@ -154,14 +142,18 @@ impl Scheduler {
         topic: &Arc<Topic>,
     ) -> Result<bool, PublishError> {
         let unfinished = shard.with_index(|it| Some(it.topic(target.id)?.release.clone()?.0));
-        let horizon = self.horizon(shard);
+        let now = self.clock.earliest();
         let select = |index: &Index| match &unfinished {
             Some(release) => {
                 let positions = release.positions.iter();
                 let offsets = positions.filter_map(|it| index.offset_at(target.id, *it));
                 offsets.collect()
             }
-            None => horizon.due(index, target.id),
+            None => {
+                let all = index.in_order(target.id, Position::default());
+                let due = all.take_while(|(it, _)| now.is_some_and(|now| it.deliver_at <= now));
+                due.take(ROUND_MESSAGES).map(|(_, at)| at).collect()
+            }
         };
         let max_bytes = unfinished.as_ref().map_or(ROUND_BYTES, |_| u64::MAX);
         let read = shard.read(select, max_bytes, |it| it).await?;
@@ -183,12 +175,7 @@ impl Scheduler {
             vec![Entry::Release { target, release }]
         });
         begun.await?;
-        let mut by_partition: BTreeMap<_, Vec<StoredMessage>> = BTreeMap::new();
-        for stored in messages {
-            let partition = partition_in(topic, &stored.message);
-            by_partition.entry(partition).or_default().push(stored);
-        }
-        let parts = by_partition.into_iter();
+        let parts = by_partition(topic, messages).into_iter();
         let parts = parts.map(|(index, part)| self.deliver(shard, target, topic, index, part));
         let outcomes = futures_util::future::join_all(parts).await;
         outcomes.into_iter().try_for_each(|it| it).map(|()| true)
@@ -248,8 +235,9 @@ impl Scheduler {
         error: &PublishError,
     ) -> Result<(), PublishError> {
         tracing::warn!(topic = %target.name, %error, "a scheduled message was refused by its topic; trying again in a minute");
+        let now = self.clock.earliest().unwrap_or(refused.message.deliver_at);
         let message = ScheduledMessage {
-            deliver_at: self.horizon(shard).now.after(POSTPONEMENT),
+            deliver_at: now.after(POSTPONEMENT),
             ..refused.message.clone()
         };
         let entries = |index: &Index| {
@@ -322,36 +310,6 @@ impl Scheduler {
         self.topics.is_provisional(topic.id)
             || !topic.needs_leaders() && !self.gossip.is_leaving_cluster()
     }
-
-    fn horizon(&self, shard: &Shard) -> Horizon {
-        match self.clock.bounds() {
-            Some(bounds) => Horizon {
-                now: bounds.earliest,
-                only_from: None,
-            },
-            None => Horizon {
-                now: self.node.time(),
-                only_from: Some(match shard.log.is_local() {
-                    true => shard.first_new_sequence,
-                    false => u64::MAX,
-                }),
-            },
-        }
-    }
-}
-
-impl Horizon {
-    /// Returns the offsets of the messages for a topic's next round.
-    fn due(self, index: &Index, topic: TopicId) -> Vec<Offset> {
-        let first_allowed = self.only_from.unwrap_or(0);
-        if first_allowed >= index.next_sequence() {
-            return Vec::new();
-        }
-        let all = index.in_order(topic, Position::default());
-        let due = all.take_while(|(position, _)| position.deliver_at <= self.now);
-        let due = due.filter(|(position, _)| position.sequence >= first_allowed);
-        due.take(ROUND_MESSAGES).map(|(_, at)| at).collect()
-    }
 }
 
 impl RoundMemory {
@@ -373,12 +331,6 @@ impl Default for RoundMemory {
             retries: Semaphore::new(POOL_BYTES as usize),
         }
     }
-}
-
-/// Returns the partition that a message's publisher chose, adapted to a later change of mode or partition count.
-pub(super) fn partition_in(topic: &Topic, message: &ScheduledMessage) -> Option<PartitionIndex> {
-    let chosen = message.partition.filter(|_| topic.places_keys())?;
-    Some(PartitionIndex(chosen.0 % topic.partition_count().max(1)))
 }
 
 async fn remove(

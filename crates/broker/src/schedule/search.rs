@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use model::{Offset, PartitionIndex, Record};
 use wire::cursor::Cursor;
-use wire::partition_for_key;
 
 use super::Scheduler;
 use super::entry::TopicEnds;
 use super::log::StoredMessage;
-use super::release::partition_in;
+use super::placement::partition_of;
 use crate::api::{ID_HEADER, Positions, ReadMode, ReadRequest, Start};
 use crate::error::{FetchError, Outage};
 use crate::topic::Topic;
@@ -27,12 +26,7 @@ impl Scheduler {
         topic: &Arc<Topic>,
         messages: &[StoredMessage],
     ) -> Result<TopicEnds, FetchError> {
-        let place = |StoredMessage { message, .. }: &StoredMessage| {
-            let key = message.record.key.as_deref();
-            let key = key.unwrap_or(message.id.as_bytes());
-            let by_key = || partition_for_key(key, topic.partition_count());
-            partition_in(topic, message).unwrap_or_else(by_key)
-        };
+        let place = |it: &StoredMessage| partition_of(topic, &it.message);
         let partitions: BTreeSet<PartitionIndex> = match topic.places_keys() {
             true => messages.iter().map(place).collect(),
             false => topic.indexes().collect(),

@@ -36,8 +36,6 @@ pub(super) struct Shard {
     pub(super) log: Log,
     /// The start of the log when it was loaded.
     pub(super) start: Offset,
-    /// The first sequence number assigned since then.
-    pub(super) first_new_sequence: u64,
     pub(super) state: Mutex<State>,
     /// Follows `State::committed`, and jumps to the maximum when the shard is abandoned.
     pub(super) progress: Revision,
@@ -88,7 +86,6 @@ impl Shard {
         progress.raise(bounds.end.get());
         let shard = Self {
             start: bounds.start,
-            first_new_sequence: index.next_sequence(),
             state: Mutex::new(State {
                 index,
                 next: bounds.end,
@@ -158,7 +155,11 @@ impl Shard {
                     let (originals, entries) =
                         new_entries(&state.index, &known, target, messages, is_transfer)?;
                     admit(entries.len() as u64)?;
-                    break (originals, self.write(&mut state, &entries, Some(&memory))?);
+                    let end = match entries.is_empty() {
+                        true => self.fence(&mut state, target.id)?,
+                        false => self.write(&mut state, &entries, Some(&memory))?,
+                    };
+                    break (originals, end);
                 }
             }
             let read = self.read(unread, u64::MAX, Fingerprint::of).await?;
@@ -215,10 +216,9 @@ impl Shard {
                     let entry = Entry::Remove { topic, messages };
                     (true, self.write(&mut state, &[entry], None)?)
                 }
-                false => (false, state.next),
+                false => (false, self.fence(&mut state, topic)?),
             }
         };
-        // Wait even if the message is missing, because its removal may not be committed.
         self.until_committed(end).await?;
         is_found.then_some(()).ok_or(ScheduleError::Unknown)
     }
@@ -259,6 +259,16 @@ impl Shard {
             self.write(&mut state, &entries, None)?
         };
         self.until_committed(end).await.map(drop)
+    }
+
+    /// Returns the offset that must be committed before a response may rely on the index. A replicated log gets an
+    /// empty entry, because a deposed leader has a stale index, and cannot commit.
+    fn fence(&self, state: &mut State, topic: TopicId) -> Result<Offset, PublishError> {
+        if self.log.is_local() {
+            return Ok(state.next);
+        }
+        let messages = Vec::new();
+        self.write(state, &[Entry::Remove { topic, messages }], None)
     }
 
     /// Appends entries and applies them to the index. Returns the new end of the log. A `Remove` is in the same batch

@@ -41,22 +41,21 @@ impl ScheduleClock {
         }
     }
 
-    /// Returns the cluster's time, or `None` until this node has compared its clock with enough others.
-    pub(super) fn bounds(&self) -> Option<Bounds> {
-        let (earliest, latest) = self.watchdog.cluster_time()?;
-        Some(Bounds { earliest, latest })
+    /// Returns the time up to which messages are due, or `None` until this node has compared its clock with enough
+    /// others.
+    pub(super) fn earliest(&self) -> Option<Timestamp> {
+        self.watchdog.cluster_time().map(|(earliest, _)| earliest)
     }
 
     /// Returns the time for a new message. It does not step back with each comparison of clocks, which would reorder
-    /// messages with equal delays. With `may_wait`, waits for the first comparison.
-    pub(super) async fn for_acceptance(&self, may_wait: bool) -> Option<Bounds> {
+    /// messages with equal delays. Waits for the first comparison, unless this node is isolated.
+    pub(super) async fn for_acceptance(&self) -> Option<Bounds> {
         let until = Instant::now() + COMPARISON_TIMEOUT;
+        let may_wait = || self.node.cluster.has_majority() && !self.node.is_closed();
         let now = loop {
-            match self.bounds() {
-                Some(now) => break now,
-                None if may_wait && Instant::now() < until && !self.node.is_closed() => {
-                    sleep(POLL_INTERVAL).await;
-                }
+            match self.watchdog.cluster_time() {
+                Some((earliest, latest)) => break Bounds { earliest, latest },
+                None if may_wait() && Instant::now() < until => sleep(POLL_INTERVAL).await,
                 None => return None,
             }
         };

@@ -33,6 +33,11 @@ fn delayed(text: &str, delay: Duration) -> Delayed {
     }
 }
 
+/// Advances the clock with a margin. A stall looks like a jump of the test's wall clock, which lengthens delays.
+fn pass(node: &Node, time: Duration) {
+    node.clock.pass(time + HOUR / 6);
+}
+
 async fn schedule(
     broker: &Broker,
     name: &TopicName,
@@ -72,12 +77,13 @@ async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
     let hours = [("c", 2), ("b", 1), ("gone", 1), ("a", 1), ("d", 3)];
     let messages = hours.map(|(text, hours)| delayed(text, HOUR * hours));
     let scheduled = node.broker.schedule(&name, messages.to_vec(), Acks::Usual);
-    assert_eq!(scheduled.await.unwrap()[1].deliver_at, time(4_600_000));
+    let due = scheduled.await.unwrap()[1].deliver_at;
+    assert!((time(4_600_000)..time(5_000_000)).contains(&due));
     node.broker.cancel_scheduled(&name, "gone").await.unwrap();
     let node = node.reopen(engine).await;
     expect(&node.broker, &name, &[], &["b", "a", "c", "d"]).await;
     assert_eq!(node.broker.monitor().scheduled().messages, 4);
-    node.clock.pass(HOUR * 2);
+    pass(&node, HOUR * 2);
     expect(&node.broker, &name, &["b", "a", "c"], &["d"]).await;
     for id in ["gone", "a"] {
         let cancelled = node.broker.cancel_scheduled(&name, id);
@@ -117,6 +123,10 @@ async fn a_message_is_checked_when_it_is_scheduled() {
             changed(|it| it.due = Due::At(time(1 << 60))),
             "invalid_request",
         ),
+        (
+            changed(|it| it.due = Due::At(time(1_800_000_000))),
+            "invalid_request",
+        ),
     ];
     for (message, code) in refused {
         assert_eq!(error_code!(schedule(broker, name, message)), code);
@@ -135,8 +145,38 @@ async fn a_message_is_checked_when_it_is_scheduled() {
         (again.deliver_at, again.duplicate),
         (first.deliver_at, true)
     );
-    node.clock.pass(HOUR * 24 * 365);
+    pass(&node, HOUR * 24 * 365);
     expect(broker, name, &["a"], &["b"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_with_and_without_a_partition_keep_their_order() {
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let name = node.topic("t", 1).await;
+    let messages = [("a", None), ("b", Some(0)), ("c", None)].map(|(text, index)| Delayed {
+        partition: index.map(PartitionIndex),
+        ..delayed(text, Duration::ZERO)
+    });
+    let scheduled = node.broker.schedule(&name, messages.to_vec(), Acks::Usual);
+    scheduled.await.unwrap();
+    pass(&node, HOUR);
+    expect(&node.broker, &name, &["a", "b", "c"], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_refuses_new_messages_and_loses_none() {
+    let store = MemoryStore::new();
+    let (node, name) = (Node::on_memory(&store).await, topic("t"));
+    let (broker, name) = (&node.broker, &name);
+    schedule(broker, name, delayed("a", HOUR)).await.unwrap();
+    store.fill(true);
+    let refused = schedule(broker, name, delayed("b", HOUR));
+    assert_eq!(error_code!(refused), "disk_full");
+    assert_eq!(error_code!(broker.cancel_scheduled(name, "a")), "disk_full");
+    pass(&node, HOUR);
+    expect(broker, name, &[], &["a"]).await;
+    store.fill(false);
+    expect(broker, name, &["a"], &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -165,7 +205,7 @@ async fn a_release_that_is_interrupted_for_longer_than_ids_last_delivers_once() 
         .await
         .unwrap();
     store.hold();
-    node.clock.pass(HOUR);
+    pass(&node, HOUR);
     for step in ["the release is recorded", "the message is published"] {
         eventually(step, || store.queued() == 1).await;
         let cancelled = node.broker.cancel_scheduled(&name, "a").await;
@@ -176,7 +216,7 @@ async fn a_release_that_is_interrupted_for_longer_than_ids_last_delivers_once() 
     store.fail_with(Some(AppendError::Full));
     store.release();
     eventually("the removal has failed", || store.queued() == 0).await;
-    node.clock.pass(HOUR);
+    pass(&node, HOUR);
     store.fail_with(None);
     expect(&node.broker, &name, &["a"], &[]).await;
 }
@@ -206,7 +246,7 @@ async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
         |it| *it == Some(vec!["a".into(), "b".into()]),
     )
     .await;
-    node.clock.pass(HOUR * 2);
+    pass(&node, HOUR * 2);
     eventually("no message is left", || {
         broker.monitor().scheduled().messages == 0
     })
@@ -232,10 +272,10 @@ async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
         .configure_topic(name, limit(Some(2_000)))
         .await
         .unwrap();
-    node.clock.pass(HOUR);
+    pass(&node, HOUR);
     expect(broker, name, &["a", "b"], &["large"]).await;
     broker.configure_topic(name, limit(None)).await.unwrap();
-    node.clock.pass(HOUR);
+    pass(&node, HOUR);
     expect(broker, name, &["a", "b", &"x".repeat(100_000)], &[]).await;
 }
 
@@ -269,6 +309,6 @@ async fn the_log_shrinks_around_the_messages_that_still_wait() {
     schedule(&node.broker, &name, delayed("c", HOUR))
         .await
         .unwrap();
-    node.clock.pass(HOUR);
+    pass(&node, HOUR);
     expect(&node.broker, &name, &["a", "b", "c"], &[]).await;
 }

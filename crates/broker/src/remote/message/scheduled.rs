@@ -119,5 +119,7 @@ wire::coded! { Rpc:
         8 => Delivering,
         9 => PageSize,
         10 => InvalidPage,
+        11 => Seconds,
+        12 => PartlyCancelled,
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, BrokerOptions, NewTopic, NodeChange, NodeState};
+use broker::{Acks, BrokerOptions, NewTopic, NodeChange, NodeState, ScheduleError};
 use model::{NodeId, TopicName};
 
 use super::{HOUR, delayed, expect, schedule, waiting};
@@ -43,14 +43,14 @@ async fn a_new_leader_delivers_what_was_not_cancelled() {
     hub.cut(nodes[holder].id, true);
     hub.fence(nodes[holder].id, true);
     expect(other, &name, &["a", "b"], &["later"]).await;
-    let again = schedule(other, &name, delayed("later", HOUR))
-        .await
-        .unwrap();
+    let again = async || schedule(other, &name, delayed("later", HOUR)).await;
+    let again = until(again, Result::is_ok).await.unwrap();
     assert_eq!((again.duplicate, again.copies), (true, 2));
-    // The old leader is cut off, and must not confirm a cancellation that the new one knows nothing of.
-    hub.move_to_minority(nodes[holder].id);
-    let stale = nodes[holder].broker.cancel_scheduled(&name, "later");
-    assert_ne!(error_code!(stale), "unknown_message");
+    schedule(other, &name, delayed("new", HOUR)).await.unwrap();
+    // The old leader has a stale index, and must not deny that the message exists.
+    let stale = nodes[holder].broker.cancel_scheduled(&name, "new");
+    let stale = tokio::time::timeout(SOON, stale).await;
+    assert_ne!(stale, Ok(Err(ScheduleError::Unknown)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,41 +99,40 @@ async fn an_unavailable_topic_delays_no_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
     let (hub, mut nodes, name) = cluster_with(3, 3).await;
-    schedule(&nodes[0].broker, &name, delayed("first", HOUR))
-        .await
-        .unwrap();
-    hub.cut(NodeId(2), true);
-    hub.move_to_minority(NodeId(2));
-    let alone = nodes.remove(2);
-    let receipt = schedule(&alone.broker, &name, delayed("second", HOUR * 2)).await;
+    let (alone, name) = (nodes.remove(2), &name);
+    let (first, second) = (delayed("first", HOUR), delayed("second", HOUR * 2));
+    let broker = &nodes[1].broker;
+    // As after a retry through another node.
+    for holder in [&alone.broker, broker] {
+        schedule(holder, name, second.clone()).await.unwrap();
+    }
+    schedule(broker, name, first).await.unwrap();
+    hub.cut(alone.id, true);
+    hub.move_to_minority(alone.id);
+    let receipt = schedule(&alone.broker, name, delayed("soon", SOON)).await;
     assert_eq!(receipt.unwrap().copies, 1);
-    let page = nodes[1].broker.scheduled(&name, None, 10).await.unwrap();
+    expect(&alone.broker, name, &["soon"], &["second"]).await;
+    for code in ["outcome_unknown", "leader_unavailable"] {
+        assert_eq!(error_code!(broker.cancel_scheduled(name, "second")), code);
+    }
+    let page = broker.scheduled(name, None, 10).await.unwrap();
     assert_eq!((page.total, page.is_incomplete), (1, true));
-    let unreachable = nodes[1].broker.cancel_scheduled(&name, "second");
-    assert_eq!(error_code!(unreachable), "leader_unavailable");
 
     // It restarts with a wrong clock, which it cannot compare with any other.
     alone.broker.close().await;
     hub.forget(alone.id);
     hub.set_clock(alone.id, HOUR * 3);
     let (dir, store) = alone.crash();
-    let alone = hub
-        .start_on(NodeId(2), dir, store, options())
-        .await
-        .unwrap();
-    schedule(&alone.broker, &name, delayed("soon", SOON))
-        .await
-        .unwrap();
-    expect(&alone.broker, &name, &["soon"], &["second"]).await;
+    let alone = hub.start_on(NodeId(2), dir, store, options()).await;
+    let alone = alone.unwrap();
+    let refused = schedule(&alone.broker, name, delayed("third", HOUR));
+    assert_eq!(error_code!(refused), "cluster_unavailable");
+    expect(&alone.broker, name, &["soon"], &["second"]).await;
 
     hub.return_to_majority(alone.id);
     hub.cut(alone.id, false);
-    expect(&nodes[1].broker, &name, &["soon"], &["first", "second"]).await;
-    nodes[1]
-        .broker
-        .cancel_scheduled(&name, "second")
-        .await
-        .unwrap();
+    expect(broker, name, &["soon"], &["first", "second"]).await;
+    broker.cancel_scheduled(name, "second").await.unwrap();
     assert_eq!(alone.broker.monitor().scheduled().messages, 0);
 }
 

@@ -28,6 +28,7 @@ GET /admin/acls | |
 GET /whoami | |
 POST /publish | {"topic":"t","message":"m"} | publish
 POST /topics/{topic}/records | m | publish
+DELETE /topics/{topic}/scheduled/{id} | | cancel a delayed
 POST /topics/{topic}/batches?partition=0 | BATCH | publish
 POST /producers?topic=t | | publish
 GET /topics/{topic}/ws?from=none | UPGRADE | publish
