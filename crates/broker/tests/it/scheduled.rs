@@ -5,8 +5,7 @@ mod cluster;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, BrokerOptions, Delayed, Due, ScheduleError, ScheduleReceipt, Start, TopicChanges,
-    set_id,
+    Acks, Broker, Delayed, Due, ScheduleError, ScheduleReceipt, Start, TopicChanges, set_id,
 };
 use model::{Mode, PartitionIndex, TopicName};
 use seglog::{AppendError, Reader as _, Store as _};
@@ -69,7 +68,9 @@ async fn expect(broker: &Broker, name: &TopicName, delivered: &[&str], left: &[&
         poll.wait = Duration::from_millis(if delivered.is_empty() { 0 } else { 500 });
         broker.poll(poll).await.map(|it| texts(&it.records))
     };
-    until(read, |read| read.as_ref().is_ok_and(|it| it == delivered)).await;
+    until(read, |read| read.as_ref().is_ok_and(|it| it == delivered))
+        .await
+        .unwrap();
 }
 
 async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
@@ -303,8 +304,7 @@ async fn the_log_shrinks_around_the_messages_that_still_wait() {
         });
         batches.flatten().map(|it| it.bytes().len() as u64).sum()
     };
-    eventually("the log is compacted", || size() < 5 << 20).await;
-    node.broker.close().await;
+    eventually("the log is compacted", || size() < 4 << 20).await;
     let node = node.reopen_on(store.clone()).await.unwrap();
     schedule(&node.broker, &name, delayed("c", HOUR))
         .await

@@ -119,7 +119,6 @@ async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
     assert_eq!((page.total, page.is_incomplete), (1, true));
 
     // It restarts with a wrong clock, which it cannot compare with any other.
-    alone.broker.close().await;
     hub.forget(alone.id);
     hub.set_clock(alone.id, HOUR * 3);
     let (dir, store) = alone.crash();
