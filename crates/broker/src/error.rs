@@ -21,7 +21,7 @@ mod denied;
 mod node;
 mod outage;
 mod queue;
-mod schedule;
+pub(crate) mod schedule;
 mod trim;
 
 pub use self::access::AccessError;

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use model::{PartitionIndex, Record, Timestamp};
 
-/// The longest delay, in days.
-pub const DELAY_DAYS_MAX: u64 = 3_650;
+pub use crate::error::schedule::{DELAY_DAYS_MAX, SCHEDULED_PAGE_MAX};
+
 /// The number of messages on a page if the client does not choose one.
 pub const SCHEDULED_PAGE_DEFAULT: usize = 100;
-pub const SCHEDULED_PAGE_MAX: usize = 1_000;
 
 /// The time at which a message is to be published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

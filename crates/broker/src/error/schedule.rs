@@ -3,7 +3,10 @@
 use thiserror::Error;
 
 use super::{Denied, PublishError, TopicError};
-use crate::api::{DELAY_DAYS_MAX, SCHEDULED_PAGE_MAX};
+
+/// The longest delay, in days.
+pub const DELAY_DAYS_MAX: u64 = 3_650;
+pub const SCHEDULED_PAGE_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ScheduleError {
