@@ -1,5 +1,7 @@
 //! The `hark-client` library, used as an application would use it, against real nodes.
 
+mod multi_topic;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -420,8 +422,9 @@ async fn consumers_that_start_at_the_end_wait_for_every_leader() {
     let options = client.consumer("t").session_timeout(Duration::from_secs(3));
     let latest = || options.clone().start(Start::Latest);
     cluster.node(2).kill();
-    let (cursor, _, restarted) = tokio::join!(
+    let (cursor, many, _, restarted) = tokio::join!(
         async { soon(latest().subscribe()).await.unwrap().cursor().unwrap() },
+        soon(client.consumer("t*").subscribe_many()),
         async { soon(latest().join("g")).await.unwrap().close().await },
         async {
             sleep(Duration::from_secs(8)).await;
@@ -438,6 +441,10 @@ async fn consumers_that_start_at_the_end_wait_for_every_leader() {
     for _ in 0..3 {
         soon(alone.recv()).await.unwrap();
         soon(member.recv()).await.unwrap();
+    }
+    let (mut many, mut received) = (many.unwrap(), 0);
+    while received < 3 {
+        received += soon(many.poll()).await.unwrap().len();
     }
 }
 
@@ -473,34 +480,4 @@ async fn a_client_logs_in_over_tls() {
     }
     let untrusted = Client::connect(&secured.url()).await.unwrap_err();
     assert!(untrusted.to_string().contains("certificate"), "{untrusted}");
-}
-
-#[tokio::test]
-async fn one_consumer_follows_patterns_alone_and_in_a_group() {
-    let (_dir, _node, client) = start().await;
-    let mut alone = soon(client.consumer("t*,audit").subscribe_many())
-        .await
-        .unwrap();
-    let mut member = soon(client.consumer("t*,audit").join_many("g"))
-        .await
-        .unwrap();
-    let producer = create(&client, 1).await;
-    publish(&producer, 0..1).await;
-    let next = async |consumer: &mut hark_client::MultiTopicConsumer| {
-        let messages = soon(consumer.poll()).await.unwrap().into_iter();
-        Vec::from_iter(messages.map(|it| (it.topic, number(&it.message))))
-    };
-    assert_eq!(next(&mut alone).await, [("t".to_owned(), 0)]);
-    assert_eq!(next(&mut member).await, [("t".to_owned(), 0)]);
-    soon(member.commit()).await.unwrap();
-    soon(member.close()).await.unwrap();
-
-    publish(&producer, 1..2).await;
-    let resumed = client
-        .consumer("t*,audit")
-        .resume_many(alone.cursor().unwrap());
-    let rejoined = client.consumer("t*,audit").join_many("g");
-    for consumer in [soon(resumed).await, soon(rejoined).await] {
-        assert_eq!(next(&mut consumer.unwrap()).await, [("t".to_owned(), 1)]);
-    }
 }

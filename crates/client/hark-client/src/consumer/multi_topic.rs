@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use http_api::{CommitAnswer, CommitRequest, PollAnswer, RecordAnswer};
+use http_api::{CommitAnswer, CommitRequest, PollAnswer, RecordAnswer, UnavailableAnswer};
 use model::limits::POLL_RECORDS_DEFAULT;
+use reqwest::StatusCode;
 
 use super::{ConsumerBuilder, Membership, POLL_WAIT, POLL_WAIT_BRIEF, Start, record_gaps};
-use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage, Request};
+use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage, Request};
 
 /// A message with the name of its topic.
 #[derive(Debug, Clone)]
@@ -34,13 +35,26 @@ pub struct MultiTopicConsumer {
     /// A response with messages that `poll` has yet to return.
     fetched: Option<PollAnswer<'static>>,
     gaps: Vec<Gap>,
+    /// The partitions that the last poll could not read.
+    unavailable: Vec<UnavailableAnswer>,
 }
 
 impl ConsumerBuilder {
     /// Starts a consumer of several topics without a group. It receives every message that is published after this call
     /// returns, and reads topics that appear later from their first message.
+    ///
+    /// [`Start::Latest`] waits until every partition of the matching topics has a leader.
     pub async fn subscribe_many(self) -> Result<MultiTopicConsumer, Error> {
-        self.many(&Start::Latest).begin().await
+        let is_latest = self.start.as_ref().is_none_or(|it| *it == Start::Latest);
+        let mut backoff = Backoff::lasting(self.retry_for);
+        loop {
+            let consumer = self.clone().many(&Start::Latest).begin().await?;
+            match consumer.check_available() {
+                Err(error) if is_latest && backoff.pause(&error).await => {}
+                Err(error) if is_latest => return Err(error.into()),
+                _ => return Ok(consumer),
+            }
+        }
     }
 
     /// Starts a consumer of several topics at a position that [`MultiTopicConsumer::cursor`] has returned.
@@ -74,6 +88,7 @@ impl ConsumerBuilder {
             cursor: None,
             fetched: None,
             gaps: Vec::new(),
+            unavailable: Vec::new(),
         }
     }
 }
@@ -144,6 +159,22 @@ impl MultiTopicConsumer {
         Ok(self)
     }
 
+    /// Fails if a leader is down. A later poll would find the end of its partition, and skip the messages in between.
+    fn check_available(&self) -> Result<(), CallError> {
+        let Some(away) = self.unavailable.first() else {
+            return Ok(());
+        };
+        let topic = away.topic.as_ref().unwrap_or(&self.topics);
+        Err(CallError::Refused {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            code: ErrorCode::LeaderUnavailable.as_str().to_owned(),
+            message: format!(
+                "cannot find the end of partition {} of '{topic}': {}",
+                away.partition, away.reason
+            ),
+        })
+    }
+
     /// Polls once, retrying transient errors. Returns the group's generation, which is 0 during a rebalance.
     async fn fetch(&mut self, mut wait: Duration) -> Result<Option<u32>, CallError> {
         let mut backoff = Backoff::lasting(self.retry_for);
@@ -163,6 +194,7 @@ impl MultiTopicConsumer {
             }
         };
         record_gaps(&mut self.gaps, std::mem::take(&mut answer.gaps));
+        self.unavailable = std::mem::take(&mut answer.unavailable);
         let generation = answer.generation;
         match answer.records.is_empty() {
             true => self.cursor = Some(answer.cursor),
