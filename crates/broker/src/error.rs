@@ -1,7 +1,7 @@
 //! One error enum per operation. Variants carry typed causes, and each has a stable [`code`](PublishError::code) that
 //! the doors expose.
 
-use model::{Offset, PartitionIndex};
+use model::{Offset, PartitionIndex, TopicName};
 use seglog::StoreError;
 use thiserror::Error;
 
@@ -291,10 +291,16 @@ pub enum GroupError {
     NotDurable(Outage),
     #[error(transparent)]
     Fetch(#[from] FetchError),
+    /// The error of one topic in a read of several.
+    #[error("topic '{topic}': {cause}")]
+    InTopic {
+        topic: TopicName,
+        cause: Box<FetchError>,
+    },
     #[error(transparent)]
     Queue(#[from] QueueError),
 }
-codes!(GroupError, Self::Fetch(inner) => inner, Self::Queue(inner) => inner {
+codes!(GroupError, Self::Fetch(inner) => inner, Self::InTopic { cause, .. } => cause, Self::Queue(inner) => inner {
     Self::InvalidName => InvalidGroupName;
     Self::Unknown { .. } => UnknownGroup;
     Self::NotMember { .. } => NotAMember;

@@ -305,7 +305,10 @@ mod tests {
     fn the_format_is_stable() {
         let mut cursor = uniform(2, 0..2, offset(5));
         cursor.set(TopicId::from_bytes([9; 16]), PartitionIndex(3), offset(300));
-        assert_eq!(cursor.encode(), "GOLDEN");
+        assert_eq!(
+            cursor.encode(),
+            "MAcHgNCV_7wxAQMBAAAAAAAAAAQFBQIAAAAAAAAABAUFCQkJCQkJCQkDA6wCquhk5g"
+        );
     }
 
     #[test]

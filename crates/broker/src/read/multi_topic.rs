@@ -63,7 +63,7 @@ impl ReadService {
                 let found = self.until_ready(&lanes, poll.prefer, &mut backoff, until, changed);
                 let found = found.await;
                 let limits = (poll.max_records, poll.max_bytes.bytes());
-                let mut round = Round::new(&lanes, &found.ready, limits);
+                let mut round = Round::new(&lanes, &found.ready, limits, &self.node.options);
                 let state = (&mut cursor, &mut backoff);
                 Box::pin(self.read_ready(&poll, &lanes, &mut round, state, (mode, may_read))).await;
                 (topics, outages) = (round.found, outages.merged(found.outages));
@@ -169,7 +169,9 @@ impl ReadService {
         for (topic, located) in self.locate_all(starts).await {
             match located {
                 Ok(located) => cursor.insert(&located),
-                Err(error @ FetchError::OutOfRange { .. }) if is_first => return Err(error.into()),
+                Err(error @ FetchError::OutOfRange { .. }) if is_first => {
+                    return Err(in_topic(&topic, error));
+                }
                 Err(error) => outages.add(&topic, topic.indexes(), &error.into()),
             }
         }
@@ -233,6 +235,14 @@ impl ReadService {
                 cursor.insert(&polled.cursor);
             }
         }
+    }
+}
+
+/// Adds the topic's name to an error that ends a read of several topics.
+pub(crate) fn in_topic(topic: &Topic, error: FetchError) -> GroupError {
+    GroupError::InTopic {
+        topic: topic.name.clone(),
+        cause: Box::new(error),
     }
 }
 

@@ -128,6 +128,10 @@ impl From<GroupError> for Refusal {
     fn from(error: GroupError) -> Self {
         match error {
             GroupError::Fetch(inner) => inner.into(),
+            GroupError::InTopic { ref cause, .. } => Self {
+                details: Self::from(FetchError::clone(cause)).details,
+                ..Self::new(error.code(), &error)
+            },
             error => Self::new(error.code(), error),
         }
     }

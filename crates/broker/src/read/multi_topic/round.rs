@@ -9,15 +9,15 @@ use model::{PartitionIndex, TopicId, TopicName};
 use tokio::time::Instant;
 
 use super::Lane;
-use crate::api::{Polled, Share, TopicRecords, Unavailable};
+use crate::api::{BrokerOptions, Polled, Share, TopicRecords, Unavailable};
 use crate::error::{FetchError, Outage};
 use crate::read::decode::detached;
 use crate::topic::Topic;
 
 /// A topic's share is at least this fraction of a response. Smaller shares would read many batches for a record each.
 const SHARES_MAX: usize = 16;
-/// The time after which a response that has records is sent without reading further topics.
-const ROUND_TIME_MAX: Duration = Duration::from_millis(250);
+/// A response that has records reads further topics only for as long as this many slow leaders would delay it.
+const SLOW_READS_MAX: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
@@ -50,7 +50,12 @@ pub(crate) struct Backoff {
 pub(crate) struct Outages(BTreeMap<(TopicName, PartitionIndex), Unavailable>);
 
 impl Round {
-    pub(crate) fn new(lanes: &[Lane], ready: &BTreeSet<TopicId>, limits: (usize, usize)) -> Self {
+    pub(crate) fn new(
+        lanes: &[Lane],
+        ready: &BTreeSet<TopicId>,
+        limits: (usize, usize),
+        options: &BrokerOptions,
+    ) -> Self {
         let is_ready = |(_, lane): &(usize, &Lane)| ready.contains(&lane.topic.id);
         let due = lanes.iter().enumerate().filter(is_ready);
         let mut due: Vec<usize> = due.map(|(at, _)| at).collect();
@@ -65,7 +70,7 @@ impl Round {
             limits: (limits.0.min(POLL_RECORDS_MAX), limits.1),
             size: (0, 0),
             detached: 0,
-            ends: Instant::now() + ROUND_TIME_MAX,
+            ends: Instant::now() + options.slow_leader_wait * SLOW_READS_MAX,
         }
     }
 

@@ -71,6 +71,7 @@ wire::coded! { Rpc:
         9 => Fetch(error),
         10 => CoordinatorUnavailable(why),
         11 => Queue(error),
+        130 => InTopic { topic, cause },
     }
     enum BatchError {
         1 => Truncated { needed, found },

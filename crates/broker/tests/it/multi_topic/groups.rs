@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use broker::{Assignment, Client, MultiCommit, MultiGroupPoll, MultiPolled, Start};
-use model::{ErrorCode, Mode};
+use model::{ErrorCode, Mode, NodeId};
 use tokio::time::timeout;
 
 use super::{LONG, TIMEOUT, lines, put, set};
 use crate::access::{ann, rule};
 use crate::any_node::groups::{choose_coordinators, coordinator};
-use crate::any_node::spread;
+use crate::any_node::{led_by, send, spread};
 use crate::cluster::{Hub, until_applied};
-use crate::node::{topic, until_waiting};
+use crate::node::{options, topic, until_waiting};
 
 /// A member that commits each response with its next poll.
 pub(super) struct Member<'a> {
@@ -260,26 +260,55 @@ async fn a_member_gives_up_a_topic_that_it_may_no_longer_read() {
     assert_eq!(refused.code(), ErrorCode::NotAuthorized);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_whose_end_is_unknown_is_reported_as_unavailable() {
+    let (hub, nodes) = Hub::without_balancer(3).await;
+    let name = spread(&nodes, "t.a", 3).await;
+    choose_coordinators(&nodes[0], &name).await;
+    until_applied(&nodes).await;
+    let (broker, gone) = (&nodes[0].broker, NodeId(2));
+    let mut member = Member::new(broker, "one", "t.*");
+    member.poll.start = Start::Latest;
+    member.poll.group = group_at(&hub, NodeId(0));
+    hub.cut(gone, true);
+    member.join().await;
+    let unavailable = member.next(Duration::ZERO).await.unavailable;
+    let away = led_by(broker, &name, gone)[0];
+    assert!(
+        unavailable.iter().any(|(_, it)| it.partition.0 == away),
+        "{unavailable:?}"
+    );
+}
+
+fn group_at(hub: &Hub, node: NodeId) -> String {
+    let mut groups = (0..1_000).map(|number| format!("g{number}"));
+    groups.find(|it| coordinator(hub, it) == node).unwrap()
+}
+
 /// A leader of an earlier release is polled, and a coordinator of one is sent nothing that it cannot decode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_of_an_earlier_release_get_no_new_requests() {
-    let (hub, nodes) = Hub::without_balancer(2).await;
-    let name = spread(&nodes, "t.a", 2).await;
-    choose_coordinators(&nodes[0], &name).await;
-    let older = coordinator(&hub, "g");
-    let broker = &nodes.iter().find(|node| node.id != older).unwrap().broker;
-    let remote = crate::any_node::led_by(broker, &name, older)[0];
-    crate::any_node::send(broker, &name, remote, "1").await;
+    let (hub, older) = (Hub::new(1), NodeId(1));
+    hub.register(NodeId(0));
     hub.register_older(older);
+    let nodes = [
+        hub.start(NodeId(0), options()).await,
+        hub.start(older, options()).await,
+    ];
+    let (broker, name) = (&nodes[0].broker, spread(&nodes, "t.a", 2).await);
+    choose_coordinators(&nodes[0], &name).await;
     until_applied(&nodes).await;
+    send(broker, &name, led_by(broker, &name, older)[0], "1").await;
     let alone = broker::MultiPoll {
         wait: LONG,
         ..super::from("t.*", Start::Earliest)
     };
     assert_eq!(lines(&super::poll(broker, alone).await), ["t.a:1"]);
-    let refused = broker
-        .group_poll_topics(Member::new(broker, "one", "t.*").poll)
-        .await;
+    let member = MultiGroupPoll {
+        group: group_at(&hub, older),
+        ..Member::new(broker, "one", "t.*").poll
+    };
+    let refused = broker.group_poll_topics(member).await;
     assert_eq!(
         refused.unwrap_err().code(),
         ErrorCode::CoordinatorUnavailable

@@ -60,7 +60,6 @@ async fn records_name_their_topic_unless_the_request_has_only_one() {
         (json!({"topic": "a", "topics": ["b"]}), "invalid_query"),
         (json!({"topic": "a*", "partition": "0"}), "invalid_query"),
         (json!({"topic": "a,__groups"}), "unknown_topic"),
-        (json!({"topic": "a*", "from": "9"}), "offset_out_of_range"),
         (json!({"topics": many_patterns}), "limit_reached"),
         (
             json!({"topic": "a*", "cursor": cursor(&one)}),
@@ -71,9 +70,23 @@ async fn records_name_their_topic_unless_the_request_has_only_one() {
             "invalid_cursor",
         ),
     ];
+    for path in [
+        "/poll?topic=a*&from=9",
+        "/poll?topic=a*&from=9&group=g&consumer=c",
+    ] {
+        let error = &node.get(path).await.1["error"];
+        assert_eq!(
+            (&error["code"], &error["end"]),
+            (&json!("offset_out_of_range"), &json!(2))
+        );
+        assert!(
+            error["message"].as_str().unwrap().contains("topic 'audit'"),
+            "{error}"
+        );
+    }
     for (body, code) in refused {
         assert_eq!(
-            node.post("/poll", body.clone()).await.1["code"],
+            node.post("/poll", body.clone()).await.1["error"]["code"],
             code,
             "{body}"
         );

@@ -72,6 +72,8 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
         preferred_leader_delay: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(3600),
         initial_rebalance_delay: Duration::ZERO,
+        // So that a stalled thread does not make a poll omit some topics.
+        slow_leader_wait: Duration::from_secs(2),
         ..BrokerOptions::default()
     };
     let alone = StandaloneCluster::open(data.path(), clock.clone(), Arc::new(OsEntropy));

@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ::groups::{Claim, Grant};
-use model::{PartitionId, Timestamp, TopicId, TopicName};
+use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
 use super::{MemberPoll, Reading};
 use crate::api::{GroupPoll, MemberOptions, Start, is_unresolved};
-use crate::error::GroupError;
+use crate::error::{FetchError, GroupError, Outage};
 use crate::groups::Groups;
 use crate::groups::commit::Positions;
 use crate::groups::initial_offsets::with_empty_logs;
 use crate::groups::poll::{JOIN_WAIT_MIN, PollAttempt};
 use crate::groups::slot::Membership;
-use crate::read::multi_topic::{Lane, Outages};
+use crate::read::multi_topic::{Lane, Outages, in_topic};
 use crate::topic::Topic;
 
 pub(super) enum Joined {
@@ -234,7 +234,12 @@ impl Groups {
                     let known = after.map(|it| it.positions().to_vec()).unwrap_or_default();
                     Err(known)
                 }
-                positions => Ok(positions?),
+                Err(error) => return Err(error),
+                Ok(positions) => {
+                    let unstarted = unstarted(&attempt.grant, &positions);
+                    outages.add(topic, unstarted, &Outage::NoLeader);
+                    Ok(positions)
+                }
             };
             let grant = attempt.grant;
             let (positions, paused) = match positions {
@@ -291,6 +296,9 @@ impl Groups {
                     let partitions: Vec<_> = topic.indexes().collect();
                     positions.extend(with_empty_logs(&topic, &partitions, found));
                 }
+                Err(error @ FetchError::OutOfRange { .. }) if poll.request.origin.is_none() => {
+                    return Err(in_topic(&topic, error));
+                }
                 Err(error) => {
                     outages.add(&topic, topic.indexes(), &error.into());
                     unknown.insert(topic.id);
@@ -342,4 +350,13 @@ impl MemberTopic {
     pub(super) const fn is_withheld(&self) -> bool {
         self.grant.partitions.len() < self.assigned.len() || self.grant.max_records == 0
     }
+}
+
+/// Returns the granted partitions that are missing from the sorted `positions`, because no leader has reported their start.
+fn unstarted(
+    grant: &Grant,
+    positions: &[(PartitionIndex, Offset)],
+) -> impl Iterator<Item = PartitionIndex> {
+    let granted = grant.partitions.iter().map(|id| id.index);
+    granted.filter(|index| positions.binary_search_by_key(index, |it| it.0).is_err())
 }
