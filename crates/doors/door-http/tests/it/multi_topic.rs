@@ -49,6 +49,15 @@ async fn records_name_their_topic_unless_the_request_has_only_one() {
         .await;
     assert_eq!(one, node.get_ok("/poll?topic=other&from=earliest").await);
     assert_eq!(one["records"][0].get("topic"), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invalid_selections_starts_and_cursors_are_refused() {
+    let node = node().await;
+    node.publish("audit", "1").await;
+    node.publish("audit", "2").await;
+    let first = node.get_ok("/poll?topic=a*&from=earliest").await;
+    let one = node.get_ok("/poll?topic=audit&from=earliest").await;
     let many_patterns = Vec::from_iter((0..101).map(|number| format!("{number}*")));
     let refused = [
         (
