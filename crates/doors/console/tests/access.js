@@ -102,6 +102,8 @@ scenario(
 	async (page) => {
 		for (const topic of ["public.news", "listed", "secret"])
 			await api("POST /publish", { topic, message: `in ${topic}` });
+		await api("POST /admin/groups", { name: "watched", kind: "queue", topic: "listed" });
+		await api("POST /admin/acls", { principal: "reader", operation: "describe", resource: "group", name: "watched" });
 		await page.goto("/ui/");
 		await logIn(page, "reader");
 		await sees(page, "You may not see the state of the cluster");
@@ -123,6 +125,16 @@ scenario(
 		}
 		await follow(page, "Replicas");
 		await sees(page, "In sync.");
+		await follow(page, "Live");
+		await fill(page, { "Topics and patterns": "*", Start: "From the start" });
+		await press(page, "Follow");
+		await seesColumn(page, "Messages", "Topic", ["public.news"]);
+		await page.goto("/ui/#/groups/watched/failed");
+		await sees(page, "You may not read these messages");
+		assert(await page.getByRole("button", { name: "Pause" }).isDisabled());
+		assert.match(`${await page.getByRole("button", { name: "Redrive" }).getAttribute("title")}`, /"alter"/);
+		await page.goto("/ui/#/topics/listed/scheduled");
+		await sees(page, "You may not read these messages");
 		await follow(page, "Cluster");
 		await sees(page, "You may not see the cluster");
 		await follow(page, "Access");

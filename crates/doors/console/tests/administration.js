@@ -190,3 +190,51 @@ scenario(
 	},
 	{ baseURL: PROXY_URL },
 );
+
+scenario("a queue is created, shows its leases and failures, and redrives and discards them", async (page) => {
+	const name = `q ${MARKUP}`;
+	await publishMany("queued", 53, (n) => ({ message: `job ${n}` }));
+	await page.goto("/ui/#/topics/queued/groups");
+	await press(page, "New queue");
+	await fill(page, { Name: name, Lease: "1h" });
+	await press(page, "Create queue");
+	await sees(page, "No leased messages");
+	const take = { topic: "queued", group: name, consumer: MARKUP, max: 53 };
+	/** @type {string[]} */
+	const leases = [];
+	while (leases.length < 53) for (const { lease } of (await api("POST /take", take)).records) leases.push(lease);
+	await api("POST /reject", { group: name, leases: leases.slice(1), reason: MARKUP });
+	await seesColumn(page, "Messages", "Worker", [MARKUP]);
+	await sees(page, "52 messages have failed.");
+	await audit(page);
+
+	await follow(page, "Failed");
+	await seesColumn(page, "Messages", "Reason", Array(50).fill(MARKUP));
+	await press(page, "Next");
+	await seesColumn(page, "Messages", "Message", ["job 51", "job 52"]);
+	await page.getByRole("button", { name: "0:52" }).press("Enter");
+	await sees(page.getByRole("dialog"), "job 52");
+	await page.keyboard.press("Escape");
+	await press(page, "Redrive");
+	await fill(page, { "Number of messages": "2" });
+	await press(page, "Redrive messages");
+	await sees(page, "Redrove 2 messages; 50 still failed");
+	await press(page, "Discard");
+	await fill(page, { "Type the name to confirm": name });
+	await press(page, "Discard messages");
+	await sees(page, "No failed messages");
+	await follow(page, "Open messages");
+	await seesColumn(page, "Messages", "State", ["leased", "ready", "ready"]);
+
+	await follow(page, "Settings");
+	await fill(page, { Lease: "", Attempts: "3", "Messages with the same key": "In any order" });
+	await press(page, "Save");
+	await sees(page, "Saved the settings");
+	await press(page, "Pause");
+	await press(page, "Pause queue");
+	await sees(page, "The queue is paused");
+	const { config } = (await api(`GET /admin/groups/${encodeURIComponent(name)}`)).queue;
+	assert.deepEqual(config, { ...config, lease_ms: 30_000, max_attempts: 3, key_order: false, paused: true });
+	await page.goto("/ui/#/topics/queued/groups");
+	await seesColumn(page, "Groups", "Name", [`${name} queue`]);
+});

@@ -182,6 +182,65 @@ scenario("republishing keeps every byte that was not edited", async (page) => {
 	await audit(page);
 });
 
+scenario("a message id makes a duplicate, and a delayed message waits until it is cancelled", async (page) => {
+	await createTopic("later");
+	await page.goto("/ui/#/topics/later/publish");
+	await fill(page, { Message: "once", "Message id": "a" });
+	await press(page, "Publish");
+	await sees(page, "On 1 disk.");
+	await press(page, "Publish");
+	await sees(page, "A duplicate, not stored again.");
+
+	const id = `../${MARKUP}`;
+	await fill(page, {
+		Message: MARKUP,
+		"Message id": id,
+		Deliver: "At a time",
+		Time: `${new Date().getFullYear() + 2}-01-31 14:30`,
+	});
+	await press(page, "Publish");
+	await sees(page, "-01-31 14:30:00 Asia/");
+	assert.match(await shell(await command(page, "curl")), /"duplicate":true/);
+	await fill(page, { Message: "soon", "Message id": "b", Deliver: "After a delay", Delay: "2h" });
+	await shell(await command(page, "hark"));
+	await follow(page, "Scheduled messages");
+	await seesColumn(page, "Scheduled messages", "Message", ["soon", MARKUP]);
+	await audit(page);
+	await press(page, `Cancel: ${id}`);
+	await press(page, "Cancel message");
+	await seesColumn(page, "Scheduled messages", "Id", ["b"]);
+
+	await page.goto("/ui/#/topics/later/publish?copy=0:0");
+	await sees(page, "Copy of partition 0");
+	await press(page, "Publish");
+	await sees(page, "Partition 0, offset 1.");
+});
+
+scenario("the live view follows patterns, resumes without loss, and skips a flood", async (page) => {
+	for (const topic of ["orders.eu", "audit"]) await createTopic(topic);
+	await page.goto("/ui/#/live?topics=orders.*, audit");
+	await press(page, "Follow");
+	await sees(page, "No messages yet");
+	await api("POST /publish", { topic: "other", message: "unrelated" });
+	await api("POST /publish", { topic: "audit", message: MARKUP });
+	await seesColumn(page, "Messages", "Message", [MARKUP]);
+	await audit(page);
+	await page.getByRole("row", { name: "audit" }).getByRole("link").press("Enter");
+	assert.equal(await field(page, "Message body").innerText(), MARKUP);
+	await api("POST /publish", { topic: "orders.us", message: "while the stream is closed" });
+	await page.keyboard.press("Escape");
+	await seesColumn(page, "Messages", "Topic", ["orders.us", "audit"]);
+
+	// With a stopped clock, the flood arrives within one second on any machine.
+	await page.evaluate(() => void Object.assign(performance, { now: () => 0 }));
+	await publishMany("orders.eu", 5, () => ({ message: "x".repeat(900_000) }));
+	await sees(page, "Some messages were skipped.");
+	await eventually(async () => {
+		await api("POST /publish", { topic: "audit", message: "afterwards" });
+		assert((await column(page, "Messages", "Message")).includes("afterwards"));
+	});
+});
+
 scenario("markup stays text in the page and in both commands", async (page) => {
 	await createTopic("markup");
 	const message = `${MARKUP} $(exit 1) \`x\` \\ Привет 🎉\n\u202eend`;

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { publish } from "../web/api/calls/messages.js";
 import { layOut } from "../web/cube/layout.js";
 import { bytesOf, parseHex, toBase64, toHex } from "../web/text/bytes.js";
+import { EventParser } from "../web/text/events.js";
 import { indentJson } from "../web/text/json.js";
 import { curlLine, quote } from "../web/text/shell.js";
 import { parsePosition } from "../web/text/time.js";
@@ -90,6 +91,18 @@ test("a position is an offset, an age or an existing time", () => {
 	assert.equal(parsePosition("2026-01-31t14:30+05:30", 0), "2026-01-31T09:00:00.000Z");
 	for (const wrong of ["", "2026-02-31", "2026-13-01", "2026-01-31 25:00"])
 		assert.throws(() => parsePosition(wrong, 0), InputError);
+});
+
+test("events are the same wherever their stream is cut", () => {
+	const stream =
+		'retry: 1000\nid: a\n\nid: b\ndata: "\u2028 id: é"\n\n: heartbeat\n\nevent: gap\ndata: {}\n\ndata: unfinished';
+	for (let at = 0; at <= stream.length; at++) {
+		const parser = new EventParser();
+		assert.deepEqual(
+			[stream.slice(0, at), stream.slice(at)].flatMap((chunk) => parser.push(chunk)),
+			[{ id: "a" }, { id: "b", data: '"\u2028 id: é"' }, {}, { event: "gap", data: "{}" }],
+		);
+	}
 });
 
 test("the hypercube has a corner for every id, and joins ids that differ in one bit", () => {

@@ -31,11 +31,22 @@ declare namespace Api {
 	type Message = Page["records"][number];
 	type Headers = Schemas["Headers"];
 	type Publish = Schemas["PublishRequest"];
-	type Receipt = Schemas["Receipt"];
+	type Receipt = Schemas["Receipt"] | Schemas["ScheduleReceipt"];
+	type Record = Schemas["Record"];
+	type Content = Pick<Record, "key" | "key_encoding" | "message" | "message_encoding" | "headers">;
+	type Gap = Schemas["Gap"];
+	type Unavailable = Schemas["Unavailable"];
+	type ScheduledPage = Get<"/topics/{topic}/scheduled">;
+	type Scheduled = ScheduledPage["messages"][number];
 
 	type GroupFilter = QueryOf<"/admin/groups">;
 	type Groups = Schemas["GroupsAnswer"];
 	type Group = Schemas["Group"];
+	type Queue = Schemas["Queue"];
+	type QueueSettings = Schemas["QueueConfigRequest"];
+	type QueueMessages = Schemas["QueueMessagesAnswer"];
+	type QueueMessage = QueueMessages["messages"][number];
+	type Redriven = Schemas["RedriveAnswer"];
 
 	type Users = Schemas["UsersAnswer"];
 	type User = Schemas["User"];

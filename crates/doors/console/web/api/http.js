@@ -30,21 +30,10 @@ export class ApiError extends Error {
  * @template T @param {Call<T>} call @param {Options} options @returns {Promise<T>}
  */
 export async function send(call, { signal, timeoutMs = 30_000, login, onWarning } = {}) {
-	// With this header, the node does not make the browser open its own password dialog.
-	const headers = new Headers({ "x-requested-with": "hark-console" });
-	const credentials = login === undefined ? authorization.value : login;
-	if (credentials) headers.set("authorization", credentials);
-	if (call.body) headers.set("content-type", "application/json");
 	const timeout = AbortSignal.timeout(timeoutMs);
 	let response, body;
 	try {
-		response = await fetch(urlOf(call, NODE_URL), {
-			method: call.method,
-			headers,
-			body: JSON.stringify(call.body),
-			signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
-			cache: "no-store",
-		});
+		response = await request(call, signal ? AbortSignal.any([signal, timeout]) : timeout, login);
 		body = await response.json();
 	} catch {
 		signal?.throwIfAborted();
@@ -54,13 +43,28 @@ export async function send(call, { signal, timeoutMs = 30_000, login, onWarning 
 		if (warning) onWarning?.(warning);
 		return body;
 	}
-	const error = errorOf(response, body?.error);
-	if (login === undefined && (error.status === 0 || error.status === 401)) doubts.set(doubts.value + 1);
-	throw error;
+	throw login === undefined ? refusalOf(response, body?.error) : errorOf(response, body?.error);
+}
+
+/** Returns the response as soon as its head has arrived. @param {Call} call @param {AbortSignal} signal */
+export function request(call, signal, login = authorization.value) {
+	// With this header, the node does not make the browser open its own password dialog.
+	const headers = new Headers({ "x-requested-with": "hark-console" });
+	if (login) headers.set("authorization", login);
+	if (call.body) headers.set("content-type", "application/json");
+	const body = JSON.stringify(call.body);
+	return fetch(urlOf(call, NODE_URL), { method: call.method, headers, body, signal, cache: "no-store" });
+}
+
+/** Like `errorOf`, but has the session checked if the error may concern it. @type {typeof errorOf} */
+export function refusalOf(response, body) {
+	const error = errorOf(response, body);
+	if (error.status === 0 || error.status === 401) doubts.set(doubts.value + 1);
+	return error;
 }
 
 /** @param {Response | undefined} response @param {{code?: string, message?: string} | undefined} error */
-function errorOf(response, error) {
+export function errorOf(response, error) {
 	if (response && error?.code && error.message) return new ApiError(error.message, response.status, error.code);
 	if (!response || response.ok || response.status >= 500) return new ApiError("the node does not respond", 0, "");
 	return new ApiError(`a proxy refused the request with status ${response.status}`, response.status, "");

@@ -12,6 +12,7 @@ import { AccessPage } from "../views/access/page.js";
 import { ClusterPage } from "../views/cluster/page.js";
 import { GroupsPage } from "../views/groups/list.js";
 import { GroupPage } from "../views/groups/page.js";
+import { LivePage } from "../views/live/page.js";
 import { OverviewPage } from "../views/overview/page.js";
 import { TopicsPage } from "../views/topics/list.js";
 import { TopicPage } from "../views/topics/page.js";
@@ -64,8 +65,10 @@ function View() {
 			return h(OverviewPage, null);
 		case "topics":
 			return name ? h(TopicPage, { name, tab }) : h(TopicsPage, null);
+		case "live":
+			return h(LivePage, null);
 		case "groups":
-			return name ? h(GroupPage, { name }) : h(GroupsPage, null);
+			return name ? h(GroupPage, { name, tab }) : h(GroupsPage, null);
 		case "cluster":
 			return h(ClusterPage, null);
 		case "access":

@@ -13,6 +13,7 @@ import { theme } from "./theme.js";
 const SECTIONS = /** @type {const} */ ([
 	["", "Overview", "pulse"],
 	["topics", "Topics", "layers"],
+	["live", "Live", "play"],
 	["groups", "Groups", "people"],
 	["cluster", "Cluster", "cube"],
 	["access", "Access", "key"],

@@ -21,11 +21,18 @@ export function parsePosition(typed, now) {
 	const text = typed.trim();
 	if (/^(@?\d+|earliest|latest)$/i.test(text)) return text.toLowerCase();
 	const error = "Enter an offset, an age such as 15m, or a time such as 2026-01-31 14:30.";
-	const [, date, time = "00:00"] = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d\S*))?$/i.exec(text) ?? [];
-	const moment = new Date(date ? `${date}T${time.toUpperCase()}` : now - parseScaled(text, DURATIONS, error));
+	const ms = /^\d{4}-/.test(text) ? parseTime(text, error) : now - parseScaled(text, DURATIONS, error);
+	if (ms < 0) throw new InputError(error);
+	return new Date(ms).toISOString();
+}
+
+/** Returns the milliseconds of a date with an optional time. @param {string} text @param {string} error */
+export function parseTime(text, error) {
+	const [, date, time = "00:00"] = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d\S*))?$/i.exec(text.trim()) ?? [];
+	const ms = Date.parse(`${date}T${time.toUpperCase()}`);
 	// Date would turn 31 February into a day in March.
-	if (!(moment.getTime() >= 0) || (date && !new Date(date).toISOString().startsWith(date))) throw new InputError(error);
-	return moment.toISOString();
+	if (!date || !(ms >= 0) || !new Date(date).toISOString().startsWith(date)) throw new InputError(error);
+	return ms;
 }
 
 /** Reverses `parsePosition` for a form. @param {string} position */

@@ -1,7 +1,7 @@
-// The calls for consumer groups.
+// The calls that consumer groups and queues share.
 
 /** Browsers resolve the names . and .. in a path, so those go into the query. @param {string} group */
-const locate = (group, suffix = "") =>
+export const locate = (group, suffix = "") =>
 	/^\.\.?$/.test(group)
 		? { path: `admin/groups/-${suffix}`, query: { group } }
 		: { path: `admin/groups/${encodeURIComponent(group)}${suffix}` };

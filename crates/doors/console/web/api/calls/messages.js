@@ -2,6 +2,7 @@
 
 import { toBase64, utf8 } from "../../text/bytes.js";
 import { ARGUMENT_LENGTH_MAX, quote } from "../../text/shell.js";
+import { DURATIONS, exact } from "../../text/units.js";
 
 /** Uses POST, because a cursor may be too long for a URL. @param {string} topic @param {Api.Browse} body @returns {Call<Api.Page>} */
 export function browse(topic, body) {
@@ -23,12 +24,28 @@ export function getMessage(topic, position, truncate) {
 	return browse(topic, { partition, from, max: 1, truncate, subscribe: false });
 }
 
-/** The way for programs to follow a topic. @param {string} topic @param {Scalar} partition @returns {Call} */
-export const stream = (topic, partition) => ({
+/** @param {string} topics Names and patterns, separated by commas. @param {{partition?: Scalar, from?: string}} [query] @returns {Call} */
+export const stream = (topics, query) => ({
 	method: "GET",
-	path: `topics/${encodeURIComponent(topic)}/stream`,
-	query: { partition },
-	hark: { name: "sub", args: [topic], options: { partition } },
+	path: `topics/${encodeURIComponent(topics).replaceAll("%2C", ",")}/stream`,
+	query,
+	hark: { name: "sub", args: topics.split(","), options: query },
+});
+
+/** @param {string} topic @param {{max: number, after?: string}} query @returns {Call<Api.ScheduledPage>} */
+export const listScheduled = (topic, query) => ({
+	method: "GET",
+	path: `topics/${encodeURIComponent(topic)}/scheduled`,
+	query,
+	hark: { name: "topic scheduled", args: [topic], options: query },
+});
+
+/** The id goes into the query, because browsers resolve . and .. in a path. @param {string} topic @param {string} id @returns {Call} */
+export const cancelScheduled = (topic, id) => ({
+	method: "DELETE",
+	path: `topics/${encodeURIComponent(topic)}/scheduled/-`,
+	query: { id },
+	hark: id.includes("\0") ? "hark topic cancel takes only text as an id." : { name: "topic cancel", args: [topic, id] },
 });
 
 /** @param {Api.Publish} body @param {string} [acks] @param {string} [file] @returns {Call<Api.Receipt>} */
@@ -42,7 +59,11 @@ export const publish = (body, acks, file) => ({
 });
 
 /** @param {Api.Publish} body @param {string} [acks] @param {string} [file] @returns {Command | string} */
-function publishCommand({ topic, message, key, partition, headers = {}, ...encodings }, acks, file) {
+function publishCommand(
+	{ topic, message, key, partition, headers = {}, id, delay_ms, deliver_at: at, ...encodings },
+	acks,
+	file,
+) {
 	const pairs = Object.entries(headers).flatMap(([name, values]) => [values].flat().map((value) => ({ name, value })));
 	/** @param {unknown} value @returns {value is string} */
 	const isText = (value) => typeof value === "string" && !value.includes("\0");
@@ -51,7 +72,9 @@ function publishCommand({ topic, message, key, partition, headers = {}, ...encod
 	if (pairs.some(({ name, value }) => !isText(value) || !/^[^=\0]+$/.test(name))) {
 		return "hark pub takes only headers of the form NAME=TEXT.";
 	}
-	const options = { key, header: pairs.map(({ name, value }) => `${name}=${value}`), partition, acks };
+	const header = pairs.map(({ name, value }) => `${name}=${value}`);
+	const delay = delay_ms == null ? undefined : exact(delay_ms, DURATIONS);
+	const options = { key, header, partition, acks, id: isText(id) ? id : undefined, delay, at };
 	const isBase64 = encodings.message_encoding === "base64";
 	if (file) return { name: "pub", args: [topic], options: { ...options, file } };
 	if (!isBase64 && isText(message) && message.length <= ARGUMENT_LENGTH_MAX)

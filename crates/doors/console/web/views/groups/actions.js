@@ -1,4 +1,4 @@
-// Resetting and deleting a group.
+// Resetting and deleting a consumer group or a queue.
 
 import { deleteGroup, resetGroup } from "../../api/calls/groups.js";
 import { now } from "../../api/session.js";
@@ -14,17 +14,23 @@ import { TopicInput } from "../../ui/topic-input.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { POSITION_HINT } from "../messages/jump.js";
+import { pauseButton } from "../queues/actions.js";
 import { topicsOf } from "./list.js";
 
 /** @param {Api.Group} group */
 export function groupActions(group) {
 	const reset = () => openDialog(["Reset ", plain(group.name)], h(Reset, { group }));
 	const remove = () => openDialog(["Delete ", plain(group.name)], deletion(group));
+	const noun = `this ${kindOf(group)}`;
 	return [
-		h(Button, { denied: denial(group, "alter", "this group"), onClick: reset }, "Reset"),
-		h(Button, { kind: "danger", denied: denial(group, "delete", "this group"), onClick: remove }, "Delete"),
+		group.queue && pauseButton(group, group.queue),
+		h(Button, { denied: denial(group, "alter", noun), onClick: reset }, "Reset"),
+		h(Button, { kind: "danger", denied: denial(group, "delete", noun), onClick: remove }, "Delete"),
 	];
 }
+
+/** @param {Api.Group} group */
+const kindOf = ({ queue }) => (queue ? "queue" : "group");
 
 /** @param {Api.Group} group */
 const membersWarning = ({ members }) =>
@@ -40,15 +46,17 @@ function Reset({ group }) {
 	});
 	// An age counts from when the form was opened, so that the commands shown do not keep changing.
 	const [opened] = useState(now);
+	const kind = kindOf(group);
 	const call = () => resetGroup(group.name, required(topic, "a topic"), target || parsePosition(position, opened));
 	return form(
-		{ verb: "Reset group", call, done: "The group has its new position" },
+		{ verb: `Reset ${kind}`, call, done: `The ${kind} has its new position`, isDangerous: Boolean(group.queue) },
 		membersWarning(group),
 		h(
 			"p",
 			null,
-			"The group continues from the new position in every partition. It skips or repeats the messages in between.",
+			`The ${kind} continues from the new position in every partition. It skips or repeats the messages in between.`,
 		),
+		group.queue && notice("warn", "The queue gives up its open messages.", "That includes leased and failed ones."),
 		h(TopicInput, { label: "Topic", ...bind("topic") }),
 		h(Segments, {
 			label: "Reset to",
@@ -63,7 +71,7 @@ function Reset({ group }) {
 const deletion = (group) =>
 	form(
 		{
-			verb: "Delete group",
+			verb: `Delete ${kindOf(group)}`,
 			call: () => deleteGroup(group.name),
 			done: `Deleted ${group.name}`,
 			onDone: () => navigate(href(["groups"])),
@@ -71,5 +79,16 @@ const deletion = (group) =>
 			typedName: group.name,
 		},
 		membersWarning(group),
-		h("p", null, "This deletes the group's positions. The messages stay."),
+		group.queue &&
+			group.queue.leased + group.queue.waiting_takes > 0 &&
+			notice(
+				"warn",
+				"Stop the queue's workers first.",
+				"The node refuses this while there are leases or waiting takes.",
+			),
+		h(
+			"p",
+			null,
+			`This deletes the ${group.queue ? "queue's settings and progress" : "group's positions"}. The messages stay.`,
+		),
 	);

@@ -1,4 +1,4 @@
-// The list of consumer groups: all of them, or those of one topic.
+// The list of consumer groups and queues: all of them, or those of one topic.
 
 import { listGroups } from "../../api/calls/groups.js";
 import { useQuery } from "../../api/query.js";
@@ -11,6 +11,7 @@ import { Filter, Segments } from "../../ui/fields.js";
 import { Page, loaded } from "../../ui/page.js";
 import { PAGE_ROWS, Pager, table } from "../../ui/table.js";
 import { h } from "../../vendor/preact.js";
+import { newQueueButton } from "../queues/settings.js";
 
 /** @param {string} [topic] */
 function currentCall(topic) {
@@ -20,7 +21,11 @@ function currentCall(topic) {
 
 export function GroupsPage() {
 	useStore(route);
-	return h(Page, { title: "Groups", calls: [currentCall()] }, h(GroupList, { topic: undefined }));
+	return h(
+		Page,
+		{ title: "Groups", calls: [currentCall()], actions: newQueueButton() },
+		h(GroupList, { topic: undefined }),
+	);
 }
 
 /** @param {{topic?: Api.Topic}} props */
@@ -49,6 +54,7 @@ export function GroupList({ topic }) {
 				value: sort,
 				onValue: (value) => replaceQuery({ sort: value, after: null }),
 			}),
+			topic && box("buttons end", newQueueButton(topic.name)),
 		),
 		loaded(query, ({ groups, total = 0, next, unavailable }) => [
 			unavailable?.[0] && notice("warn", "Some groups are missing from this list.", sentence(unavailable[0].reason)),
@@ -65,6 +71,8 @@ export function GroupList({ topic }) {
 	);
 }
 
+export const queueBadge = () => badge("plain", "queue");
+
 /** @param {Api.Group} group */
 export function stateBadge({ state, diagnosis: [finding] = [] }) {
 	if (finding) return badge("warn", finding.reason.replaceAll("_", " "));
@@ -73,7 +81,8 @@ export function stateBadge({ state, diagnosis: [finding] = [] }) {
 }
 
 /** @param {Api.Group} group */
-export function topicsOf({ commits, uncommitted = [], members }) {
+export function topicsOf({ commits, uncommitted = [], members, queue }) {
+	if (queue?.topic) return [queue.topic];
 	const assigned = members.flatMap((member) => Object.keys(member.assignment));
 	return [...new Set([...[...commits, ...uncommitted].map((it) => it.topic), ...assigned])].sort();
 }
@@ -92,10 +101,10 @@ export const groupTable = (rows, none) =>
 		empty: none,
 		keyOf: (it) => it.name,
 		columns: [
-			["Name", (it) => link(href(["groups", it.name]), plain(it.name)), "wide name"],
+			["Name", (it) => [link(href(["groups", it.name]), plain(it.name)), it.queue && [" ", queueBadge()]], "wide name"],
 			["State", stateBadge],
 			["Topics", firstTopic, "key minor"],
-			["Members", (it) => count(it.members.length), "number minor"],
+			["Members", (it) => (it.queue ? "–" : count(it.members.length)), "number minor"],
 			["Lag", (it) => (it.lag === null ? "unknown" : count(it.lag)), "number"],
 			["Oldest unread", (it) => age(it.oldest_unread), "number minor"],
 		],

@@ -1,34 +1,40 @@
-// The page of a group: why it is stuck, its lag, its members and its commits.
+// The page of a group: why it is stuck, its lag, its members and its commits. A queue shares the heading and the findings.
 
 import { getGroup } from "../../api/calls/groups.js";
 import { useQuery } from "../../api/query.js";
 import { now } from "../../api/session.js";
+import { useStore } from "../../api/store.js";
 import { REFRESH_MS } from "../../app/context.js";
-import { href } from "../../app/router.js";
+import { href, route } from "../../app/router.js";
 import { count, rounded } from "../../text/units.js";
 import { Chart, useSamples } from "../../ui/chart.js";
 import { age, badge, box, card, definitions, empty, link, muted, notice, plain, sentence } from "../../ui/elements.js";
-import { Page, loaded } from "../../ui/page.js";
+import { NotFound, Page, loaded } from "../../ui/page.js";
 import { table } from "../../ui/table.js";
 import { useMemo } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
+import { QUEUE_TABS, QueueDetails, queueCalls, queueSummary } from "../queues/page.js";
 import { groupActions } from "./actions.js";
-import { stateBadge } from "./list.js";
+import { queueBadge, stateBadge } from "./list.js";
 
-/** @param {{name: string}} props */
-export function GroupPage({ name }) {
+/** @param {{name: string, tab?: string}} props */
+export function GroupPage({ name, tab = "overview" }) {
+	useStore(route);
 	const query = useQuery(getGroup(name), REFRESH_MS);
 	const group = query.data;
-	const samples = useSamples(useMemo(() => group && { time: now(), lag: group.lag }, [group]));
-	const series = [{ label: "Uncommitted messages", values: samples.map((sample) => sample.lag) }];
+	const queue = group?.queue;
+	const samples = useSamples(useMemo(() => group && { time: now(), lag: queue ? queue.backlog : group.lag }, [group]));
+	const series = [{ label: queue ? "Messages" : "Uncommitted messages", values: samples.map((sample) => sample.lag) }];
 	const chart = h(Chart, { times: samples.map((sample) => sample.time), series, format: rounded });
+	if (!Object.hasOwn(QUEUE_TABS, tab)) return h(NotFound, null);
 	return h(
 		Page,
 		{
 			title: name,
 			parent: "Groups",
-			badges: group && stateBadge(group),
-			calls: [getGroup(name)],
+			badges: group && [queue && queueBadge(), stateBadge(group)],
+			summary: queue && queueSummary(queue),
+			calls: [getGroup(name), ...(queue ? queueCalls(name, tab) : [])],
 			actions: group && groupActions(group),
 		},
 		query.error?.code === "unknown_group"
@@ -41,20 +47,25 @@ export function GroupPage({ name }) {
 						link(href(["groups"]), "All groups"),
 					),
 				)
-			: loaded(query, (data) => details(data, chart)),
+			: loaded(query, (data) => [
+					findings(data),
+					queue ? h(QueueDetails, { group: data, queue, tab, chart }) : details(data, chart),
+				]),
 	);
 }
+
+/** @param {Api.Group} group */
+const findings = ({ diagnosis = [] }) =>
+	box(
+		"stack tight",
+		diagnosis.map((it) => notice("warn", sentence(it.message), sentence(it.advice))),
+	);
 
 /** @param {Api.Group} group @param {Child} chart */
 const details = (group, chart) =>
 	h(
 		Fragment,
 		null,
-		group.diagnosis &&
-			box(
-				"stack tight",
-				group.diagnosis.map((it) => notice("warn", sentence(it.message), sentence(it.advice))),
-			),
 		definitions("figures", [
 			["Lag", group.lag === null ? "unknown" : count(group.lag)],
 			["Oldest unread", age(group.oldest_unread)],

@@ -16,7 +16,7 @@ const HEX_CHARACTERS_PER_BYTE = 5;
 /** Each coloured token is an element. */
 const COLOURED_TOKENS_MAX = 10_000;
 
-/** @param {{record: Api.Message}} props */
+/** @param {{record: Api.Content}} props */
 export function Body({ record: { message, message_encoding: encoding } }) {
 	const bytes = useMemo(() => bytesOf(message ?? "", encoding), [message]);
 	const text = encoding === "base64" ? null : message;

@@ -48,16 +48,8 @@ function Messages({ topic }) {
 				? messageTable(feed.records, { hrefOf: (record) => hrefWith({ record }), search: filter.search ?? undefined })
 				: nothing(topic, filter, feed);
 	const { outage } = useStore(session);
-	const state = isPaused ? "Paused" : outage || feed.error || feed.stored === false ? "Waiting" : "Live";
 	const follow = isNewest(filter)
-		? [
-				span(state === "Live" ? "live" : "live paused", state),
-				h(
-					Button,
-					{ symbol: isPaused ? "play" : "pause", onClick: () => setPaused(!isPaused) },
-					isPaused ? "Resume" : "Pause",
-				),
-			]
+		? liveControls(isPaused, Boolean(outage || feed.error || feed.stored === false), setPaused)
 		: [
 				query.from && muted("From ", positionText(query.from)),
 				h("a", { class: "button", href: hrefWith({ from: null, order: null, cursor: null }) }, "Back to live"),
@@ -74,6 +66,16 @@ function Messages({ topic }) {
 		query.record && h(MessageDrawer, { key: query.record, topic, position: query.record }),
 	);
 }
+
+/** @param {boolean} isPaused @param {boolean} isWaiting @param {(isPaused: boolean) => void} setPaused */
+export const liveControls = (isPaused, isWaiting, setPaused) => [
+	isPaused || isWaiting ? span("live paused", isPaused ? "Paused" : "Waiting") : span("live", "Live"),
+	h(
+		Button,
+		{ symbol: isPaused ? "play" : "pause", onClick: () => setPaused(!isPaused) },
+		isPaused ? "Resume" : "Pause",
+	),
+];
 
 /** @param {Api.Topic} topic @param {Child} follow */
 function toolbar(topic, follow) {

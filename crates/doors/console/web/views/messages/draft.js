@@ -1,10 +1,13 @@
 // A message as the publish form holds it. A stored message that passes through unedited keeps every byte.
 
 import { bytesOf, parseHex, textOf, toBase64, toHex } from "../../text/bytes.js";
-import { InputError, parseCount } from "../../text/units.js";
+import { parseTime } from "../../text/time.js";
+import { InputError, parseCount, parseDuration } from "../../text/units.js";
 
 /** Browsers are slow to edit longer texts, so a larger message is republished as it is. */
 const EDITABLE_BYTES_MAX = 256 * 1024;
+/** A copy with the id of its original would not be stored. */
+const ID_HEADER = "hark-id";
 
 /**
  * @typedef {object} Value
@@ -39,10 +42,9 @@ export const draftOf = (record) => ({
 		record.size > EDITABLE_BYTES_MAX
 			? fileValue(fileNameOf(record), bytesOf(record.message ?? "", record.message_encoding))
 			: valueOf(record.message, record.message_encoding, true),
-	headers: headerPairs(record.headers).map(({ name, data, encoding }) => ({
-		name,
-		value: valueOf(data, encoding, false),
-	})),
+	headers: headerPairs(record.headers)
+		.filter(({ name }) => name !== ID_HEADER)
+		.map(({ name, data, encoding }) => ({ name, value: valueOf(data, encoding, false) })),
 });
 
 /** @param {string} name @param {Uint8Array} bytes @returns {Value} */
@@ -101,4 +103,12 @@ export function requestOf(topic, draft, partition) {
 		message,
 		message_encoding,
 	};
+}
+
+/** @param {{delivery: string, delay: string, time: string}} fields @returns {Pick<Api.Publish, "delay_ms" | "deliver_at">} */
+export function scheduleOf({ delivery, delay, time }) {
+	if (delivery === "time")
+		return { deliver_at: new Date(parseTime(time, "Enter a time such as 2027-01-31 14:30.")).toISOString() };
+	if (delivery === "delay" && !delay.trim()) throw new InputError("Enter a delay.");
+	return delivery === "delay" ? { delay_ms: parseDuration(delay, "The delay") } : {};
 }

@@ -11,15 +11,14 @@ import { size } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { Commands } from "../../ui/commands.js";
 import { Dialog } from "../../ui/dialog.js";
-import { box, definitions, empty, muted, notice, plain } from "../../ui/elements.js";
+import { box, empty, muted, notice } from "../../ui/elements.js";
 import { useSubmit } from "../../ui/form.js";
 import { loaded } from "../../ui/page.js";
 import { h } from "../../vendor/preact.js";
-import { Body } from "./body.js";
-import { fileNameOf, headerPairs } from "./draft.js";
-import { positionOf, preview } from "./table.js";
+import { SHOWN_BYTES_MAX, contents } from "./contents.js";
+import { fileNameOf } from "./draft.js";
+import { positionOf } from "./table.js";
 
-const SHOWN_BYTES_MAX = 2 ** 20;
 const DOWNLOAD_TIMEOUT_MS = 600_000;
 
 /** @param {Api.Page} page @param {string} position */
@@ -32,12 +31,14 @@ export const missingMessage = () =>
 		"It was deleted or compacted, or this node cannot read its partition now.",
 	);
 
-/** @param {{topic: Api.Topic, position: string}} props */
-export function MessageDrawer({ topic, position }) {
+/** @typedef {Pick<Api.Topic, "name" | "allowed">} Topic */
+
+/** @param {{topic: Topic, position: string, onClose?: () => void}} props */
+export function MessageDrawer({ topic, position, onClose = () => replaceQuery({ record: null }) }) {
 	const query = useQuery(getMessage(topic.name, position, SHOWN_BYTES_MAX));
 	return h(
 		Dialog,
-		{ title: "Message", isDrawer: true, onClose: () => replaceQuery({ record: null }) },
+		{ title: "Message", isDrawer: true, onClose },
 		loaded(query, (page) => {
 			const record = recordAt(page, position);
 			return record ? h(Details, { topic, record }) : missingMessage();
@@ -45,7 +46,7 @@ export function MessageDrawer({ topic, position }) {
 	);
 }
 
-/** @param {{topic: Api.Topic, record: Api.Message}} props */
+/** @param {{topic: Topic, record: Api.Message}} props */
 function Details({ topic, record }) {
 	const position = positionOf(record);
 	const download = useSubmit(async () => {
@@ -54,24 +55,17 @@ function Details({ topic, record }) {
 		save(bytesOf(message ?? "", encoding), fileNameOf(record));
 	});
 	const edit = () => navigate(href(["topics", topic.name, "publish"], { copy: position }));
-	const headers = headerPairs(record.headers);
+	/** @type {import("./contents.js").Facts} */
+	const facts = [
+		["Time", [localTime(record.timestamp), " ", muted(TIME_ZONE)]],
+		["Position", `partition ${record.partition}, offset ${record.offset}`],
+		["Size", size(record.size)],
+	];
+	const remark =
+		record.truncated && notice("info", `This shows the first ${size(SHOWN_BYTES_MAX)}.`, "The download has all of it.");
 	return box(
 		"stack",
-		definitions("facts", [
-			["Time", [localTime(record.timestamp), " ", muted(TIME_ZONE)]],
-			["Position", `partition ${record.partition}, offset ${record.offset}`],
-			["Size", size(record.size)],
-			["Key", record.key === null ? muted("none") : h("code", null, preview(record.key, record.key_encoding))],
-		]),
-		headers.length > 0 && [
-			h("h3", null, "Headers"),
-			definitions(
-				"facts mono",
-				headers.map(({ name, data, encoding }) => [plain(name), preview(data, encoding)]),
-			),
-		],
-		record.truncated && notice("info", `This shows the first ${size(SHOWN_BYTES_MAX)}.`, "The download has all of it."),
-		h(Body, { record }),
+		contents(facts, record, remark),
 		download.failure,
 		box(
 			"buttons",

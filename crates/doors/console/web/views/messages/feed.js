@@ -10,7 +10,7 @@ import { PAGE_ROWS } from "../../ui/table.js";
 import { useRef, useState } from "../../vendor/hooks.js";
 
 export const ROWS_MAX = 200;
-const PREVIEW_BYTES = 400;
+export const PREVIEW_BYTES = 400;
 /** The node ends each round of a search after about half a second. */
 const SEARCH_ROUNDS_MAX = 20;
 const POLL_MS = 1000;

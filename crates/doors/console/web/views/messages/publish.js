@@ -5,6 +5,7 @@ import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
 import { denial } from "../../app/context.js";
 import { route } from "../../app/router.js";
+import { TIME_ZONE } from "../../text/time.js";
 import { Button } from "../../ui/button.js";
 import { box, card, muted } from "../../ui/elements.js";
 import { Input, Select, useFields } from "../../ui/fields.js";
@@ -12,7 +13,7 @@ import { form } from "../../ui/form.js";
 import { loaded } from "../../ui/page.js";
 import { useRef, useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
-import { BLANK, draftOf, requestOf } from "./draft.js";
+import { BLANK, draftOf, requestOf, scheduleOf } from "./draft.js";
 import { missingMessage, recordAt } from "./drawer.js";
 import { Receipt } from "./receipt.js";
 import { ValueInput } from "./value-input.js";
@@ -46,7 +47,14 @@ function Republisher({ topic, position }) {
 /** @param {{topic: Api.Topic, original?: Api.Message}} props */
 function Editor({ topic, original }) {
 	const [draft, setDraft] = useState(() => (original ? draftOf(original) : BLANK));
-	const [{ partition, acks }, bind] = useFields({ partition: "", acks: "" });
+	const [{ partition, acks, id, ...timing }, bind] = useFields({
+		partition: "",
+		acks: "",
+		id: "",
+		delivery: "",
+		delay: "",
+		time: "",
+	});
 	const [receipt, setReceipt] = useState(/** @type {Api.Receipt | undefined} */ (undefined));
 	/** @param {Partial<typeof draft>} changes */
 	const change = (changes) => setDraft((old) => ({ ...old, ...changes }));
@@ -55,7 +63,7 @@ function Editor({ topic, original }) {
 	const fileName = message.format === "file" ? message.file?.name : undefined;
 	const call = () =>
 		publish(
-			requestOf(topic.name, draft, isLeader ? partition : ""),
+			{ ...requestOf(topic.name, draft, isLeader ? partition : ""), id: id || undefined, ...scheduleOf(timing) },
 			(acks in ACKS[topic.mode] && acks) || undefined,
 			fileName,
 		);
@@ -85,6 +93,13 @@ function Editor({ topic, original }) {
 					muted(`The other ${headers.length - EDITABLE_HEADERS_MAX} stay as they are.`),
 				headers.length < EDITABLE_HEADERS_MAX &&
 					box("buttons", h(Button, { symbol: "plus", onClick: addHeader }, "Add header")),
+				h(Input, {
+					label: "Message id",
+					placeholder: "none",
+					hint: "A repeat within five minutes is stored only once.",
+					...bind("id"),
+				}),
+				deliveryRow(timing.delivery, bind),
 				box(
 					"row",
 					h(Select, { label: "Wait for the disks of", options: ACKS[topic.mode], ...bind("acks") }),
@@ -95,6 +110,20 @@ function Editor({ topic, original }) {
 		h(Receipt, { topic, receipt }),
 	);
 }
+
+/** @param {string} delivery @param {(name: "delivery" | "delay" | "time") => Pick<import("../../ui/fields.js").Field, "value" | "onValue">} bind */
+const deliveryRow = (delivery, bind) =>
+	box(
+		"row",
+		h(Select, {
+			label: "Deliver",
+			options: { "": "Now", delay: "After a delay", time: "At a time" },
+			...bind("delivery"),
+		}),
+		delivery === "delay" && h(Input, { label: "Delay", hint: "Such as 30s, 10m or 7d.", ...bind("delay") }),
+		delivery === "time" &&
+			h(Input, { label: "Time", hint: `In ${TIME_ZONE}, such as 2027-01-31 14:30.`, ...bind("time") }),
+	);
 
 /** @param {import("./draft.js").Header[]} headers @param {(headers: import("./draft.js").Header[]) => void} onChange */
 const headerRows = (headers, onChange) =>

@@ -7,7 +7,7 @@ import { size } from "../../text/units.js";
 import { badge, span } from "../../ui/elements.js";
 import { table } from "../../ui/table.js";
 import { h } from "../../vendor/preact.js";
-import { ROWS_MAX } from "./feed.js";
+import { PREVIEW_BYTES, ROWS_MAX } from "./feed.js";
 
 const SEALED_MAGIC = "89 48 53 01";
 
@@ -20,7 +20,7 @@ export const isSealed = (bytes) => toHex(bytes.subarray(0, 4)) === SEALED_MAGIC;
 /** @param {Api.Message[]} rows @param {{hrefOf: (position: string) => string, search?: string, isCompact?: boolean}} options */
 export function messageTable(rows, { hrefOf, search, isCompact }) {
 	/** @param {Api.Message} record */
-	const time = (record) => h("a", { href: hrefOf(positionOf(record)) }, dated(localTime(record.timestamp), isCompact));
+	const time = (record) => h("a", { href: hrefOf(positionOf(record)) }, timeOf(record.timestamp, isCompact));
 	/** @type {(import("../../ui/table.js").Column<Api.Message> | false)[]} */
 	const columns = [
 		["Time", time, "opener"],
@@ -34,9 +34,38 @@ export function messageTable(rows, { hrefOf, search, isCompact }) {
 	return table({ label: "Messages", classes: "messages", rows, keyOf: positionOf, columns: shown, pageRows: ROWS_MAX });
 }
 
-/** Phones show only the time of day. @param {string} time @param {boolean} [isCompact] */
-const dated = (time, isCompact) =>
-	time.startsWith("@") ? time : [!isCompact && span("minor", time.slice(0, 11)), time.slice(11)];
+/**
+ * The columns for the key and the message of rows that were not truncated by the node.
+ * @template T @param {(row: T) => Api.Content | undefined} contentOf @returns {import("../../ui/table.js").Column<T>[]}
+ */
+export function contentColumns(contentOf) {
+	/** @param {"key" | "message"} part @param {Child} missing @returns {(row: T) => Child} */
+	const cell = (part, missing) => (row) => {
+		const content = contentOf(row);
+		if (!content || (part === "key" && content.key === null)) return missing;
+		return preview(cut(content[part], PREVIEW_BYTES), content[`${part}_encoding`]);
+	};
+	return [
+		["Key", cell("key", null), "key minor"],
+		["Message", cell("message", badge("plain", "unavailable")), "wide"],
+	];
+}
+
+/** Cuts the key and the message to `length`, a multiple of 4 for base64. @template {Api.Content} T @param {T} record @returns {T} */
+export const abridged = (record, length = PREVIEW_BYTES) => ({
+	...record,
+	key: cut(record.key, length),
+	message: cut(record.message, length),
+});
+
+/** Copies the result, because a slice would keep the whole string in memory. @param {string | null} text @param {number} length */
+const cut = (text, length) => (text && text.length > length ? structuredClone(text.slice(0, length)) : text);
+
+/** Phones show only the time of day. @param {number} ms @param {boolean} [isCompact] */
+export function timeOf(ms, isCompact) {
+	const time = localTime(ms);
+	return time.startsWith("@") ? time : [!isCompact && span("minor", time.slice(0, 11)), time.slice(11)];
+}
 
 /** Shows a key, message or header value on one line. @param {string | null} data @param {string} [encoding] @param {string} [search] */
 export function preview(data, encoding, search) {

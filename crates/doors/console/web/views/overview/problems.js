@@ -155,12 +155,12 @@ function ofWarning(warning) {
 }
 
 /** @param {Api.Group} group @returns {Problem[]} */
-const ofGroup = ({ name, lag, diagnosis = [] }) =>
+const ofGroup = ({ name, lag, queue, diagnosis = [] }) =>
 	diagnosis
 		.slice(0, 1)
 		.map(({ message, advice }) => ({
 			tone: "warn",
-			text: `Group ${name} is ${lag === null ? "stuck" : `${counted(lag, "message")} behind`}`,
+			text: `${queue ? "Queue" : "Group"} ${name} is ${lag === null ? "stuck" : `${counted(lag, "message")} behind`}`,
 			advice: `${message} ${advice}`,
-			link: [href(["groups", name]), "Show the group"],
+			link: [href(["groups", name]), `Show the ${queue ? "queue" : "group"}`],
 		}));

@@ -15,6 +15,7 @@ import { h } from "../../vendor/preact.js";
 import { GroupList } from "../groups/list.js";
 import { MessageBrowser, currentFilter } from "../messages/browser.js";
 import { Publisher } from "../messages/publish.js";
+import { Scheduled, scheduledCall } from "../messages/scheduled.js";
 import { healthBadge } from "./list.js";
 import { ModeSwitch } from "./mode.js";
 import { Replicas } from "./replicas.js";
@@ -27,10 +28,14 @@ const TABS = new Map([
 		{
 			label: "Messages",
 			view: MessageBrowser,
-			calls: (name) => [browse(name, { ...currentFilter(), max: PAGE_ROWS }), stream(name, currentFilter().partition)],
+			calls: (name) => [
+				browse(name, { ...currentFilter(), max: PAGE_ROWS }),
+				stream(name, { partition: currentFilter().partition }),
+			],
 		},
 	],
 	["publish", { label: "Publish", view: Publisher, calls: (name) => [getTopic(name)] }],
+	["scheduled", { label: "Scheduled", view: Scheduled, calls: (name) => [scheduledCall(name)] }],
 	["replicas", { label: "Replicas", view: Replicas, calls: (name) => [getProgress(name), getTopic(name)] }],
 	["groups", { label: "Groups", view: GroupList, calls: (topic) => [listGroups({ topic })] }],
 	["mode", { label: "Mode", view: ModeSwitch, calls: (name) => [getProgress(name)] }],

@@ -1,0 +1,51 @@
+// The calls that only queues have. groups.js describes, resets and deletes them.
+
+import { DURATIONS, exact } from "../../text/units.js";
+import { locate } from "./groups.js";
+
+/** @param {string} name @param {string} topic @param {string} from @param {Api.QueueSettings} config @returns {Call} */
+export const createQueue = (name, topic, from, config) => ({
+	method: "POST",
+	path: "admin/groups",
+	body: { name, kind: "queue", topic, from, config },
+	hark: { name: "group create", args: [name], options: { queue: true, topic, from, ...optionsOf(config) } },
+});
+
+/** @param {string} queue @param {Api.QueueSettings} body @returns {Call} */
+export const configureQueue = (queue, body) => ({
+	method: "PATCH",
+	...locate(queue),
+	body,
+	hark: { name: "group config", args: [queue], options: optionsOf(body) },
+});
+
+/** @param {string} queue @param {{state?: string, after?: string}} filter @returns {Call<Api.QueueMessages>} */
+export function listQueueMessages(queue, filter) {
+	const { path, query } = locate(queue, "/messages");
+	const hark = { name: "group messages", args: [queue], options: filter };
+	return { method: "GET", path, query: { ...query, ...filter }, hark };
+}
+
+/** @param {string} queue @param {number} [max] @returns {Call<Api.Redriven>} */
+export const redrive = (queue, max) => ({
+	method: "POST",
+	...locate(queue, "/redrive"),
+	body: { max },
+	hark: { name: "group redrive", args: [queue], options: { max } },
+});
+
+/** @param {string} queue @returns {Call<Api.Redriven>} */
+export const discardFailed = (queue) => ({
+	method: "DELETE",
+	...locate(queue, "/failed"),
+	hark: { name: "group discard", args: [queue] },
+});
+
+/** @param {Api.QueueSettings} settings */
+const optionsOf = (settings) =>
+	Object.fromEntries(
+		Object.entries(settings).map(([name, value]) => [
+			name.replace(/_ms$/, "").replaceAll("_", "-"),
+			name.endsWith("_ms") && typeof value === "number" ? exact(value, DURATIONS) : String(value ?? "default"),
+		]),
+	);

@@ -1,0 +1,93 @@
+// A queue's open or failed messages, a page at a time.
+
+import { listQueueMessages } from "../../api/calls/queues.js";
+import { getTopic } from "../../api/calls/topics.js";
+import { useQuery } from "../../api/query.js";
+import { useStore } from "../../api/store.js";
+import { REFRESH_MS, denial } from "../../app/context.js";
+import { route } from "../../app/router.js";
+import { TIME_ZONE, localTime } from "../../text/time.js";
+import { count, counted, duration } from "../../text/units.js";
+import { empty, muted, plain } from "../../ui/elements.js";
+import { loaded } from "../../ui/page.js";
+import { Pager, table } from "../../ui/table.js";
+import { useState } from "../../vendor/hooks.js";
+import { Fragment, h } from "../../vendor/preact.js";
+import { ContentsDrawer } from "../messages/contents.js";
+import { contentColumns, positionOf } from "../messages/table.js";
+
+export const STATES = { ready: "Ready", blocked: "Blocked", leased: "Leased", waiting: "Waiting" };
+
+/** @type {Record<string, string>} */
+const EXPLANATIONS = {
+	open: "A queue opens messages as its workers need them. The rest of the backlog stays in the topic.",
+	ready: "A message is ready when the next take can get it.",
+	blocked: "A message is blocked while an earlier one with its key is unfinished.",
+	leased: "A worker holds a lease while it processes a message.",
+	waiting: "A message waits between a nack and its next attempt.",
+	failed: "A message fails when a worker rejects it, or after its last attempt.",
+};
+
+/** @param {{name: string, queue: Api.Queue, state?: string}} props */
+export function QueueMessages({ name, queue, state }) {
+	const { after } = useStore(route).query;
+	const topic = useQuery(queue.topic === null ? null : getTopic(queue.topic));
+	const denied = topic.data && denial(topic.data, "read", "the queue's topic");
+	// The failed topic may have messages even after the queue's topic was deleted.
+	const mayList = !denied && Boolean(topic.data ?? topic.error);
+	const query = useQuery(mayList ? listQueueMessages(name, { state, after }) : null, REFRESH_MS);
+	const [opened, open] = useState(/** @type {Api.QueueMessage | null} */ (null));
+	if (queue.topic === null) return muted("There are no messages that you may see.");
+	if (denied) return empty("key", "You may not read these messages", denied);
+	const kind = state ?? "open";
+	const total = Object.entries(queue).find(([field]) => field === state)?.[1];
+	return h(
+		Fragment,
+		null,
+		loaded(query, ({ messages, next }) => [
+			table({
+				label: "Messages",
+				classes: "messages",
+				rows: messages,
+				empty: empty("check", `No ${kind} messages${after || next ? " on this page" : ""}`, EXPLANATIONS[kind]),
+				// A message may have failed, and been copied, more than once.
+				keyOf: (it) => `${positionOf(it)} ${messages.indexOf(it)}`,
+				columns: columnsOf(state, open),
+			}),
+			(next || after) &&
+				h(Pager, {
+					summary: typeof total === "number" ? counted(total, `${kind} message`) : "Oldest first",
+					name: "after",
+					next: next && !query.isStale ? { after: next } : undefined,
+				}),
+		]),
+		opened &&
+			h(ContentsDrawer, { title: "Message", facts: factsOf(opened), record: opened.record, onClose: () => open(null) }),
+	);
+}
+
+/** @param {string | undefined} state @param {(message: Api.QueueMessage) => void} open */
+function columnsOf(state, open) {
+	const hasTimer = !state || state === "leased" || state === "waiting";
+	/** @type {(import("../../ui/table.js").Column<Api.QueueMessage> | false)[]} */
+	const columns = [
+		["Position", (it) => h("button", { class: "link", onClick: () => open(it) }, positionOf(it)), "opener"],
+		!state && ["State", (it) => it.state],
+		["Worker", (it) => plain(it.consumer ?? "–"), state === "leased" ? "key" : "key minor"],
+		hasTimer && ["Time left", (it) => (it.remaining_ms === undefined ? "–" : duration(it.remaining_ms)), "number"],
+		["Attempts", (it) => count(it.attempts), "number minor"],
+		(state === "failed" || state === "waiting") && ["Reason", (it) => plain(it.reason ?? "–"), "key"],
+		...contentColumns((/** @type {Api.QueueMessage} */ it) => it.record),
+	];
+	return columns.filter((column) => column !== false);
+}
+
+/** @param {Api.QueueMessage} message @returns {import("../messages/contents.js").Facts} */
+const factsOf = ({ partition, offset, state, attempts, consumer, reason, in_failed_topic: isCopied, record }) => [
+	["State", isCopied ? "failed, and moved to the failed topic" : state],
+	reason !== undefined && ["Reason", plain(reason)],
+	["Attempts", count(attempts)],
+	consumer !== undefined && ["Worker", plain(consumer)],
+	record && ["Time", [localTime(record.timestamp), " ", muted(TIME_ZONE)]],
+	["Position", `partition ${partition}, offset ${offset}`],
+];
