@@ -51,11 +51,8 @@ scenario("following shows whole bursts, pauses, and keeps few rows of a flood", 
 	await seesColumn(page, "Messages", "Message", range(3, 0));
 
 	await press(page, "Pause");
-	const polled = page.waitForResponse(
-		async (it) => it.url().endsWith("/browse") && (await it.json()).records.length > 0,
-	);
 	await publishMany("live", 3, (n) => ({ message: `${n + 4}` }));
-	await polled;
+	await sees(page, /^7 messages · \d+ B/);
 	assert.deepEqual(await column(page, "Messages", "Message"), range(3, 0));
 	await press(page, "Resume");
 	await seesColumn(page, "Messages", "Message", range(6, 0));
