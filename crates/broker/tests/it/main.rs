@@ -40,6 +40,7 @@ mod progress;
 mod provisional;
 mod publish;
 mod publish_remote;
+mod queues;
 mod receipts;
 mod reconcile;
 mod replication;

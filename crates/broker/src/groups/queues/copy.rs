@@ -6,9 +6,8 @@ use bytes::Bytes;
 use model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use queue::OpenMessage;
 
-use crate::api::{Delivered, MessageState, QueueMessage};
+use crate::api::{Delivered, ID_HEADER, MessageState, QueueMessage};
 
-const ID_HEADER: &str = "hark-id";
 const PREFIX: &str = "hark-failed-";
 
 /// Returns the copy of a failed message. Its id is the last lease, so that a copy repeated after a failover is stored once.

@@ -2,6 +2,7 @@
 
 mod monitoring;
 mod multi_topic;
+mod queues;
 
 use std::time::Duration;
 
@@ -52,6 +53,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         time().prop_map(Response::Time),
         monitoring::response(),
         multi_topic::response(),
+        queues::response(),
         vec(publisher(), 0..3).prop_map(Response::Publishers),
         vec(vec((offset(), duration()), 0..3), 0..3).prop_map(Response::Ages),
         health().prop_map(Response::Health),
@@ -162,6 +164,7 @@ fn request_kind() -> impl Strategy<Value = RequestKind> {
         Just(RequestKind::Time),
         monitoring::request(),
         multi_topic::request(),
+        queues::request(),
         topic().prop_map(|topic| RequestKind::Publishers { topic }),
         vec(log(), 0..3).prop_map(|logs| RequestKind::Ages { logs }),
         (led(), group_request()).prop_map(|(coordinator, request)| RequestKind::Group {

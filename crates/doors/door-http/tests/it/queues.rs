@@ -122,6 +122,34 @@ async fn a_worker_that_disconnects_while_it_waits_gets_no_message() {
     assert_eq!(take(&node, json!({})).await["records"][0]["attempt"], 1);
 }
 
+/// Returns requests, and the codes with which they fail while the queue "q" has this lease and the group "g" exists.
+#[rustfmt::skip]
+fn bad_requests(lease: &Value) -> Vec<(&'static str, Value, &'static str)> {
+    let mistyped = lease.as_str().unwrap().replacen("-0-", "-1-", 1);
+    let new_queue = |name: &str, config: Value| json!({"name": name, "kind": "queue", "config": config});
+    vec![
+        ("/take", json!({"topic": "jobs", "group": "g"}), "wrong_group_kind"),
+        ("/poll", json!({"topic": "jobs", "group": "q", "consumer": "c"}), "wrong_group_kind"),
+        ("/ack", json!({"group": "g", "leases": [lease]}), "wrong_group_kind"),
+        ("/take", json!({"topic": "other", "group": "q"}), "wrong_topic"),
+        ("/take", json!({"topic": "jobs", "group": "q", "max": 0}), "invalid_request"),
+        ("/take", json!({"topic": "jobs", "group": "q", "lease_ms": 999, "ack": [lease]}), "invalid_setting"),
+        ("/take", json!({"topic": "jobs", "group": "q", "consumer": "a\nb"}), "invalid_group_name"),
+        ("/take", json!({"topic": "jobs", "group": ""}), "invalid_group_name"),
+        ("/ack", json!({"group": "none", "leases": [lease]}), "unknown_group"),
+        ("/ack", json!({"group": "q", "leases": ["nonsense"]}), "invalid_lease"),
+        ("/ack", json!({"group": "q", "leases": [mistyped]}), "invalid_lease"),
+        ("/ack", json!({"group": "q", "leases": vec![lease; 1001]}), "invalid_request"),
+        ("/nack", json!({"group": "q", "leases": [lease], "delay_ms": u64::MAX}), "invalid_setting"),
+        ("/extend", json!({"group": "q", "leases": [lease], "lease_ms": 0}), "invalid_setting"),
+        ("/admin/groups", new_queue("q", json!({"max_open": 5})), "invalid_setting"),
+        ("/admin/groups", new_queue("r", json!({"max_attempts": 0})), "invalid_setting"),
+        ("/admin/groups", new_queue("r", json!({"failed_topic": "__x"})), "invalid_setting"),
+        ("/admin/groups", json!({"name": "r", "kind": "consumer"}), "invalid_request"),
+        ("/admin/groups/q/reset", json!({"topic": "jobs", "from": "latest"}), "group_not_empty"),
+    ]
+}
+
 #[tokio::test]
 async fn bad_requests_get_their_errors_and_leave_the_lease_intact() {
     let node = node().await;
@@ -133,105 +161,7 @@ async fn bad_requests_get_their_errors_and_leave_the_lease_intact() {
     .await;
     let taken = take(&node, json!({})).await;
     let lease = &taken["records"][0]["lease"];
-    let mistyped = lease.as_str().unwrap().replacen("-0-", "-1-", 1);
-    let rows = [
-        (
-            "/take",
-            json!({"topic": "jobs", "group": "g"}),
-            "wrong_group_kind",
-        ),
-        (
-            "/poll",
-            json!({"topic": "jobs", "group": "q", "consumer": "c"}),
-            "wrong_group_kind",
-        ),
-        (
-            "/ack",
-            json!({"group": "g", "leases": [lease]}),
-            "wrong_group_kind",
-        ),
-        (
-            "/take",
-            json!({"topic": "other", "group": "q"}),
-            "wrong_topic",
-        ),
-        (
-            "/take",
-            json!({"topic": "jobs", "group": "q", "max": 0}),
-            "invalid_request",
-        ),
-        (
-            "/take",
-            json!({"topic": "jobs", "group": "q", "lease_ms": 999, "ack": [lease]}),
-            "invalid_setting",
-        ),
-        (
-            "/take",
-            json!({"topic": "jobs", "group": "q", "consumer": "a\nb"}),
-            "invalid_group_name",
-        ),
-        (
-            "/take",
-            json!({"topic": "jobs", "group": ""}),
-            "invalid_group_name",
-        ),
-        (
-            "/ack",
-            json!({"group": "none", "leases": [lease]}),
-            "unknown_group",
-        ),
-        (
-            "/ack",
-            json!({"group": "q", "leases": ["nonsense"]}),
-            "invalid_lease",
-        ),
-        (
-            "/ack",
-            json!({"group": "q", "leases": [mistyped]}),
-            "invalid_lease",
-        ),
-        (
-            "/ack",
-            json!({"group": "q", "leases": vec![lease; 1001]}),
-            "invalid_request",
-        ),
-        (
-            "/nack",
-            json!({"group": "q", "leases": [lease], "delay_ms": u64::MAX}),
-            "invalid_setting",
-        ),
-        (
-            "/extend",
-            json!({"group": "q", "leases": [lease], "lease_ms": 0}),
-            "invalid_setting",
-        ),
-        (
-            "/admin/groups",
-            json!({"name": "q", "kind": "queue", "config": {"max_open": 5}}),
-            "invalid_setting",
-        ),
-        (
-            "/admin/groups",
-            json!({"name": "r", "kind": "queue", "config": {"max_attempts": 0}}),
-            "invalid_setting",
-        ),
-        (
-            "/admin/groups",
-            json!({"name": "r", "kind": "queue", "config": {"failed_topic": "__x"}}),
-            "invalid_setting",
-        ),
-        (
-            "/admin/groups",
-            json!({"name": "r", "kind": "consumer"}),
-            "invalid_request",
-        ),
-        (
-            "/admin/groups/q/reset",
-            json!({"topic": "jobs", "from": "latest"}),
-            "group_not_empty",
-        ),
-    ];
-    for (route, body, code) in rows {
+    for (route, body, code) in bad_requests(lease) {
         assert_eq!(
             node.post(route, body.clone()).await.1["error"]["code"],
             code,

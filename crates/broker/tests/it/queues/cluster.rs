@@ -1,0 +1,155 @@
+//! Work queues across failovers and network partitions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{Broker, BrokerOptions, LeaseError, NewTopic, QueueSettingsChange, Verdict};
+use model::{Mode, NodeId};
+use parking_lot::Mutex;
+
+use super::{
+    HOUR, NACK, ack, answer, answer_to, create, groups_log, request, send, take, text, until_queue,
+};
+use crate::cluster::{ClusterNode, Hub, until_applied};
+use crate::node::{eventually, options, topic};
+use crate::progress::until;
+
+/// Three nodes with the queue "q". The first node is its coordinator.
+struct Cluster {
+    hub: Arc<Hub>,
+    nodes: Vec<ClusterNode>,
+}
+
+impl Cluster {
+    async fn new(mode: Mode) -> Self {
+        let options = BrokerOptions {
+            default_copies: 3,
+            ..options()
+        };
+        let (hub, mut nodes) = Hub::with_options(3, options).await;
+        let new = NewTopic {
+            mode,
+            replication_factor: Some(3),
+            ..NewTopic::named(topic("t"))
+        };
+        nodes[0].broker.create_topic(new).await.unwrap();
+        create(&nodes[0].broker, QueueSettingsChange::default()).await;
+        let state = || Arc::clone(hub.catalog().partition(groups_log()).unwrap());
+        eventually("the queue has three replicas", || state().isr.len() == 3).await;
+        until_applied(&nodes).await;
+        nodes.sort_by_key(|node| Some(node.id) != state().leader);
+        Self { hub, nodes }
+    }
+
+    fn node(&self, index: usize) -> (NodeId, &Broker) {
+        (self.nodes[index].id, &self.nodes[index].broker)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leases_attempts_and_acks_survive_a_failover() {
+    let cluster = Cluster::new(Mode::Leader).await;
+    let ((old, _), (_, other)) = (cluster.node(0), cluster.node(1));
+    send(other, &["a1", "a2", "b1", "c1"]).await;
+    let [a1, b1, c1] = take(other, ["a1", "b1", "c1"]).await;
+    ack(other, &b1).await;
+    answer(other, &c1, NACK).await.unwrap();
+
+    cluster.hub.cut(old, true);
+    cluster.hub.fence(old, true);
+    let [again] = take(other, ["c1"]).await;
+    assert_eq!(again.attempt, 2);
+    assert_eq!(
+        answer(other, &c1, Verdict::Ack).await,
+        Err(LeaseError::Ended)
+    );
+    ack(other, &b1).await;
+    ack(other, &a1).await;
+    take(other, ["a2"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deposed_coordinator_does_not_refuse_the_leases_of_its_successor() {
+    let cluster = Cluster::new(Mode::Leader).await;
+    let ((old, deposed), (_, other)) = (cluster.node(0), cluster.node(1));
+    send(other, &["a1"]).await;
+    cluster.hub.cut(old, true);
+    cluster.hub.fence(old, true);
+    let [job] = take(other, ["a1"]).await;
+    let stale = deposed.answer(answer_to(&job, Verdict::Ack));
+    let stale = tokio::time::timeout(Duration::from_millis(300), stale).await;
+    assert!(!matches!(stale, Ok(Ok(_))), "{stale:?}");
+    ack(other, &job).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_take_whose_response_was_lost_gets_its_messages_when_it_is_retried() {
+    let cluster = Cluster::new(Mode::Leader).await;
+    let ((coordinator, _), (_, other)) = (cluster.node(0), cluster.node(1));
+    send(other, &["a1"]).await;
+    cluster.hub.reroute_answers(coordinator, 1);
+    let [job] = take(other, ["a1"]).await;
+    assert_eq!(job.attempt, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_take_that_is_abandoned_on_another_node_gets_no_message() {
+    let cluster = Cluster::new(Mode::Leader).await;
+    let (_, other) = cluster.node(1);
+    tokio::select! {
+        biased;
+        taken = other.take(request(1, HOUR)) => panic!("{taken:?}"),
+        () = until_queue(other, |it| it.waiting_takes == 1) => {}
+    }
+    until_queue(other, |it| it.waiting_takes == 0).await;
+    send(other, &["a1"]).await;
+    let [job] = take(other, ["a1"]).await;
+    assert_eq!(job.attempt, 1);
+}
+
+/// Takes and acknowledges messages until it has had `last`. Returns all that it had.
+async fn work_until(broker: &Broker, last: &[&str]) -> BTreeSet<String> {
+    let done = Mutex::new(BTreeSet::new());
+    let round = async || {
+        let taken = broker.take(request(100, Duration::from_millis(100))).await;
+        for job in taken.unwrap_or_default().records {
+            // A lease of the fallback coordinator ends with the partition.
+            let _ = broker.answer(answer_to(&job, Verdict::Ack)).await;
+            done.lock().insert(text(&job));
+        }
+        done.lock().clone()
+    };
+    until(round, |done| last.iter().all(|it| done.contains(*it))).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
+    let cluster = Cluster::new(Mode::Gossip).await;
+    let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
+    send(alone, &["a1"]).await;
+    work_until(coordinator, &["a1"]).await;
+
+    cluster.hub.part([id]);
+    cluster.hub.move_to_minority(id);
+    cluster.hub.fence(id, true);
+    send(coordinator, &["b1"]).await;
+    send(alone, &["c1", "d1"]).await;
+    work_until(coordinator, &["b1"]).await;
+    let taken = async || alone.take(request(100, Duration::from_millis(100))).await;
+    let has_last = |jobs: &[_]| jobs.iter().any(|it| text(it) == "d1");
+    let jobs = until(taken, |it| {
+        it.as_ref().is_ok_and(|it| has_last(&it.records))
+    })
+    .await;
+    for job in jobs.unwrap().records.iter().filter(|it| text(it) != "d1") {
+        ack(alone, job).await;
+    }
+
+    // The job that the isolated side did not finish is not lost.
+    cluster.hub.part([]);
+    cluster.hub.fence(id, false);
+    cluster.hub.return_to_majority(id);
+    let done = work_until(coordinator, &["d1"]).await;
+    assert!(!done.contains("a1") && !done.contains("b1"), "{done:?}");
+}

@@ -1,0 +1,117 @@
+//! Failed messages, and the failed topic.
+
+use broker::{
+    Broker, LeaseError, MessageQuery, MessageState, QueueMessage, QueueSettingsChange, Verdict,
+};
+use model::PartitionIndex;
+
+use super::{HOUR, ack, answer, create, send, take, until_queue};
+use crate::node::{Engine, Node, offset, texts, topic};
+
+const REJECT: Verdict = Verdict::Reject { reason: None };
+
+fn with_failed_topic() -> QueueSettingsChange {
+    QueueSettingsChange {
+        max_attempts: Some(Some(2)),
+        failed_topic: Some(Some(topic("dead"))),
+        ..QueueSettingsChange::default()
+    }
+}
+
+/// Lists the failed messages in pages of one.
+async fn failed(broker: &Broker) -> Vec<QueueMessage> {
+    let (mut all, mut after) = (Vec::new(), None);
+    loop {
+        let query = MessageQuery {
+            group: "q".to_owned(),
+            state: Some(MessageState::Failed),
+            after,
+            max: 1,
+        };
+        let page = broker.queue_messages(query).await.unwrap();
+        all.extend(page.messages);
+        after = page.next;
+        if after.is_none() {
+            return all;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_kills_its_workers_fails_and_releases_its_key() {
+    let node = Node::new(Engine::Log).await;
+    send(&node.broker, &["a1", "a2"]).await;
+    create(&node.broker, with_failed_topic()).await;
+    for attempt in 1..=2 {
+        let [job] = take(&node.broker, ["a1"]).await;
+        assert_eq!(job.attempt, attempt);
+        node.clock.pass(HOUR);
+    }
+    take(&node.broker, ["a2"]).await;
+    until_queue(&node.broker, |it| it.totals.in_failed_topic == 1).await;
+    let [listed] = failed(&node.broker).await.try_into().unwrap();
+    assert_eq!(
+        (listed.attempts, listed.reason.as_deref()),
+        (2, Some("the lease expired"))
+    );
+
+    let node = node.reopen(Engine::Log).await;
+    take(&node.broker, []).await;
+    until_queue(&node.broker, |it| it.open.failed == 0).await;
+    assert_eq!(texts(&node.read_all(&topic("dead")).await), ["a1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redrive_outlasts_retention_and_publishes_nothing() {
+    let node = Node::new(Engine::Log).await;
+    let (broker, name) = (&node.broker, node.topic("t", 1).await);
+    node.send(&topic("dead"), &["from another publisher"]).await;
+    create(broker, with_failed_topic()).await;
+    send(broker, &["a1", "b1"]).await;
+    let originals = take(broker, ["a1", "b1"]).await;
+    for job in &originals {
+        answer(broker, job, REJECT).await.unwrap();
+    }
+    until_queue(broker, |it| it.totals.in_failed_topic == 2).await;
+    broker
+        .delete_records(&name, PartitionIndex(0), offset(2))
+        .await
+        .unwrap();
+    send(broker, &["a2"]).await;
+    let [a2] = take(broker, ["a2"]).await;
+
+    assert_eq!(broker.redrive("q", None).await.unwrap().count, 2);
+    let [b1] = take(broker, ["b1"]).await;
+    assert_eq!((&b1.delivered, b1.attempt), (&originals[1].delivered, 1));
+    assert_eq!(
+        answer(broker, &originals[1], Verdict::Ack).await,
+        Err(LeaseError::Ended)
+    );
+    ack(broker, &a2).await;
+    take(broker, ["a1"]).await;
+    assert_eq!(failed(broker).await, []);
+    assert_eq!(texts(&node.read_all(&name).await), ["a2"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_is_too_large_to_copy_stays_and_holds_back_no_other() {
+    let node = Node::new(Engine::Log).await;
+    let (broker, large) = (&node.broker, "a".repeat((1 << 20) - 150));
+    send(broker, &[&large]).await;
+    send(broker, &["b"]).await;
+    create(broker, with_failed_topic()).await;
+    for job in take(broker, [&large, "b"]).await {
+        answer(broker, &job, REJECT).await.unwrap();
+    }
+    until_queue(broker, |it| {
+        it.totals.in_failed_topic == 1 && it.copy_error.is_some()
+    })
+    .await;
+    let places = failed(broker)
+        .await
+        .into_iter()
+        .map(|it| it.is_in_failed_topic);
+    assert_eq!(Vec::from_iter(places), [false, true]);
+    assert_eq!(broker.redrive("q", None).await.unwrap().count, 2);
+    take(broker, [&large, "b"]).await;
+}
