@@ -1,5 +1,7 @@
 //! Runs every consumer program in the manual through a rebalance and two restarts of its node.
 
+mod worker;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,7 +15,7 @@ use crate::until;
 
 const ROUND: usize = 120;
 
-/// A Python code block from the manual that consumes in a group.
+/// A Python code block from the manual that consumes in a group or a queue.
 struct Example {
     page: PathBuf,
     code: String,
@@ -35,7 +37,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn examples() -> Vec<Example> {
+fn examples(are_workers: bool) -> Vec<Example> {
     let docs = fs::read_dir(root().join("docs")).unwrap();
     let pages = docs
         .map(|entry| entry.unwrap().path())
@@ -45,7 +47,8 @@ fn examples() -> Vec<Example> {
         let text = fs::read_to_string(&page).unwrap();
         let blocks = text.split("```python\n").skip(1);
         let blocks = blocks.map(|rest| rest.split_once("```").unwrap().0);
-        for code in blocks.filter(|code| code.contains("consumer")) {
+        let consumers = blocks.filter(|code| code.contains("consumer"));
+        for code in consumers.filter(|code| code.contains("/take") == are_workers) {
             let (page, code) = (page.clone(), code.to_owned());
             examples.push(Example { page, code });
         }
@@ -145,7 +148,7 @@ async fn the_consumers_of_the_manual_survive_a_rebalance_and_restarts() {
     if !python.exists() {
         return test_support::skip(&python.display().to_string());
     }
-    let examples = examples();
+    let examples = examples(false);
     assert!(examples.len() >= 2, "one for HTTP and one for gRPC");
     futures_util::future::join_all(examples.iter().map(|it| it.check(&python))).await;
 }
