@@ -84,7 +84,7 @@ pub(crate) enum Command {
     Unsubscribe(subscription::UnsubscribeNodeArgs),
     /// Show which nodes are subscribed to which topics.
     Subscribers,
-    /// List, describe, reset and delete consumer groups.
+    /// Administer consumer groups and work queues.
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// List, add, drain, replace, remove and recover nodes of the cluster.

@@ -11,7 +11,7 @@ pub mod unavailable;
 use hark_client::Request;
 use terminal::exit::{Failure, Outcome};
 
-/// Builds an admin request for a group. The names `.` and `..` are not valid path segments, so they go in the query.
+/// Builds an admin request for the group that the user has named.
 pub fn group_request(
     name: &str,
     method: fn(&[&str]) -> Request,
@@ -20,8 +20,5 @@ pub fn group_request(
     if name.is_empty() {
         return Err(Failure::usage("the name of a group is not empty"));
     }
-    let dots = Some(name).filter(|name| matches!(*name, "." | ".."));
-    let segment = dots.map_or(name, |_| "-");
-    let path = [&["admin", "groups", segment], rest].concat();
-    Ok(method(&path).query_opt("group", dots))
+    Ok(Request::group(name, method, rest))
 }

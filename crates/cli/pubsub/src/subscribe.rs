@@ -1,4 +1,4 @@
-//! `hark sub`: prints the messages of topics, standalone or as a member of a consumer group.
+//! `hark sub`: prints the messages of topics, standalone, as a member of a consumer group, or as a [worker](work_queue).
 //!
 //! Standalone, it fetches stored batches and resumes after the last printed message when a connection breaks. In a
 //! group it polls, and commits the messages that the program reading its output has finished (at least once). With
@@ -26,6 +26,7 @@ mod retry;
 mod stdout;
 mod stop;
 mod topic_reader;
+mod work_queue;
 
 use std::cell::Cell;
 use std::io::{IsTerminal as _, stdin};
@@ -66,6 +67,8 @@ const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time limit for the final commit and for leaving the group.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit for each of the final answers to a queue.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// The maximum number of large fetch responses in memory.
 const BACKLOGS_MAX: usize = 8;
 
@@ -129,7 +132,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
 
 impl Subscription {
     async fn ends(&self, topic: &TopicName) -> Outcome<Option<Ends>> {
-        let Some(Until::End) = self.args.until else {
+        let (Some(Until::End), None) = (self.args.until, &self.args.queue) else {
             return Ok(None);
         };
         let backoff = initial_backoff(self.args.retry_for);
@@ -193,6 +196,9 @@ impl Subscription {
 
     async fn read(&self, reader: TopicReader, stop_events: StopEvents) -> Outcome {
         let args = &self.args;
+        if let Some(queue) = &args.queue {
+            return Box::pin(work_queue::run(reader, queue, args, stop_events)).await;
+        }
         match (&args.exec, &args.group) {
             (Some(command), _) => exec::run(reader, args, command, &self.slots, stop_events).await,
             (None, Some(group)) => member::run(reader, group, args, stop_events).await,

@@ -10,6 +10,13 @@ pub fn counted(count: u64, name: &str) -> String {
     format!("{count} {name}{ending}")
 }
 
+/// Shortens a text to this many characters and an ellipsis.
+pub fn excerpt(text: &str, chars: usize) -> String {
+    let mut rest = text.chars();
+    let start: String = rest.by_ref().take(chars).collect();
+    format!("{start}{}", rest.next().map_or("", |_| "…"))
+}
+
 /// Quotes a word for a POSIX shell, if necessary.
 pub fn quoted(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.,:/".contains(&byte);

@@ -59,7 +59,10 @@ impl Client {
         self.administer(Request::get(&["admin", "stats"])).await
     }
 
-    async fn administer<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
+    pub(crate) async fn administer<T: DeserializeOwned>(
+        &self,
+        request: Request,
+    ) -> Result<T, Error> {
         let backoff = Backoff::lasting(RETRY_FOR);
         Ok(self.call_with(&request, backoff).await?)
     }

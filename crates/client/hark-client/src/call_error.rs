@@ -230,7 +230,7 @@ impl CallError {
         }
     }
 
-    fn from_answer(status: StatusCode, error: ErrorBody) -> Self {
+    pub(crate) fn from_answer(status: StatusCode, error: ErrorBody) -> Self {
         Self::Refused {
             status,
             code: error.code.into_owned(),

@@ -101,7 +101,7 @@ impl ConsumerBuilder {
 }
 
 impl Start {
-    fn to_query(&self) -> String {
+    pub(crate) fn to_query(&self) -> String {
         match self {
             Self::Earliest => "earliest".to_owned(),
             Self::Latest => "latest".to_owned(),
@@ -111,7 +111,7 @@ impl Start {
     }
 }
 
-fn record_gaps(gaps: &mut Vec<Gap>, new: Vec<Gap>) {
+pub(crate) fn record_gaps(gaps: &mut Vec<Gap>, new: Vec<Gap>) {
     gaps.extend(new);
     gaps.truncate(GAPS_MAX);
 }

@@ -1,4 +1,5 @@
-//! The Rust client for Hark: an idempotent [`Producer`], a [`Consumer`], a [`GroupConsumer`] and topic administration.
+//! The Rust client for Hark: an idempotent [`Producer`], a [`Consumer`], a [`GroupConsumer`], a [`Worker`] for queues,
+//! and administration.
 //!
 //! ```
 //! use hark_client::{Client, Error, Message, Start};
@@ -49,6 +50,7 @@ mod message;
 mod overview;
 pub mod producer;
 mod proxy;
+mod queues;
 pub mod ranges;
 mod request;
 mod scheduled;
@@ -57,6 +59,7 @@ mod servers;
 pub mod sse;
 pub mod url;
 mod wait_limit;
+mod worker;
 
 pub use access::{Access, Login, LoginFile, plain_http};
 pub use backoff::Backoff;
@@ -72,10 +75,11 @@ pub use envelope;
 pub use error::Error;
 pub use http_api::{
     BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate,
-    CreateTopicRequest as NewTopic, GapAnswer as Gap, ModeName as Mode,
-    PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress, Receipt,
-    ScheduleReceipt, ScheduledAnswer as ScheduledPage, StatsAnswer as ClusterStats,
-    TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
+    CreateTopicRequest as NewTopic, GapAnswer as Gap, GroupAnswer as GroupDescription,
+    ModeName as Mode, PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress,
+    QueueConfigRequest as QueueSettings, QueueMessagesAnswer as QueueMessagePage, Receipt,
+    RedriveAnswer as Redriven, ScheduleReceipt, ScheduledAnswer as ScheduledPage,
+    StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};
@@ -86,3 +90,4 @@ pub use redact::escape;
 pub use request::Request;
 pub use scheduled::Schedule;
 pub use tls::Identity;
+pub use worker::{Lease, LeasedMessage, Verdict, Worker};

@@ -68,6 +68,13 @@ impl Request {
             .waits(wait)
     }
 
+    /// Creates an admin request for a group or queue. A name that is not a valid path segment goes in the query.
+    pub fn group(name: &str, method: fn(&[&str]) -> Self, rest: &[&str]) -> Self {
+        let in_query = Some(name).filter(|name| matches!(*name, "" | "." | ".."));
+        let segment = in_query.map_or(name, |_| "-");
+        method(&[&["admin", "groups", segment], rest].concat()).query_opt("group", in_query)
+    }
+
     fn new(method: Method, path: &[&str], is_idempotent: bool) -> Self {
         Self {
             method,

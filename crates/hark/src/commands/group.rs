@@ -1,5 +1,7 @@
-//! `hark group`: list, describe, reset and delete consumer groups.
+//! `hark group`: the administration of consumer groups and work queues.
 
+mod queue;
+mod queue_table;
 mod table;
 
 use clap::Subcommand;
@@ -17,7 +19,7 @@ const NOTES_MAX: usize = 20;
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]
 pub(crate) enum GroupCommand {
-    /// List groups.
+    /// List consumer groups and queues.
     List {
         /// Only groups whose name contains this text, ignoring case.
         #[arg(long, env = "HARK_GROUP_LIST_CONTAINS", value_name = "TEXT")]
@@ -26,12 +28,12 @@ pub(crate) enum GroupCommand {
         #[arg(long, env = "HARK_GROUP_LIST_TOPIC")]
         topic: Option<TopicName>,
     },
-    /// Show one group: members, progress and lag, to find out why a consumer is stuck.
+    /// Show one group or queue: its progress and lag, to find out why a consumer is stuck.
     Describe {
         /// The group.
         name: String,
     },
-    /// Move a group without members to another position in a topic.
+    /// Move a group without members to another position in a topic. A queue gives up its open messages.
     Reset {
         /// The group.
         name: String,
@@ -47,9 +49,28 @@ pub(crate) enum GroupCommand {
         )]
         from: String,
     },
-    /// Delete a group without members, and its committed offsets.
+    /// Delete a group without members, or a queue without workers, and its progress.
     Delete {
         /// The group.
+        name: String,
+    },
+    /// Create a work queue.
+    Create(queue::CreateArgs),
+    /// Change the settings of a queue, or show them.
+    Config(queue::ConfigArgs),
+    /// List the open or failed messages of a queue, oldest first.
+    Messages(queue::MessagesArgs),
+    /// Deliver the failed messages of a queue again, with all their attempts.
+    Redrive {
+        /// The queue.
+        name: String,
+        /// Maximum number of messages, oldest first [default: all].
+        #[arg(long, env = "HARK_GROUP_REDRIVE_MAX", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+        max: Option<u64>,
+    },
+    /// Give up the failed messages of a queue. Their records are not deleted.
+    Discard {
+        /// The queue.
         name: String,
     },
 }
@@ -83,13 +104,21 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
                 table
             })?;
         }
+        GroupCommand::Create(args) => queue::create(args, &mut context).await?,
+        GroupCommand::Config(args) => queue::config(args, &mut context).await?,
+        GroupCommand::Messages(args) => queue::messages(args, &mut context).await?,
+        GroupCommand::Redrive { name, max } => queue::redrive(&name, max, &mut context).await?,
+        GroupCommand::Discard { name } => queue::discard(&name, &mut context).await?,
     }
     context.out.flush()
 }
 
 async fn list(request: &Request, context: &mut Context) -> Outcome {
     let answer: GroupsAnswer = context.client.call(request).await?;
-    context.out.show(&answer, || table::list(&answer.groups))?;
+    match context.out.format {
+        Format::Json => context.out.json(&answer)?,
+        Format::Table => context.out.line(&tables(&answer.groups))?,
+    }
     context.out.flush()?;
     for silent in &answer.unavailable {
         let who = match silent.node {
@@ -104,23 +133,42 @@ async fn list(request: &Request, context: &mut Context) -> Outcome {
     Ok(())
 }
 
+/// Returns a table of the consumer groups and one of the queues. Omits an empty one, unless both are.
+fn tables(all: &[GroupAnswer]) -> String {
+    let (queues, groups): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.queue.is_some());
+    let tables = [
+        (queues.is_empty() || !groups.is_empty()).then(|| table::list(&groups).text()),
+        (!queues.is_empty()).then(|| queue_table::list(&queues).text()),
+    ];
+    Vec::from_iter(tables.into_iter().flatten()).join("\n\n")
+}
+
 fn show(group: &GroupAnswer, out: &mut Out) -> Outcome {
     if out.format == Format::Json {
         return out.json(group);
     }
-    out.line(&table::summary(group).text())?;
+    let summary = match &group.queue {
+        Some(queue) => queue_table::summary(group, queue),
+        None => table::summary(group),
+    };
+    out.line(&summary.text())?;
     out.line("")?;
     for finding in &group.diagnosis {
         out.line(&escaped(&finding.message))?;
         out.line(&format!("  {}", escaped(&finding.advice)))?;
         out.line("")?;
     }
-    out.line(&table::members(group).text())?;
-    for remark in table::remarks(group) {
-        out.line(&escaped(&remark))?;
+    if let Some(queue) = &group.queue {
+        let header = Table::new(&["SETTING", "VALUE"]);
+        out.line(&queue_table::with_settings(header, queue).text())?;
+    } else {
+        out.line(&table::members(group).text())?;
+        for remark in table::remarks(group) {
+            out.line(&escaped(&remark))?;
+        }
+        out.line("")?;
+        out.line(&table::positions(group).text())?;
     }
-    out.line("")?;
-    out.line(&table::positions(group).text())?;
     let positions = group.commits.iter().chain(&group.uncommitted);
     let unknown = positions.filter_map(|it| Some((it, it.reason.as_ref()?)));
     for (it, reason) in unknown.take(NOTES_MAX) {

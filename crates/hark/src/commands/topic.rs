@@ -191,7 +191,7 @@ pub(crate) enum IntegrityArg {
 
 /// A setting's new value. `None` resets it to the default.
 #[derive(Debug, Clone, Copy)]
-struct OrDefault<T>(Option<T>);
+pub(super) struct OrDefault<T>(pub(super) Option<T>);
 
 impl<T: std::str::FromStr> std::str::FromStr for OrDefault<T> {
     type Err = T::Err;

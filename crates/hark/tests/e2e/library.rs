@@ -1,6 +1,7 @@
 //! The `hark-client` library, used as an application would use it, against real nodes.
 
 mod multi_topic;
+mod queues;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use expect_test::expect_file;
 
 use crate::support::{hark, run, run_with_input, unreachable_url};
 
-const EVERY_COMMAND: [&[&str]; 20] = [
+const EVERY_COMMAND: [&[&str]; 21] = [
     &[],
     &["serve"],
     &["init"],
@@ -14,6 +14,7 @@ const EVERY_COMMAND: [&[&str]; 20] = [
     &["pub"],
     &["sub"],
     &["group"],
+    &["group", "create"],
     &["node"],
     &["node", "add"],
     &["node", "remove"],

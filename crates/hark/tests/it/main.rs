@@ -32,6 +32,7 @@ mod nonexistent_topic;
 mod outage;
 mod output_safety;
 mod patterns;
+mod queues;
 mod reading;
 mod ready;
 mod rebalance;

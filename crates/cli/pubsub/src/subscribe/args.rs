@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use clap::Args;
 use clap::builder::BoolishValueParser;
+use clap::{ArgGroup, Args};
 use hark_client::consumer::Membership;
 use http_api::{NodeRef, STARTS, StartAt, parse_start};
 use model::{Timestamp, TopicName, TopicSelector};
@@ -16,6 +16,7 @@ use crate::sealing::OpenArgs;
 
 /// Options of `hark sub`.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("shared").args(["group", "queue"])))]
 pub struct SubscribeArgs {
     /// The topics; without any, the command asks for one. In a pattern such as 'orders.*' a star
     /// stands for any characters, and topics that are created later are followed too.
@@ -23,10 +24,11 @@ pub struct SubscribeArgs {
     pub(super) topics: Vec<TopicSelector>,
     /// Start position: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
-    /// if there is none].
+    /// if there is none; earliest for a new queue].
     #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked_start)]
     pub(super) from: Option<String>,
-    /// Stop position: `end` means everything published before the command started.
+    /// Stop position: `end` means everything published before the command started; with --queue,
+    /// that no message is unfinished.
     #[arg(long, env = "HARK_SUB_UNTIL", value_name = "POSITION")]
     pub(super) until: Option<Until>,
     /// Read only these partitions, separated by commas.
@@ -44,12 +46,22 @@ pub struct SubscribeArgs {
     /// so. Unfinished messages are redelivered.
     #[arg(long, short, env = "HARK_SUB_GROUP", value_name = "NAME")]
     pub(super) group: Option<String>,
-    /// Name of this member; after a restart it gets its old partitions back [default: random].
+    /// Take single messages from this work queue, which is created if necessary. Any number of workers
+    /// can share it. A message is acknowledged once it is printed, or when --exec says so.
+    #[arg(
+        long,
+        env = "HARK_SUB_QUEUE",
+        value_name = "NAME",
+        conflicts_with_all = ["group", "partition", "no_commit", "prefer_replica", "order", "session_timeout"]
+    )]
+    pub(super) queue: Option<String>,
+    /// Name of this member or worker; after a restart a member gets its old partitions back [default:
+    /// random].
     #[arg(
         long,
         env = "HARK_SUB_CONSUMER",
         value_name = "NAME",
-        requires = "group"
+        requires = "shared"
     )]
     pub(super) consumer: Option<String>,
     /// Start at the group's commits, and leave them where they are.
@@ -58,7 +70,8 @@ pub struct SubscribeArgs {
     /// Run this shell command for each message, which it gets on its standard input. The message is
     /// done when the command ends with 0. HARK_TOPIC, HARK_PARTITION, HARK_OFFSET, HARK_KEY,
     /// HARK_TIMESTAMP, HARK_HEADERS (JSON) and HARK_ATTEMPT (from 1) describe it; HARK_DELETED is 1
-    /// for the deletion of a key.
+    /// for the deletion of a key. With --queue, 65 rejects the message, and after any other exit code
+    /// the queue delivers it again.
     #[arg(
         long,
         env = "HARK_SUB_EXEC",
@@ -206,6 +219,15 @@ impl SubscribeArgs {
         let why = match (&self.exec, &self.failed_topic) {
             // The shell treats an empty command as a success, so every message would be committed unprocessed.
             (Some(exec), _) if exec.trim().is_empty() => "--exec: the command is empty",
+            (_, Some(_)) if self.queue.is_some() => {
+                "--failed-topic: a queue has its own; set it with `hark group config NAME --failed-topic TOPIC`"
+            }
+            _ if self.queue.is_some() && self.retries.is_some() => {
+                "--retries: a queue counts the attempts; set them with `hark group config NAME --max-attempts N`"
+            }
+            _ if self.queue.is_some() && self.only_topic().is_none() => {
+                "--queue: name one topic, without a pattern"
+            }
             (_, Some(failed)) if self.names(failed) => {
                 "--failed-topic: name another topic than the one that is read"
             }

@@ -25,9 +25,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::cursor::Cursor;
 
-use self::command::{CommandHandler, Phase};
+use self::command::CommandHandler;
+pub(super) use self::command::{Invocation, Phase, place};
 use self::failed_topic::FailedTopic;
 use self::polling::Committing;
+pub(super) use self::process::{KILL_AFTER, SIGNAL_BASE};
 use self::queue::{Job, JobEnd, Queue};
 pub(super) use self::slots::JobSlots;
 use super::idle::Idle;
@@ -267,7 +269,7 @@ impl Runner {
             ));
             // Kill the commands before leaving, or the partition's next owner could run a message that still runs here.
             self.phase.send_replace(Phase::Terminating);
-            self.drain(false, process::KILL_AFTER + HURRY).await;
+            self.drain(false, KILL_AFTER + HURRY).await;
         }
         // Cancel the poll in flight: if it reached the coordinator after the leave request, the member would rejoin.
         self.tasks.shutdown().await;

@@ -8,7 +8,7 @@ use pubsub::subscribe::Crowd;
 use terminal::output::Table;
 use terminal::time::{now, rough};
 
-pub(super) fn list(groups: &[GroupAnswer]) -> Table {
+pub(super) fn list(groups: &[&GroupAnswer]) -> Table {
     let mut table = Table::new(&["GROUP", "STATE", "GENERATION", "MEMBERS", "TOPICS", "LAG"]);
     for group in groups {
         table.row([
@@ -113,11 +113,11 @@ fn lag(group: &GroupAnswer) -> Option<u64> {
     group.lag.or_else(committed)
 }
 
-fn or_unknown(number: Option<u64>) -> String {
+pub(super) fn or_unknown(number: Option<u64>) -> String {
     number.map_or_else(|| "?".to_owned(), |number| number.to_string())
 }
 
-fn ago(time: i64) -> String {
+pub(super) fn ago(time: i64) -> String {
     // The node's clock may be ahead of the local clock.
     let elapsed = u64::try_from(now().saturating_sub(time)).unwrap_or(0);
     format!("{} ago", rough(Duration::from_millis(elapsed)))
@@ -223,11 +223,11 @@ mod tests {
         expect![[r#"
             GROUP  STATE   GENERATION  MEMBERS  TOPICS  LAG
             g      stable  3           1        t       ?"#]]
-        .assert_eq(&list(&[group()]).text());
+        .assert_eq(&list(&[&group()]).text());
         let whole = GroupAnswer {
             lag: Some(5003),
             ..group()
         };
-        assert!(list(&[whole]).text().ends_with("5003"));
+        assert!(list(&[&whole]).text().ends_with("5003"));
     }
 }

@@ -7,7 +7,7 @@ use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::Outcome;
 use terminal::output::{Table, note};
-use terminal::text::escaped;
+use terminal::text::{escaped, excerpt};
 use terminal::time::rfc3339;
 
 /// The number of characters that the table shows of a key or message.
@@ -55,11 +55,7 @@ pub(super) async fn cancel(name: &TopicName, id: &str, context: &mut Context) ->
 }
 
 fn table(page: &ScheduledAnswer<'_>) -> Table {
-    let excerpt = |text: Option<&str>| {
-        let mut chars = text.unwrap_or("-").chars();
-        let start: String = chars.by_ref().take(EXCERPT_CHARS).collect();
-        format!("{start}{}", chars.next().map_or("", |_| "…"))
-    };
+    let excerpt = |text: Option<&str>| excerpt(text.unwrap_or("-"), EXCERPT_CHARS);
     let mut table = Table::new(&["DUE", "ID", "KEY", "MESSAGE"]);
     for message in &page.messages {
         table.row([

@@ -19,6 +19,13 @@ describe a group | group describe g
 describe a group | group list
 reset a group | group reset g t
 delete a group | group delete g
+create or configure a queue | group create g --queue
+create or configure a queue | group config g --max-attempts 3
+read or commit in a group | sub t --queue g --until end
+describe a group | group config g
+create or configure a queue | group redrive g
+create or configure a queue | group discard g
+delete a group | group delete g
 set `retention_ms` | topic config t --retention 1h --cleanup delete
 set `partitions` | topic config t --partitions 2 --min-isr 1
 change the mode | topic mode t gossip

@@ -1,7 +1,7 @@
 //! Runs the `--exec` command for one message, with retries.
 
 use std::ffi::OsStr;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, PipeWriter};
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::Command;
 use std::sync::Arc;
@@ -37,8 +37,19 @@ pub(super) struct CommandHandler {
     pub(super) phase: watch::Receiver<Phase>,
 }
 
+/// One run of the command for one message.
+#[derive(Debug)]
+pub(in crate::subscribe) struct Invocation<'a> {
+    pub command: &'a str,
+    pub topic: &'a TopicName,
+    pub message: &'a RecordAnswer<'a>,
+    /// The payload, decrypted if it was sealed.
+    pub input: &'a [u8],
+    pub attempt: u32,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+pub(in crate::subscribe) enum Phase {
     Running,
     /// Commands may finish, and are not retried.
     Draining,
@@ -55,7 +66,7 @@ impl CommandHandler {
         opened: OpenResult,
         started_in: Phase,
     ) -> Outcome<JobEnd> {
-        let slot = match self.during(started_in, self.slots.take()).await {
+        let slot = match during(&self.phase, started_in, self.slots.take()).await {
             Some(Some(slot)) => slot,
             Some(None) => return Ok(JobEnd::Unfinished),
             None => return Ok(JobEnd::NotStarted),
@@ -78,12 +89,16 @@ impl CommandHandler {
         let (mut runs, mut backoff) = (0, Backoff::exponential(PAUSE_FIRST, PAUSE_MAX));
         loop {
             runs += 1;
-            let mut process = self.spawn(message, bytes, runs)?;
-            let Some(code) = self.during(Phase::Draining, process.wait()).await else {
-                process.terminate().await;
+            let invocation = Invocation {
+                command: &self.command,
+                topic: &self.topic,
+                message,
+                input: bytes,
+                attempt: runs,
+            };
+            let Some(code) = invocation.run(None, &self.phase).await? else {
                 return Ok(JobEnd::Unfinished);
             };
-            let code = code.while_doing("wait for the command")?;
             if code == 0 {
                 return Ok(JobEnd::Done);
             }
@@ -96,7 +111,10 @@ impl CommandHandler {
                 place(message),
                 pause.as_secs_f64()
             ));
-            if self.during(Phase::Running, sleep(pause)).await.is_none() {
+            if during(&self.phase, Phase::Running, sleep(pause))
+                .await
+                .is_none()
+            {
                 return Ok(JobEnd::Unfinished);
             }
         }
@@ -111,31 +129,42 @@ impl CommandHandler {
             ))),
         }
     }
+}
 
-    /// Awaits a future. Returns `None` if the shutdown advances beyond `phase` first.
-    async fn during<T>(&self, phase: Phase, waiting: impl Future<Output = T>) -> Option<T> {
-        let mut current = self.phase.clone();
-        tokio::select! {
-            biased;
-            _ = current.wait_for(|current| *current > phase) => None,
-            came = waiting => Some(came),
+impl Invocation<'_> {
+    /// Returns the command's exit code, or `None` if the shutdown has terminated it. Without `stderr`, the command
+    /// inherits standard error.
+    pub(in crate::subscribe) async fn run(
+        &self,
+        stderr: Option<PipeWriter>,
+        phase: &watch::Receiver<Phase>,
+    ) -> Outcome<Option<i32>> {
+        let mut process = self.spawn(stderr)?;
+        let code = during(phase, Phase::Draining, process.wait()).await;
+        if code.is_none() {
+            process.terminate().await;
         }
+        code.transpose().while_doing("wait for the command")
     }
 
-    fn spawn(&self, of: &RecordAnswer<'_>, bytes: &[u8], run: u32) -> Outcome<Process> {
+    fn spawn(&self, stderr: Option<PipeWriter>) -> Outcome<Process> {
+        let of = self.message;
         let (key, _) = contents(of)?;
         let headers = serde_json::to_string(&of.headers).while_doing("write JSON")?;
         let spawn = |key: Option<&[u8]>, headers: Option<&[u8]>| {
             let mut command = Command::new("sh");
             command
                 .arg("-c")
-                .arg(&self.command)
-                .stdin(system::os::pipe::standard_input(bytes)?)
+                .arg(self.command)
+                .stdin(system::os::pipe::standard_input(self.input)?)
                 .env("HARK_TOPIC", self.topic.as_str())
                 .env("HARK_PARTITION", of.partition.to_string())
                 .env("HARK_OFFSET", of.offset.to_string())
                 .env("HARK_TIMESTAMP", of.timestamp.to_string())
-                .env("HARK_ATTEMPT", run.to_string());
+                .env("HARK_ATTEMPT", self.attempt.to_string());
+            if let Some(stderr) = &stderr {
+                command.stderr(stderr.try_clone()?);
+            }
             variable(&mut command, "HARK_KEY", key);
             variable(&mut command, "HARK_HEADERS", headers);
             let deleted = of.message.is_none().then_some(&b"1"[..]);
@@ -154,6 +183,20 @@ impl CommandHandler {
     }
 }
 
+/// Awaits a future. Returns `None` if the shutdown advances beyond `phase` first.
+async fn during<T>(
+    current: &watch::Receiver<Phase>,
+    phase: Phase,
+    waiting: impl Future<Output = T>,
+) -> Option<T> {
+    let mut current = current.clone();
+    tokio::select! {
+        biased;
+        _ = current.wait_for(|current| *current > phase) => None,
+        came = waiting => Some(came),
+    }
+}
+
 /// Sets an environment variable, or removes the inherited one if the value is absent, too long or contains NUL.
 fn variable(command: &mut Command, name: &str, value: Option<&[u8]>) {
     let fits = |value: &&[u8]| value.len() <= VARIABLE_BYTES_MAX && !value.contains(&0);
@@ -163,7 +206,7 @@ fn variable(command: &mut Command, name: &str, value: Option<&[u8]>) {
     };
 }
 
-pub(super) fn place(message: &RecordAnswer<'_>) -> String {
+pub(in crate::subscribe) fn place(message: &RecordAnswer<'_>) -> String {
     format!(
         "offset {} of partition {}",
         message.offset, message.partition

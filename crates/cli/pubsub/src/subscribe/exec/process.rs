@@ -11,9 +11,9 @@ use terminal::output::note;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-pub(super) const KILL_AFTER: Duration = Duration::from_secs(2);
+pub(in crate::subscribe) const KILL_AFTER: Duration = Duration::from_secs(2);
 /// A shell reports death by a signal as this plus the signal's number.
-const SIGNAL_BASE: i32 = 128;
+pub(in crate::subscribe) const SIGNAL_BASE: i32 = 128;
 
 /// A command and its descendants, which are sent SIGTERM if this is dropped while it runs.
 #[derive(Debug)]

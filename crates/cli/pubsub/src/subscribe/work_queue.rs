@@ -1,0 +1,206 @@
+//! `--queue`: takes single messages from a work queue, and answers for their leases.
+//!
+//! The command takes only as many messages as it can start at once, and extends their leases until it has answered.
+//! [`print`] prints them, and [`jobs`] runs `--exec` for them.
+
+mod jobs;
+mod print;
+mod stderr;
+
+use std::future::pending;
+use std::time::Duration;
+
+use hark_client::consumer::{POLL_WAIT, POLL_WAIT_BRIEF};
+use hark_client::{CallError, ErrorCode, Lease, Request, Start, Verdict, Worker};
+use http_api::{GroupAnswer, LeasedRecordAnswer, StartAt, TakeAnswer, parse_start};
+use model::Timestamp;
+use terminal::exit::Outcome;
+use terminal::output::note;
+use terminal::stop::HURRY;
+use terminal::text::counted;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{StopEvents, SubscribeArgs, TopicReader};
+use crate::group_request;
+
+/// The takes of one command, with their retries and warnings.
+#[derive(Debug)]
+struct Source {
+    reader: TopicReader,
+    worker: Worker,
+    /// With `--until end`: the request that describes the queue.
+    describe: Option<Request>,
+    pending: Option<PendingTake>,
+}
+
+/// A take in flight. It outlives the future that waits for it, so that a shutdown can give its messages back.
+#[derive(Debug)]
+struct PendingTake {
+    sent: Instant,
+    response: JoinHandle<Result<TakeAnswer<'static>, CallError>>,
+}
+
+pub(super) async fn run(
+    reader: TopicReader,
+    queue: &str,
+    args: &SubscribeArgs,
+    stop_events: StopEvents,
+) -> Outcome {
+    let describe = group_request(queue, Request::get, &[])?;
+    let worker = reader.context.client.worker(reader.topic.as_str(), queue);
+    let worker = worker
+        .name(args.consumer.clone().unwrap_or_default())
+        .start(start(args.from.as_deref()))
+        .retry_for(args.retry_for.map_or(Duration::MAX, |span| span.0));
+    let source = Source {
+        reader,
+        worker,
+        describe: args.until.map(|_| describe),
+        pending: None,
+    };
+    match &args.exec {
+        Some(command) => jobs::run(source, command, args.jobs, stop_events).await,
+        None => print::run(source, stop_events).await,
+    }
+}
+
+impl Source {
+    /// Reaches a server and discovers the others, so that the first leases do not run meanwhile. Warns if the topic is
+    /// missing.
+    async fn connect(&mut self) -> Outcome {
+        let reader = &mut self.reader;
+        let request = Request::get(&["admin", "topics", reader.topic.as_str()]);
+        let refusal = loop {
+            match reader.context.client.call_bytes(&request).await {
+                Ok(_) => break None,
+                Err(refusal @ CallError::Refused { .. }) => break Some(refusal),
+                Err(error) => reader.retry.pause(error).await?,
+            }
+        };
+        reader.reached().await;
+        // The first take reports any other refusal.
+        if let Some(missing) = refusal.filter(|it| it.code() == Some(ErrorCode::UnknownTopic)) {
+            if self.describe.is_some() {
+                return Err(missing.into());
+            }
+            if let Some(warning) = reader.missing_topic.set(true, &reader.topic) {
+                note(&warning);
+            }
+        }
+        Ok(())
+    }
+
+    /// Leases up to `max` messages, or none if the wait times out. Returns `None` at `--until end`.
+    async fn take(&mut self, max: usize) -> Outcome<Option<Vec<LeasedRecordAnswer<'static>>>> {
+        loop {
+            match self.take_once(max).await {
+                Ok(records) => {
+                    self.reader.retry.succeeded();
+                    return Ok(records);
+                }
+                Err(error) => self.reader.retry.pause(error).await?,
+            }
+        }
+    }
+
+    async fn take_once(
+        &mut self,
+        max: usize,
+    ) -> Result<Option<Vec<LeasedRecordAnswer<'static>>>, CallError> {
+        let reader = &mut self.reader;
+        let wait = match reader.retry.is_connected() && self.describe.is_none() {
+            true => POLL_WAIT,
+            false => POLL_WAIT_BRIEF,
+        };
+        let request = self.worker.take_request(max, wait);
+        let client = reader.context.client.clone();
+        let take = self.pending.insert(PendingTake {
+            sent: Instant::now(),
+            response: tokio::spawn(async move { client.ask(&request).await }),
+        });
+        let joined = (&mut take.response).await;
+        self.pending = None;
+        let taken = joined.map_err(|error| CallError::Lost(error.to_string()))??;
+        reader.printer.gaps(&taken.gaps);
+        reader.unavailable.update(taken.unavailable);
+        if !taken.records.is_empty() {
+            reader.missing_topic.set(false, &reader.topic);
+        } else if let Some(request) = &self.describe {
+            let queue: GroupAnswer = reader.context.client.ask(request).await?;
+            if queue.lag == Some(0) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(taken.records))
+    }
+
+    /// Ends the take in flight. A recent one is awaited first: on a busy queue its response may be on the way, and those
+    /// messages would each use an attempt.
+    async fn cancel_take(&mut self) {
+        let Some(mut take) = self.pending.take() else {
+            return;
+        };
+        let response = timeout_at(take.sent + HURRY, &mut take.response).await;
+        take.response.abort();
+        if let Ok(Ok(Ok(taken))) = response {
+            let leases: Vec<_> = taken.records.iter().map(Lease::from).collect();
+            self.release(&leases, 2 * HURRY).await;
+        }
+    }
+
+    /// Returns the number of messages that `--count` still allows.
+    fn wanted(&self) -> usize {
+        let left = self.reader.printer.quota().left();
+        left.map_or(usize::MAX, |it| it.try_into().unwrap_or(usize::MAX))
+    }
+
+    /// Gives messages back without using an attempt. If that takes longer than `limit`, their leases expire instead.
+    async fn release(&self, leases: &[Lease], limit: Duration) {
+        let released = timeout(limit, self.worker.answer(leases, &Verdict::Release));
+        if !matches!(released.await, Ok(Ok(_))) {
+            note(&format!(
+                "hark: {} could not be given back, and will be delivered again after the lease",
+                counted(leases.len() as u64, "message")
+            ));
+        }
+    }
+}
+
+/// Awaits `work`, and extends the leases meanwhile. If they are lost, reports that with `on_lost` and keeps waiting.
+async fn while_leased<T>(
+    worker: &Worker,
+    leases: &[Lease],
+    on_lost: impl FnOnce(CallError),
+    work: impl Future<Output = T>,
+) -> T {
+    let extend = async {
+        on_lost(worker.keep_alive(leases).await);
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        never = extend => never,
+    }
+}
+
+fn note_lost(messages: &str, why: &CallError) {
+    let cause = match why.code() {
+        Some(ErrorCode::LeaseLost) => "it expired, or the queue was reset".to_owned(),
+        _ => why.to_string(),
+    };
+    note(&format!(
+        "hark: lost the lease for {messages}, which another worker may process too: {cause}"
+    ));
+}
+
+/// Converts `--from`, whose times are absolute by now.
+fn start(from: Option<&str>) -> Start {
+    match from.and_then(|text| parse_start(text, Timestamp::default())) {
+        None | Some(StartAt::Earliest) => Start::Earliest,
+        Some(StartAt::Latest) => Start::Latest,
+        Some(StartAt::Offset(offset)) => Start::Offset(offset.get()),
+        Some(StartAt::Time(time)) => Start::TimestampMs(time.as_millis()),
+    }
+}

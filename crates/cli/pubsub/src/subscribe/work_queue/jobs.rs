@@ -1,0 +1,248 @@
+//! Runs `--exec` for the messages of a queue. The exit code selects the answer, and the queue does the retries.
+//!
+//! Each job is a task that extends its own lease and sends its own answer, so a waiting take delays neither.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hark_client::{CallError, Lease, Verdict, Worker};
+use http_api::LeasedRecordAnswer;
+use model::TopicName;
+use terminal::exit::{Outcome, While as _};
+use terminal::output::note;
+use terminal::stop::HURRY;
+use terminal::text::counted;
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::timeout;
+
+use super::stderr::StderrTail;
+use super::{Source, note_lost, while_leased};
+use crate::sealing::OpenResult;
+use crate::subscribe::exec::{Invocation, KILL_AFTER, Phase, SIGNAL_BASE, place};
+use crate::subscribe::printer::contents;
+use crate::subscribe::{ANSWER_TIMEOUT, DRAIN_TIMEOUT, StopEvents, StopReason};
+
+/// `EX_DATAERR` of `sysexits.h`: the input is invalid, so a retry is pointless.
+const EXIT_REJECT: i32 = 65;
+
+#[derive(Debug)]
+struct Runner {
+    source: Source,
+    handler: Arc<Handler>,
+    phase: watch::Sender<Phase>,
+    jobs_max: usize,
+    jobs: JoinSet<Outcome<JobEnd>>,
+    /// The leases without an answer, by their id.
+    leases: BTreeMap<String, Lease>,
+}
+
+#[derive(Debug)]
+struct Handler {
+    worker: Worker,
+    command: String,
+    topic: TopicName,
+    phase: watch::Receiver<Phase>,
+}
+
+#[derive(Debug)]
+struct JobEnd {
+    lease: String,
+    /// True if the message counts for `--count`: its command acknowledged or rejected it.
+    is_finished: bool,
+}
+
+pub(super) async fn run(
+    source: Source,
+    command: &str,
+    jobs: Option<u16>,
+    mut stop_events: StopEvents,
+) -> Outcome {
+    let phase = watch::Sender::new(Phase::Running);
+    let handler = Handler {
+        worker: source.worker.clone(),
+        command: command.to_owned(),
+        topic: source.reader.topic.clone(),
+        phase: phase.subscribe(),
+    };
+    let mut runner = Runner {
+        source,
+        handler: Arc::new(handler),
+        phase,
+        jobs_max: jobs.map_or(1, usize::from),
+        jobs: JoinSet::new(),
+        leases: BTreeMap::new(),
+    };
+    let end = stop_events.of(runner.follow()).await;
+    let limit = tokio::select! {
+        () = runner.shut_down() => ANSWER_TIMEOUT,
+        () = stop_events.stop.again() => HURRY,
+    };
+    // Terminates the commands that still run.
+    runner.jobs.shutdown().await;
+    let leases: Vec<_> = runner.leases.into_values().collect();
+    runner.source.release(&leases, limit).await;
+    runner.source.reader.finish(end?, &mut stop_events).await
+}
+
+impl Runner {
+    async fn follow(&mut self) -> Outcome<StopReason> {
+        self.source.connect().await?;
+        loop {
+            while let Some(ended) = self.jobs.try_join_next() {
+                self.on_ended(ended)?;
+            }
+            if self.source.reader.printer.is_done() {
+                return Ok(StopReason::Complete);
+            }
+            let slots = self.jobs_max.min(self.source.wanted());
+            match slots.saturating_sub(self.jobs.len()) {
+                0 => {
+                    if let Some(ended) = self.jobs.join_next().await {
+                        self.on_ended(ended)?;
+                    }
+                }
+                free => match self.source.take(free).await? {
+                    Some(records) => self.start(records)?,
+                    None => return Ok(StopReason::Complete),
+                },
+            }
+        }
+    }
+
+    fn start(&mut self, records: Vec<LeasedRecordAnswer<'static>>) -> Outcome {
+        let leases = records.iter().map(|it| (it.lease.clone(), Lease::from(it)));
+        self.leases.extend(leases);
+        for leased in records {
+            let Some(opened) = self.source.reader.printer.open(&leased.record)? else {
+                break;
+            };
+            let handler = Arc::clone(&self.handler);
+            self.jobs
+                .spawn(async move { handler.handle(leased, opened).await });
+        }
+        Ok(())
+    }
+
+    fn on_ended(&mut self, ended: Result<Outcome<JobEnd>, JoinError>) -> Outcome {
+        let end = ended.while_doing("run a command")??;
+        self.leases.remove(&end.lease);
+        if end.is_finished {
+            self.source.reader.printer.quota().count_one();
+        }
+        Ok(())
+    }
+
+    /// Lets the running commands finish, and terminates those that take too long.
+    async fn shut_down(&mut self) {
+        self.phase.send_replace(Phase::Draining);
+        self.source.cancel_take().await;
+        if !self.drain(DRAIN_TIMEOUT).await {
+            note(&format!(
+                "hark: {} did not finish in time, and will run again for the same messages",
+                counted(self.jobs.len() as u64, "command")
+            ));
+            self.phase.send_replace(Phase::Terminating);
+            self.drain(KILL_AFTER + HURRY).await;
+        }
+    }
+
+    /// Waits until all jobs have ended. Returns false after `time`.
+    async fn drain(&mut self, time: Duration) -> bool {
+        let ended = async {
+            while let Some(ended) = self.jobs.join_next().await {
+                if let Err(failure) = self.on_ended(ended) {
+                    note(&format!("hark: {failure}"));
+                }
+            }
+        };
+        timeout(time, ended).await.is_ok()
+    }
+}
+
+impl Handler {
+    async fn handle(
+        &self,
+        leased: LeasedRecordAnswer<'static>,
+        opened: OpenResult,
+    ) -> Outcome<JobEnd> {
+        let (lease, is_skipped) = ([Lease::from(&leased)], opened == OpenResult::Skipped);
+        let mut is_reported = false;
+        let mut report = |why: CallError| {
+            if !std::mem::replace(&mut is_reported, true) {
+                note_lost(&place(&leased.record), &why);
+            }
+        };
+        // A command outlives a lost lease: its ack counts until the message is delivered again.
+        let outcome = self.verdict(&leased, opened);
+        let outcome = while_leased(&self.worker, &lease, &mut report, outcome).await;
+        let verdict = outcome.as_ref().unwrap_or(&Verdict::Release);
+        if let Some(Err(why)) = self.worker.answer(&lease, verdict).await?.pop() {
+            report(why);
+        }
+        Ok(JobEnd {
+            is_finished: matches!(outcome?, Verdict::Ack | Verdict::Reject(_)) && !is_skipped,
+            lease: leased.lease,
+        })
+    }
+
+    async fn verdict(
+        &self,
+        leased: &LeasedRecordAnswer<'_>,
+        opened: OpenResult,
+    ) -> Outcome<Verdict> {
+        let (input, is_sealed) = match opened {
+            OpenResult::Message(bytes) => (bytes.into(), true),
+            OpenResult::Unchanged => (contents(&leased.record)?.1.unwrap_or_default(), false),
+            OpenResult::Skipped => return Ok(Verdict::Ack),
+            OpenResult::Unopenable(why) => return Ok(Verdict::Reject(why.to_string())),
+        };
+        let invocation = Invocation {
+            command: &self.command,
+            topic: &self.topic,
+            message: &leased.record,
+            input: &input,
+            attempt: leased.attempt,
+        };
+        // The error output may quote a sealed message, which the nodes must not see.
+        let captured = (!is_sealed).then(StderrTail::start).transpose();
+        let (tail, stderr) = captured.while_doing("create a pipe")?.unzip();
+        let Some(code) = invocation.run(stderr, &self.phase).await? else {
+            return Ok(Verdict::Release);
+        };
+        let tail = match tail {
+            Some(tail) => tail.finish().await,
+            None => String::new(),
+        };
+        let verdict = verdict_of(code, tail, *self.phase.borrow() != Phase::Running);
+        let consequence = match verdict {
+            Verdict::Nack { .. } => format!("attempt {} has failed", leased.attempt),
+            Verdict::Reject(_) => "the message is rejected".to_owned(),
+            _ => return Ok(verdict),
+        };
+        let place = place(&leased.record);
+        note(&format!(
+            "hark: the command ended with {code} for {place}: {consequence}"
+        ));
+        Ok(verdict)
+    }
+}
+
+fn verdict_of(code: i32, tail: String, is_stopping: bool) -> Verdict {
+    let reason = match tail.is_empty() {
+        true => format!("exit code {code}"),
+        false if code == EXIT_REJECT => tail,
+        false => format!("exit code {code}: {tail}"),
+    };
+    match code {
+        0 => Verdict::Ack,
+        EXIT_REJECT => Verdict::Reject(reason),
+        // An init system signals all processes of a service, so the shutdown has killed this command.
+        _ if is_stopping && code > SIGNAL_BASE => Verdict::Release,
+        _ => Verdict::Nack {
+            delay: None,
+            reason,
+        },
+    }
+}

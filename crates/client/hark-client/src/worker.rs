@@ -1,0 +1,315 @@
+//! The worker of a queue: takes single messages, and answers for their leases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_api::{
+    AckRequest, ExtendRequest, LeasedRecordAnswer, LeasesAnswer, NackRequest, RejectRequest,
+    TakeAnswer, TakeRequest,
+};
+use model::limits::{LEASE_MIN, REASON_BYTES_MAX, TAKE_RECORDS_MAX};
+use parking_lot::Mutex;
+use reqwest::StatusCode;
+use tokio::time::{Instant, sleep};
+
+use crate::consumer::{POLL_WAIT, record_gaps};
+use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage, Request, Start};
+
+/// The number of extensions within the duration of a lease. A lease survives one that fails.
+const EXTENSIONS_PER_LEASE: u32 = 3;
+
+/// A worker of a queue. Created by [`Client::worker`]. Clones are cheap, and any of them can answer for a lease.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct Worker {
+    client: Client,
+    take: Arc<TakeRequest>,
+    retry_for: Duration,
+    gaps: Arc<Mutex<Vec<Gap>>>,
+}
+
+/// A message that no other worker gets until its lease ends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeasedMessage {
+    /// The message.
+    pub message: ReceivedMessage,
+    /// The number of this attempt, from 1.
+    pub attempt: u32,
+    /// The lease to answer for.
+    pub lease: Lease,
+}
+
+/// One delivery of one message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Lease {
+    /// Opaque text that identifies the delivery.
+    pub id: String,
+    /// The time from the take until the message is delivered again, unless the worker answers.
+    pub duration: Duration,
+}
+
+/// A worker's answer for leased messages. A reason is for operators, and is truncated to 512 bytes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// The messages are done.
+    Ack,
+    /// The attempt has failed. The messages are delivered again, unless it was their last.
+    Nack {
+        /// The delay before the next attempt. `None` uses the queue's backoff.
+        delay: Option<Duration>,
+        /// The cause of the failure.
+        reason: String,
+    },
+    /// The messages are delivered again at once, and this attempt does not count.
+    Release,
+    /// The leases restart, with this duration or else with their current one.
+    Extend(Option<Duration>),
+    /// The messages have failed for this reason, regardless of their remaining attempts.
+    Reject(String),
+}
+
+impl Client {
+    /// Creates a worker of the queue that reads `topic`. The first take creates the queue, and may precede the topic.
+    pub fn worker(&self, topic: &str, queue: &str) -> Worker {
+        let take = TakeRequest {
+            topic: topic.to_owned(),
+            group: queue.to_owned(),
+            ..TakeRequest::default()
+        };
+        Worker {
+            client: self.clone(),
+            take: Arc::new(take),
+            retry_for: Duration::MAX,
+            gaps: Arc::default(),
+        }
+    }
+}
+
+impl Worker {
+    /// Sets the name that operators see beside the worker's leases. It need not be unique.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        Arc::make_mut(&mut self.take).consumer = Some(name.into());
+        self
+    }
+
+    /// Sets the start position of a queue that the first take creates. The default is [`Start::Earliest`].
+    pub fn start(mut self, start: Start) -> Self {
+        Arc::make_mut(&mut self.take).from = Some(start.to_query());
+        self
+    }
+
+    /// Sets the duration of leases, from 1 second to 12 hours. The default is the queue's setting.
+    pub fn lease(mut self, duration: Duration) -> Self {
+        Arc::make_mut(&mut self.take).lease_ms = Some(millis(duration));
+        self
+    }
+
+    /// Sets how long an outage may last before a take or an answer fails. By default they retry forever.
+    pub const fn retry_for(mut self, time: Duration) -> Self {
+        self.retry_for = time;
+        self
+    }
+
+    /// Waits for at least one message, and leases up to `max`.
+    ///
+    /// Cancelling it loses nothing. But a message whose response was already sent returns only when its lease expires.
+    pub async fn take(&self, max: usize) -> Result<Vec<LeasedMessage>, Error> {
+        self.take_within(max, Duration::MAX).await
+    }
+
+    /// Leases up to `max` messages. Returns none if `wait` passes first. During an outage it retries beyond `wait`.
+    pub async fn take_within(
+        &self,
+        max: usize,
+        wait: Duration,
+    ) -> Result<Vec<LeasedMessage>, Error> {
+        let (begun, mut backoff) = (Instant::now(), Backoff::lasting(self.retry_for));
+        self.client.discover_servers().await;
+        loop {
+            let left = wait.saturating_sub(begun.elapsed());
+            let request = self.take_request(max, left);
+            let taken: TakeAnswer<'_> = match self.client.ask(&request).await {
+                Err(error) if error.is_transient() && backoff.pause(&error).await => continue,
+                response => response?,
+            };
+            backoff.renew();
+            record_gaps(&mut self.gaps.lock(), taken.gaps);
+            if !taken.records.is_empty() || begun.elapsed() >= wait {
+                return taken.records.into_iter().map(leased_message).collect();
+            }
+        }
+    }
+
+    /// Builds one long poll for a `TakeAnswer`, for programs that need their own retries.
+    pub fn take_request(&self, max: usize, wait: Duration) -> Request {
+        let wait = self.client.poll_wait(wait.min(POLL_WAIT));
+        let take = TakeRequest {
+            max: Some(max),
+            timeout_ms: Some(millis(wait)),
+            ..TakeRequest::clone(&self.take)
+        };
+        Request::post(&["take"]).json(&take).waits(wait)
+    }
+
+    /// Returns the offsets that were deleted before the queue finished them. Each gap is reported to one worker, once.
+    pub fn take_gaps(&self) -> Vec<Gap> {
+        std::mem::take(&mut self.gaps.lock())
+    }
+
+    /// Marks a message as done. Like all answers, it returns once that is on disk, and may fail with `lease_lost`.
+    pub async fn ack(&self, lease: &Lease) -> Result<(), Error> {
+        self.answer_one(lease, Verdict::Ack).await
+    }
+
+    /// Reports a failed attempt. The message is delivered again after `delay`, or else after the queue's backoff.
+    pub async fn nack(
+        &self,
+        lease: &Lease,
+        delay: Option<Duration>,
+        reason: &str,
+    ) -> Result<(), Error> {
+        let reason = reason.to_owned();
+        self.answer_one(lease, Verdict::Nack { delay, reason })
+            .await
+    }
+
+    /// Gives a message back without using an attempt, as a worker that shuts down should.
+    pub async fn release(&self, lease: &Lease) -> Result<(), Error> {
+        self.answer_one(lease, Verdict::Release).await
+    }
+
+    /// Lets a lease end `duration` from now.
+    pub async fn extend(&self, lease: &Lease, duration: Duration) -> Result<(), Error> {
+        self.answer_one(lease, Verdict::Extend(Some(duration)))
+            .await
+    }
+
+    /// Fails a message without further attempts.
+    pub async fn reject(&self, lease: &Lease, reason: &str) -> Result<(), Error> {
+        self.answer_one(lease, Verdict::Reject(reason.to_owned()))
+            .await
+    }
+
+    /// Answers for many leases, with one request for every 1,000. Returns a result for each, in order.
+    pub async fn answer(
+        &self,
+        leases: &[Lease],
+        verdict: &Verdict,
+    ) -> Result<Vec<Result<(), CallError>>, CallError> {
+        let mut results = Vec::with_capacity(leases.len());
+        for leases in leases.chunks(TAKE_RECORDS_MAX) {
+            match self.send(leases, verdict).await {
+                Ok(response) => results.extend(response.results.into_iter().map(|it| {
+                    let refused = |error| CallError::from_answer(StatusCode::CONFLICT, error);
+                    it.error.map_or(Ok(()), |error| Err(refused(*error)))
+                })),
+                Err(error) if is_about_lease(&error) => {
+                    results.extend(std::iter::repeat_n(Err(error), leases.len()));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(results)
+    }
+
+    /// Extends leases periodically until the future is dropped. Returns the error only once none can be extended.
+    pub async fn keep_alive(&self, leases: &[Lease]) -> CallError {
+        let shortest = leases.iter().map(|it| it.duration).min();
+        let duration = shortest.unwrap_or(Duration::MAX).max(LEASE_MIN);
+        let verdict = Verdict::Extend(shortest);
+        loop {
+            sleep(duration / EXTENSIONS_PER_LEASE).await;
+            match self.answer(leases, &verdict).await {
+                Ok(results) if results.iter().any(Result::is_ok) => {}
+                Ok(results) => {
+                    if let Some(lost) = results.into_iter().find_map(Result::err) {
+                        return lost;
+                    }
+                }
+                // Leases restart after a failover, so they may outlast an outage.
+                Err(error) if error.is_retryable() => {}
+                Err(error) => return error,
+            }
+        }
+    }
+
+    async fn answer_one(&self, lease: &Lease, verdict: Verdict) -> Result<(), Error> {
+        self.send(std::slice::from_ref(lease), &verdict).await?;
+        Ok(())
+    }
+
+    /// Sends an answer, which is safe to repeat. Fails if the queue refuses all leases.
+    async fn send(&self, leases: &[Lease], verdict: &Verdict) -> Result<LeasesAnswer, CallError> {
+        let leases = leases.iter().map(|it| it.id.clone()).collect();
+        let request = verdict.request(self.take.group.clone(), leases).harmless();
+        let backoff = Backoff::lasting(self.retry_for);
+        self.client.call_with(&request, backoff).await
+    }
+}
+
+impl From<&LeasedRecordAnswer<'_>> for Lease {
+    fn from(record: &LeasedRecordAnswer<'_>) -> Self {
+        Self {
+            id: record.lease.clone(),
+            duration: Duration::from_millis(record.lease_ms),
+        }
+    }
+}
+
+impl Verdict {
+    fn request(&self, group: String, leases: Vec<String>) -> Request {
+        // A long reason would make the request too large.
+        let truncated = |text: &str| {
+            let (start, _) = text.split_at(text.floor_char_boundary(REASON_BYTES_MAX));
+            (!start.is_empty()).then(|| start.to_owned())
+        };
+        match self {
+            Self::Ack => Request::post(&["ack"]).json(&AckRequest { group, leases }),
+            Self::Nack { delay, reason } => Request::post(&["nack"]).json(&NackRequest {
+                group,
+                leases,
+                delay_ms: delay.map(millis),
+                count: None,
+                reason: truncated(reason),
+            }),
+            Self::Release => Request::post(&["nack"]).json(&NackRequest {
+                group,
+                leases,
+                count: Some(false),
+                ..NackRequest::default()
+            }),
+            Self::Extend(duration) => Request::post(&["extend"]).json(&ExtendRequest {
+                group,
+                leases,
+                lease_ms: duration.map(millis),
+            }),
+            Self::Reject(reason) => Request::post(&["reject"]).json(&RejectRequest {
+                group,
+                leases,
+                reason: truncated(reason),
+            }),
+        }
+    }
+}
+
+fn leased_message(leased: LeasedRecordAnswer<'_>) -> Result<LeasedMessage, Error> {
+    Ok(LeasedMessage {
+        lease: Lease::from(&leased),
+        attempt: leased.attempt,
+        message: ReceivedMessage::from_json(leased.record)?,
+    })
+}
+
+fn is_about_lease(error: &CallError) -> bool {
+    matches!(
+        error.code(),
+        Some(ErrorCode::LeaseLost | ErrorCode::InvalidLease)
+    )
+}
+
+/// Rounds up, so that a wait does not end early.
+fn millis(duration: Duration) -> u64 {
+    let millis = duration.as_nanos().div_ceil(1_000_000);
+    millis.try_into().unwrap_or(u64::MAX)
+}

@@ -1,0 +1,86 @@
+//! Workers of queues, and their administration.
+
+use std::collections::BTreeSet;
+use std::slice;
+use std::time::Duration;
+
+use hark_client::{Client, ErrorCode, QueueSettings, Start, Verdict};
+
+use super::{create, number, publish, soon, start};
+use crate::fixtures;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+#[tokio::test]
+async fn a_worker_gives_each_kind_of_answer() {
+    let (_dir, _node, client) = start().await;
+    publish(&create(&client, 1).await, 0..4).await;
+    let settings = QueueSettings::default();
+    client
+        .create_queue("..", "t", Start::Earliest, &settings)
+        .await
+        .unwrap();
+    let worker = client.worker("t", "..").name("w").lease(HOUR);
+    let jobs = soon(worker.take(10)).await.unwrap();
+    let [done, retried, released, rejected] = [0, 1, 2, 3].map(|it| &jobs[it].lease);
+    worker.extend(done, 2 * HOUR).await.unwrap();
+    worker.ack(done).await.unwrap();
+    worker.nack(retried, Some(HOUR), "busy").await.unwrap();
+    worker.release(released).await.unwrap();
+    worker.reject(rejected, &"ü".repeat(1 << 20)).await.unwrap();
+
+    let again = soon(worker.take(10)).await.unwrap();
+    assert_eq!(
+        (again.len(), number(&again[0].message), again[0].attempt),
+        (1, 2, 1)
+    );
+    let lost = worker.ack(released).await.unwrap_err();
+    assert_eq!(lost.code(), Some(ErrorCode::LeaseLost));
+    let short = hark_client::Lease {
+        duration: Duration::from_secs(1),
+        ..released.clone()
+    };
+    let lost = soon(worker.keep_alive(slice::from_ref(&short))).await;
+    assert_eq!(lost.code(), Some(ErrorCode::LeaseLost));
+    let both = [short, again[0].lease.clone()];
+    let results = worker.answer(&both, &Verdict::Ack).await.unwrap();
+    assert!(matches!(results[..], [Err(_), Ok(())]), "{results:?}");
+    assert_eq!(worker.take_within(1, Duration::ZERO).await.unwrap(), []);
+
+    let page = client.queue_messages("..", None, None, 10).await.unwrap();
+    let states = Vec::from_iter(page.messages.iter().map(|it| &*it.state));
+    assert_eq!(states, ["waiting", "failed"]);
+    let paused = QueueSettings {
+        paused: Some(Some(true)),
+        ..settings
+    };
+    client.configure_queue("..", &paused).await.unwrap();
+    assert_eq!(client.redrive("..", None).await.unwrap().count, 1);
+    assert_eq!(client.discard_failed("..").await.unwrap().count, 0);
+    let queue = client.describe_group("..").await.unwrap().queue.unwrap();
+    assert_eq!(
+        (queue.ready, queue.totals.acked, queue.config.paused),
+        (1, 2, true)
+    );
+    client.delete_group("..").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_worker_keeps_its_leases_when_its_only_configured_node_is_killed() {
+    let mut cluster = fixtures::Cluster::form(3).await.unwrap();
+    let client = Client::connect(&cluster.node(0).url()).await.unwrap();
+    publish(&create(&client, 1).await, 0..20).await;
+    let worker = client.worker("t", "q").lease(HOUR);
+    let mut jobs = soon(worker.take(5)).await.unwrap();
+    cluster.node(0).kill();
+    let mut seen = BTreeSet::new();
+    while seen.len() < 20 {
+        if jobs.is_empty() {
+            jobs = soon(worker.take(5)).await.unwrap();
+        }
+        for job in jobs.drain(..) {
+            soon(worker.ack(&job.lease)).await.unwrap();
+            assert!(seen.insert(number(&job.message)));
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! `hark sub --queue`, and the commands of `hark group` for queues.
+
+use std::fs;
+use std::io::{BufReader, Read as _};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use expect_test::expect;
+use serde_json::{Value, json};
+
+use crate::reading::until;
+use crate::support::{
+    Answer, Node, Process, hark, lines, next_line, node, run, run_with_input, signal,
+};
+
+/// A job that runs until the test creates the file `go`, or removes its directory.
+const BLOCKED_JOB: &str =
+    "touch started$HARK_OFFSET; while [ -e data ] && [ ! -e go ]; do sleep 0.05; done";
+
+fn words(text: &str) -> Vec<&str> {
+    text.split(' ').collect()
+}
+
+fn ok(node: &Node, command: &str) -> String {
+    node.ok(&words(command))
+}
+
+/// Publishes lines to the topic `jobs`, and creates the queue `q` with these options.
+fn prepare(node: &Node, lines: &str, options: &str) {
+    run_with_input(&mut node.hark(&["pub", "jobs"]), lines).exits(0);
+    ok(
+        node,
+        format!("group create q --queue --topic jobs {options}").trim(),
+    );
+}
+
+fn worker(node: &Node, directory: &Path, command: &str, options: &str) -> Command {
+    let options = format!("sub jobs --queue q {options}");
+    let mut worker = node.hark(&[&words(options.trim())[..], &["--exec", command]].concat());
+    worker.current_dir(directory);
+    worker
+}
+
+fn drain(node: &Node, directory: &Path, command: &str) -> Answer {
+    run(&mut worker(
+        node,
+        directory,
+        command,
+        "--until end --consumer w",
+    ))
+    .exits(0)
+}
+
+fn start(mut worker: Command, directory: &Path, jobs: u32) -> Process {
+    let process = Process(worker.stderr(Stdio::piped()).spawn().unwrap());
+    until("the jobs have started", || {
+        (0..jobs).all(|offset| directory.join(format!("started{offset}")).exists())
+    });
+    process
+}
+
+fn queue(node: &Node) -> Value {
+    node.json(&["group", "describe", "q"])["queue"].take()
+}
+
+#[test]
+fn printed_messages_are_acknowledged_and_no_more_are_taken_than_wanted() {
+    let (_directory, node) = node();
+    run_with_input(&mut node.hark(&["pub", "jobs"]), &lines(0..40)).exits(0);
+    assert_eq!(ok(&node, "sub jobs --queue q -n 5"), lines(0..5));
+    let state = queue(&node);
+    assert_eq!(
+        (&state["backlog"], &state["leased"]),
+        (&json!(35), &json!(0))
+    );
+    assert_eq!(ok(&node, "sub jobs --queue q --until end"), lines(5..40));
+    assert_eq!(queue(&node)["totals"]["acked"], 40);
+    run(&mut node.hark(&words("sub none --queue r --until end"))).exits(4);
+    run(&mut node.hark(&words("sub jobs --group q -n 1")))
+        .exits(5)
+        .warns("--queue");
+}
+
+#[test]
+fn a_message_that_is_not_read_from_the_pipe_is_given_back() {
+    let (directory, node) = node();
+    prepare(&node, "a\nb\n", "");
+    let mut sub = Process(node.begin(&words("sub jobs --queue q")));
+    // Reads half of the first line, and closes the pipe.
+    sub.0.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    assert_eq!(sub.0.wait().unwrap().code(), Some(0));
+    let rest = drain(&node, directory.path(), "echo $(cat) $HARK_ATTEMPT");
+    assert_eq!(rest.stdout, "a 1\nb 1\n");
+}
+
+#[test]
+fn the_exit_code_selects_the_answer_and_failed_messages_are_redriven_or_discarded() {
+    let (directory, node) = node();
+    prepare(
+        &node,
+        "good\ninvalid\nbroken\n",
+        "--max-attempts 2 --retry 1ms",
+    );
+    let command = "read -r job; echo $job $HARK_ATTEMPT; case $job in \
+                   invalid) seq 5000 >&2; echo no such user >&2; exit 65;; broken) exit 3;; esac";
+    let answer = drain(&node, directory.path(), command);
+    assert_eq!(answer.stdout, "good 1\ninvalid 1\nbroken 1\nbroken 2\n");
+    answer.warns("5000\nno such user\n");
+    answer.warns("ended with 3 for offset 2 of partition 0: attempt 2 has failed");
+    let commands = [
+        "group messages q --state failed",
+        "group list",
+        "group describe q",
+    ];
+    expect![[r#"
+        PARTITION  OFFSET  STATE   ATTEMPTS  WORKER  KEY  MESSAGE  REASON
+        0          1       failed  1         w       -    invalid  no such user
+        0          2       failed  2         w       -    broken   exit code 3
+
+        QUEUE  STATE  TOPIC  BACKLOG  LEASED  FAILED
+        q      idle   jobs   0        0       2
+
+        QUEUE                q
+        topic                jobs
+        state                idle
+        backlog              0
+        ready                0
+        blocked by a key     0
+        waiting for a retry  0
+        leased               0
+        failed               2
+        waiting takes        0
+        totals               1 acked, 2 nacked, 0 expired, 2 failed, 0 lost
+
+        2 messages have failed.
+          Read the reasons and fix the cause; then redrive or discard the messages.
+
+        SETTING       VALUE
+        max-attempts  2
+        lease         30s
+        retry         1ms
+        retry-max     5m
+        key-order     true
+        failed-topic  -
+        max-open      100000
+        paused        false
+    "#]]
+    .assert_eq(&commands.map(|it| ok(&node, it)).join("\n"));
+
+    assert_eq!(
+        ok(&node, "group redrive q --max 1"),
+        "redrove 1 message; 1 failed message left\n"
+    );
+    assert_eq!(ok(&node, "group discard q"), "discarded 1 message\n");
+    let again = drain(&node, directory.path(), "echo $(cat) $HARK_ATTEMPT");
+    assert_eq!(again.stdout, "invalid 1\n");
+}
+
+#[test]
+fn a_redrive_stops_when_the_queue_is_full() {
+    let (directory, node) = node();
+    prepare(&node, &lines(0..3), "--failed-topic dead");
+    drain(&node, directory.path(), "exit 65");
+    until("the failed messages have moved", || {
+        let page = node.json(&words("group messages q"));
+        page["messages"] == json!([])
+    });
+    ok(&node, "group config q --max-open 2");
+    let full = run(&mut node.hark(&words("group redrive q"))).exits(6);
+    full.prints("redrove 2 messages; 1 failed message left");
+    ok(&node, "group config q --max-open default --paused true");
+    let done = node.json(&words("group redrive q"));
+    assert_eq!(done, json!({"count": 1, "remaining": 0}));
+    expect![[r#"
+        QUEUE         q
+        topic         jobs
+        max-attempts  10
+        lease         30s
+        retry         1s
+        retry-max     5m
+        key-order     true
+        failed-topic  dead
+        max-open      100000
+        paused        true
+    "#]]
+    .assert_eq(&ok(&node, "group config q"));
+}
+
+#[test]
+fn the_job_of_a_killed_worker_goes_to_another() {
+    let (directory, node) = node();
+    let directory = directory.path();
+    prepare(&node, "a\n", "--lease 1s --max-attempts 1000");
+    let killed = start(worker(&node, directory, BLOCKED_JOB, ""), directory, 1);
+    signal(&killed.0, "KILL");
+    let second = drain(&node, directory, "cat; [ $HARK_ATTEMPT -gt 1 ]");
+    second.prints("a");
+    assert_eq!(queue(&node)["totals"]["acked"], 1);
+}
+
+#[test]
+fn a_worker_extends_its_leases_and_reports_a_lost_one() {
+    let (directory, node) = node();
+    let directory = directory.path();
+    prepare(&node, "a\n", "--lease 6s");
+    let mut slow = start(worker(&node, directory, BLOCKED_JOB, ""), directory, 1);
+    let mut previous = u64::MAX;
+    until("the lease is extended", || {
+        let page = node.json(&words("group messages q"));
+        let remaining = page["messages"][0]["remaining_ms"].as_u64().unwrap();
+        std::mem::replace(&mut previous, remaining) < remaining
+    });
+    signal(&slow.0, "STOP");
+    assert_eq!(drain(&node, directory, "echo $HARK_ATTEMPT").stdout, "2\n");
+    signal(&slow.0, "CONT");
+    let warning = next_line(&mut BufReader::new(slow.0.stderr.take().unwrap()));
+    assert!(warning.contains("lost the lease for offset 0"), "{warning}");
+}
+
+#[test]
+fn a_worker_takes_only_for_free_slots_and_finishes_its_jobs_after_sigterm() {
+    let (directory, node) = node();
+    let directory = directory.path();
+    prepare(&node, &lines(0..5), "");
+    let mut sub = start(
+        worker(&node, directory, BLOCKED_JOB, "--jobs 2"),
+        directory,
+        2,
+    );
+    assert_eq!(queue(&node)["leased"], 2);
+    signal(&sub.0, "TERM");
+    assert_eq!(queue(&node)["leased"], 2);
+    fs::write(directory.join("go"), "").unwrap();
+    assert_eq!(sub.0.wait().unwrap().code(), Some(0));
+    let state = queue(&node);
+    assert_eq!(
+        (&state["totals"]["acked"], &state["leased"]),
+        (&json!(2), &json!(0))
+    );
+}
+
+#[test]
+fn a_job_that_the_shutdown_kills_uses_no_attempt() {
+    let (directory, node) = node();
+    let directory = directory.path();
+    prepare(&node, "a\n", "--max-attempts 1");
+    let command = format!("{BLOCKED_JOB}; kill $$");
+    let mut sub = start(worker(&node, directory, &command, ""), directory, 1);
+    signal(&sub.0, "INT");
+    assert_eq!(queue(&node)["leased"], 1);
+    fs::write(directory.join("go"), "").unwrap();
+    assert_eq!(sub.0.wait().unwrap().code(), Some(130));
+    assert_eq!(drain(&node, directory, "echo $HARK_ATTEMPT").stdout, "1\n");
+}
+
+#[test]
+fn the_error_output_for_a_sealed_message_does_not_reach_the_node() {
+    let (directory, node) = node();
+    let directory = directory.path();
+    let in_directory = |text| run(node.hark(&words(text)).current_dir(directory)).exits(0);
+    in_directory("key new k");
+    in_directory("pub jobs secret --seal k.pub");
+    let mut sub = worker(&node, directory, "cat >&2; exit 65", "-n 1 --open k");
+    run(&mut sub).exits(0).warns("secret");
+    let page = node.json(&words("group messages q"));
+    assert_eq!(page["messages"][0]["reason"], "exit code 65");
+}
+
+#[test]
+fn options_that_do_not_apply_to_a_queue_are_refused() {
+    for (command, expected) in [
+        ("sub t --queue q --group g", "--group"),
+        ("sub t --queue q --partition 0", "--partition"),
+        ("sub t --queue q --no-commit", "--no-commit"),
+        ("sub t --queue q --exec true --retries 1", "--max-attempts"),
+        (
+            "sub t --queue q --exec true --failed-topic f",
+            "group config",
+        ),
+        ("sub t.* --queue q", "one topic"),
+        ("group create q", "--queue"),
+        ("group create q --queue --from latest", "--topic"),
+        ("group messages q --state gone", "failed"),
+    ] {
+        run(&mut hark(&words(command))).exits(2).warns(expected);
+    }
+}
