@@ -4,6 +4,7 @@ mod connection;
 mod grpc;
 mod reader;
 mod socket;
+mod worker;
 mod writer;
 
 use std::net::SocketAddr;
@@ -12,11 +13,12 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use model::limits::voters_among;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::connection::Connection;
-pub(crate) use self::grpc::{GrpcReader, GrpcWriter};
+pub(crate) use self::grpc::{GrpcReader, GrpcWorker, GrpcWriter};
 pub(crate) use self::reader::Reader;
+pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
 use crate::plan::{Kind, Load, Run};
 use crate::process::{Process, free_addresses};
@@ -26,6 +28,7 @@ use crate::system::{Start, until};
 const TOPIC: &str = "load";
 /// The background publisher's topic.
 const OTHER_TOPIC: &str = "beside";
+const QUEUE: &str = "workers";
 
 /// The nodes, indexed by node id.
 #[derive(Debug)]
@@ -81,8 +84,30 @@ impl Cluster {
     }
 
     pub(crate) async fn grpc_writer(&self, index: usize) -> Result<GrpcWriter> {
-        let address = self.addresses.iter().cycle().nth(index);
-        GrpcWriter::open(*address.context("no node runs")?, index, self.partitions).await
+        GrpcWriter::open(self.address(index)?, index, self.partitions).await
+    }
+
+    pub(crate) async fn worker(&self, index: usize) -> Result<Worker> {
+        Worker::open(self.address(index)?).await
+    }
+
+    pub(crate) async fn grpc_worker(&self, index: usize) -> Result<GrpcWorker> {
+        GrpcWorker::open(self.address(index)?).await
+    }
+
+    /// Creates the queue without a topic, so that it cannot read ahead before the first take.
+    pub(crate) async fn create_queue(&self) -> Result<()> {
+        let body = json!({"name": QUEUE, "kind": "queue"}).to_string();
+        let mut connection = self.connect().await?;
+        let created = connection.post("/admin/groups", "application/json", body.into());
+        created.await.map(drop)
+    }
+
+    /// Returns the number of stored messages that the queue does not count as acknowledged.
+    pub(crate) async fn unfinished(&self) -> Result<u64> {
+        let group = self.ask(&format!("/admin/groups/{QUEUE}")).await?;
+        let acked = group.pointer("/queue/totals/acked").and_then(Value::as_u64);
+        Ok(self.stored().await?.abs_diff(acked.context("not a queue")?))
     }
 
     pub(crate) async fn grpc_reader(&self, start: Start) -> Result<GrpcReader> {
@@ -162,6 +187,12 @@ impl Cluster {
     async fn ask(&self, target: &str) -> Result<Value> {
         let answer = self.connect().await?.get(target).await?;
         serde_json::from_slice(&answer).context("parse the response")
+    }
+
+    /// Returns the address of the node that client `index` uses.
+    fn address(&self, index: usize) -> Result<SocketAddr> {
+        let address = self.addresses.iter().cycle().nth(index);
+        address.copied().context("no node runs")
     }
 
     /// Connects to the first running node.

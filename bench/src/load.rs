@@ -24,6 +24,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const fn publishers(load: Load) -> usize {
     match load {
         Load::Batches => 16,
+        Load::Queue | Load::QueueSingles => 4,
         Load::Singles | Load::Crash => 64,
         Load::Stream | Load::Beside | Load::Delivery => 1,
     }
@@ -45,7 +46,9 @@ pub(crate) async fn publish(
                 Load::Stream if matches!(writer, Writer::Hark(_)) => {
                     singles(writer, messages, clock).await
                 }
-                Load::Batches | Load::Stream => writer.flood(messages, clock).await,
+                Load::Batches | Load::Stream | Load::Queue | Load::QueueSingles => {
+                    writer.flood(messages, clock).await
+                }
                 Load::Singles | Load::Beside | Load::Delivery => {
                     singles(writer, messages, clock).await
                 }

@@ -2,7 +2,7 @@
 //! data directories, and gets the same workloads. The result is Markdown on standard output.
 //!
 //! Publishers and servers share the CPU, so each row also shows the CPU time per message of the servers and of the
-//! client. Every run ends by counting the stored messages.
+//! client. Every run ends by counting the stored messages, or the processed jobs.
 
 mod beside;
 mod clock;
@@ -13,6 +13,7 @@ mod message;
 mod nats;
 mod plan;
 mod process;
+mod queue;
 mod report;
 mod system;
 
@@ -62,11 +63,16 @@ async fn compare(args: &Args) -> Result<()> {
     };
     let runs = args.plan.runs();
     let mut report = Report::default();
+    let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
+    let length = args.plan.length();
     for round in 1..=args.plan.rounds {
-        for (n, run) in (1..).zip(&runs) {
+        for ((n, run), backlog) in (1..).zip(&runs).zip(&mut backlogs) {
             let of = runs.len();
             note(&format!("round {round}, run {n} of {of}: {run}"));
-            let sample = measure::run(run, &programs, &args.dir, args.plan.length()).await;
+            let sample = match run.load.is_queue() {
+                true => queue::run(run, &programs, &args.dir, length, backlog).await,
+                false => measure::run(run, &programs, &args.dir, length).await,
+            };
             match sample {
                 Ok(sample) => report.add(run, sample),
                 Err(error) => {

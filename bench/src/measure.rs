@@ -26,11 +26,13 @@ pub(crate) struct Sample {
     pub servers_us: f64,
     /// CPU time of this program per message, in microseconds.
     pub client_us: f64,
-    /// Acknowledgement or delivery latencies, in microseconds.
+    /// Acknowledgement, delivery or take latencies, in microseconds.
     pub times: Histogram<u64>,
     /// The background publisher's achieved bytes per second, if there is one.
     pub beside: Option<f64>,
     pub crash: Option<Crash>,
+    /// The number of jobs that the workers of a queue drained.
+    pub backlog: Option<u64>,
 }
 
 /// The effects of killing the leader.
@@ -44,9 +46,18 @@ pub(crate) struct Crash {
 
 /// CPU time used by the servers and the client.
 #[derive(Debug, Clone, Copy)]
-struct CpuTime {
-    servers: Duration,
-    client: Duration,
+pub(crate) struct CpuTime {
+    pub servers: Duration,
+    pub client: Duration,
+}
+
+impl CpuTime {
+    pub(crate) const fn since(self, before: Self) -> Self {
+        Self {
+            servers: self.servers.saturating_sub(before.servers),
+            client: self.client.saturating_sub(before.client),
+        }
+    }
 }
 
 /// Starts the system, runs the workload and stops the system.
@@ -113,14 +124,10 @@ async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<CpuTime
         system.kill_leader().await?;
     }
     sleep_until(clock.ends.into()).await;
-    let after = used(system)?;
-    Ok(CpuTime {
-        servers: after.servers.saturating_sub(before.servers),
-        client: after.client.saturating_sub(before.client),
-    })
+    Ok(used(system)?.since(before))
 }
 
-fn used(system: &System) -> Result<CpuTime> {
+pub(crate) fn used(system: &System) -> Result<CpuTime> {
     Ok(CpuTime {
         servers: system.processor_time()?,
         client: processor_time("self")?,
@@ -179,5 +186,6 @@ fn sample(
         times,
         beside: (!others.is_empty()).then_some(rate),
         crash,
+        backlog: None,
     })
 }

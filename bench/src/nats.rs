@@ -1,6 +1,7 @@
 //! A cluster of NATS servers with a JetStream stream for each partition.
 
 mod reader;
+mod worker;
 mod writer;
 
 use std::net::SocketAddr;
@@ -9,15 +10,18 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use async_nats::ConnectOptions;
+use async_nats::jetstream::consumer::{AckPolicy, pull};
 use async_nats::jetstream::{self, context::ContextBuilder, stream};
+use async_nats::{Client, ConnectOptions};
 
 pub(crate) use self::reader::Reader;
+pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
 use crate::plan::{Load, Run};
 use crate::process::{Process, free_addresses};
 use crate::system::{Start, until};
 
+const CONSUMER: &str = "workers";
 const ACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for other requests, which are then retried. A cluster without a leader does not respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,6 +34,7 @@ pub(crate) struct Cluster {
     streams: u32,
     /// Number of background streams, which are numbered after the measured ones.
     other_streams: u32,
+    retention: stream::RetentionPolicy,
 }
 
 impl Cluster {
@@ -48,6 +53,10 @@ impl Cluster {
             addresses,
             streams: run.partitions,
             other_streams: u32::from(run.load == Load::Beside),
+            retention: match run.load.is_queue() {
+                true => stream::RetentionPolicy::WorkQueue,
+                false => stream::RetentionPolicy::Limits,
+            },
         };
         for (id, (address, peer)) in cluster.addresses.iter().zip(&peers).enumerate() {
             let mut config = format!("server_name: node-{id}\nlisten: \"{address}\"\n");
@@ -90,6 +99,24 @@ impl Cluster {
         Reader::open(self.stream(0).await?, start).await
     }
 
+    /// Creates the workers' consumer, which has as many replicas as its stream. Fails until all of them are current.
+    pub(crate) async fn create_consumer(&self) -> Result<()> {
+        let config = pull::Config {
+            durable_name: Some(CONSUMER.to_owned()),
+            ack_policy: AckPolicy::Explicit,
+            // Unlimited.
+            max_ack_pending: -1,
+            ..pull::Config::default()
+        };
+        let stream = self.stream(0).await?;
+        let consumer = stream.get_or_create_consumer(CONSUMER, config).await?;
+        self.check_current(consumer.cached_info().cluster.as_ref())
+    }
+
+    pub(crate) async fn worker(&self, index: usize) -> Result<Worker> {
+        Worker::open(self.client(index).await?).await
+    }
+
     /// Returns the number of stored messages.
     pub(crate) async fn stored(&self) -> Result<u64> {
         let mut stored = 0;
@@ -110,7 +137,8 @@ impl Cluster {
 
     async fn make(&self, n: u32) -> Result<()> {
         let config = stream::Config {
-            name: format!("load-{n}"),
+            name: stream_name(n),
+            retention: self.retention,
             subjects: vec![subject(n)],
             storage: stream::StorageType::File,
             num_replicas: self.addresses.len(),
@@ -123,7 +151,10 @@ impl Cluster {
 
     async fn check_replicas(&self, n: u32) -> Result<()> {
         let stream = self.stream(n).await?;
-        let cluster = stream.cached_info().cluster.as_ref();
+        self.check_current(stream.cached_info().cluster.as_ref())
+    }
+
+    fn check_current(&self, cluster: Option<&stream::ClusterInfo>) -> Result<()> {
         let others = cluster.map_or(&[][..], |cluster| &cluster.replicas);
         let current = others.iter().filter(|replica| replica.current).count();
         ensure!(
@@ -135,20 +166,28 @@ impl Cluster {
 
     async fn stream(&self, n: u32) -> Result<stream::Stream> {
         let context = self.connect(0, REQUEST_TIMEOUT).await?;
-        Ok(context.get_stream(format!("load-{n}")).await?)
+        Ok(context.get_stream(stream_name(n)).await?)
+    }
+
+    async fn connect(&self, index: usize, answer_max: Duration) -> Result<jetstream::Context> {
+        let client = self.client(index).await?;
+        Ok(ContextBuilder::new().timeout(answer_max).build(client))
     }
 
     /// Connects to a running server, and gives the client the other servers for failover.
-    async fn connect(&self, index: usize, answer_max: Duration) -> Result<jetstream::Context> {
+    async fn client(&self, index: usize) -> Result<Client> {
         let nodes = self.processes.iter().zip(&self.addresses);
         let running = nodes.filter(|(process, _)| !process.is_killed());
         let mut urls: Vec<String> = running.map(|(_, it)| format!("nats://{it}")).collect();
         let first = index % urls.len().max(1);
         urls.rotate_left(first);
         let options = ConnectOptions::new().retain_servers_order();
-        let client = options.connect(urls).await.context("connect")?;
-        Ok(ContextBuilder::new().timeout(answer_max).build(client))
+        options.connect(urls).await.context("connect")
     }
+}
+
+fn stream_name(stream: u32) -> String {
+    format!("load-{stream}")
 }
 
 /// Returns the subject that a stream captures.

@@ -22,7 +22,7 @@ pub(crate) struct Plan {
     partitions: Vec<u32>,
     /// Workloads to run.
     #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..,
-        default_values = ["batches", "singles", "stream", "beside", "delivery", "crash"])]
+        default_values = ["batches", "singles", "stream", "beside", "delivery", "crash", "queue", "queue-singles"])]
     loads: Vec<Load>,
     /// Systems to measure.
     #[arg(
@@ -33,7 +33,7 @@ pub(crate) struct Plan {
         default_values = ["hark", "hark-socket", "hark-grpc", "nats", "nats-synced"]
     )]
     systems: Vec<Kind>,
-    /// Measured seconds per run, after one second of warm-up.
+    /// Measured seconds per run, after one second of warm-up. A queue gets a backlog that lasts about as long.
     #[arg(long, value_name = "N", default_value_t = 5,
         value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
@@ -58,6 +58,10 @@ pub(crate) enum Load {
     Delivery,
     /// As `singles`, and the leader is killed in the middle. Needs three nodes.
     Crash,
+    /// 4 workers drain a work queue with takes of 100 jobs.
+    Queue,
+    /// 64 workers drain a work queue with takes of one job.
+    QueueSingles,
 }
 
 /// A system, with its protocol or durability setting.
@@ -67,7 +71,7 @@ pub(crate) enum Kind {
     Hark,
     /// Hark with single messages over a WebSocket.
     HarkSocket,
-    /// Hark over gRPC streams, for both publishers and readers.
+    /// Hark over gRPC streams, for both publishers and readers. Workers call `Take`.
     HarkGrpc,
     /// NATS with its defaults: acknowledges after the write, and syncs every two minutes.
     Nats,
@@ -128,8 +132,14 @@ impl Plan {
     fn partitions_under(&self, load: Load) -> &[u32] {
         match load {
             Load::Batches | Load::Singles => &self.partitions,
-            Load::Stream | Load::Beside | Load::Delivery | Load::Crash => &[1],
+            _ => &[1],
         }
+    }
+}
+
+impl Load {
+    pub(crate) const fn is_queue(self) -> bool {
+        matches!(self, Self::Queue | Self::QueueSingles)
     }
 }
 
@@ -139,7 +149,7 @@ impl Kind {
         match self {
             Self::Hark => true,
             Self::HarkSocket => matches!(load, Load::Singles | Load::Crash),
-            Self::HarkGrpc => matches!(load, Load::Singles | Load::Stream | Load::Delivery),
+            Self::HarkGrpc => !matches!(load, Load::Batches | Load::Beside | Load::Crash),
             Self::Nats | Self::NatsSynced => partitions <= STREAMS_MAX,
         }
     }
@@ -166,6 +176,8 @@ impl fmt::Display for Load {
             Self::Beside => "single messages beside 20 MB/s",
             Self::Delivery => "publish to delivery",
             Self::Crash => "single messages, leader killed",
+            Self::Queue => "work queue, takes of 100",
+            Self::QueueSingles => "work queue, takes of 1",
         })
     }
 }

@@ -34,7 +34,7 @@ impl Report {
     pub(crate) fn markdown(&self) -> String {
         let mut text = String::from(
             "Throughput is the median of the rounds with the lowest and the highest. Processor time is that of all \
-             servers\nand of the publishers, for each message. Times are milliseconds over all rounds.\n",
+             servers\nand of the clients, for each message. Times are milliseconds over all rounds.\n",
         );
         let same = |a: &Row, b: &Row| (a.run.nodes, a.run.load) == (b.run.nodes, b.run.load);
         for rows in self.rows.chunk_by(same) {
@@ -108,6 +108,10 @@ impl Row {
             let rates = self.all(|sample| sample.beside.unwrap_or_default() / 1e6);
             let _ = write!(text, " {:.1} |", median(&rates));
         }
+        if load.is_queue() {
+            let backlogs = self.all(|sample| sample.backlog.unwrap_or_default() as f64);
+            let _ = write!(text, " {:.0} |", median(&backlogs));
+        }
         if *load == Load::Crash {
             let crashes = self.samples.iter().filter_map(|sample| sample.crash);
             let lost: usize = crashes.clone().map(|crash| crash.lost).sum();
@@ -138,6 +142,7 @@ fn head(run: &Run) -> String {
     let (more, line) = match run.load {
         Load::Crash => (" silence, s (longest) | lost |", "---|---|"),
         Load::Beside => (" beside it, MB/s |", "---|"),
+        Load::Queue | Load::QueueSingles => (" backlog |", "---|"),
         _ => ("", ""),
     };
     format!(

@@ -49,6 +49,14 @@ pub(crate) enum Reader {
     Nats(nats::Reader),
 }
 
+/// A worker of the queue, with its own connection.
+#[derive(Debug)]
+pub(crate) enum Worker {
+    Hark(hark::Worker),
+    Grpc(Box<hark::GrpcWorker>),
+    Nats(Box<nats::Worker>),
+}
+
 /// A reader's start position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -82,10 +90,17 @@ impl System {
 
     /// Connects publisher `index`. Publishers are spread over the nodes.
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
-        Ok(match self {
+        match self {
             Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
-                Writer::Grpc(Box::new(cluster.grpc_writer(index).await?))
+                Ok(Writer::Grpc(Box::new(cluster.grpc_writer(index).await?)))
             }
+            _ => self.batch_writer(index).await,
+        }
+    }
+
+    /// Connects a publisher that supports [`Writer::publish_many`].
+    pub(crate) async fn batch_writer(&self, index: usize) -> Result<Writer> {
+        Ok(match self {
             Self::Hark(cluster) => Writer::Hark(cluster.writer(index).await?),
             Self::Nats(cluster) => Writer::Nats(cluster.writer(index).await?),
         })
@@ -110,6 +125,35 @@ impl System {
             })
         })
         .await
+    }
+
+    /// Creates Hark's queue, or the pull consumer of NATS.
+    pub(crate) async fn create_queue(&self) -> Result<()> {
+        until("create the queue", async || match self {
+            Self::Hark(cluster) => cluster.create_queue().await,
+            Self::Nats(cluster) => cluster.create_consumer().await,
+        })
+        .await
+    }
+
+    /// Connects worker `index`. Workers are spread over the nodes.
+    pub(crate) async fn worker(&self, index: usize) -> Result<Worker> {
+        Ok(match self {
+            Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
+                Worker::Grpc(Box::new(cluster.grpc_worker(index).await?))
+            }
+            Self::Hark(cluster) => Worker::Hark(cluster.worker(index).await?),
+            Self::Nats(cluster) => Worker::Nats(Box::new(cluster.worker(index).await?)),
+        })
+    }
+
+    /// Returns the number of jobs that the servers do not regard as acknowledged.
+    pub(crate) async fn unfinished(&self) -> Result<u64> {
+        match self {
+            Self::Hark(cluster) => cluster.unfinished().await,
+            // A work queue stream deletes each job that is acknowledged.
+            Self::Nats(cluster) => cluster.stored().await,
+        }
     }
 
     /// Returns the number of stored messages.
@@ -176,6 +220,18 @@ impl Writer {
             Self::Hark(writer) => writer.flood(messages, clock).await,
             Self::Grpc(writer) => writer.flood(messages, clock).await,
             Self::Nats(writer) => writer.flood(messages, clock).await,
+        }
+    }
+}
+
+impl Worker {
+    /// Acknowledges the jobs of the previous call and takes up to `max` more, in one round trip. Returns their numbers
+    /// once all acknowledgements are confirmed.
+    pub(crate) async fn ack_and_take(&mut self, max: u64) -> Result<Vec<u64>> {
+        match self {
+            Self::Hark(worker) => worker.ack_and_take(max).await,
+            Self::Grpc(worker) => worker.ack_and_take(max).await,
+            Self::Nats(worker) => worker.ack_and_take(max).await,
         }
     }
 }

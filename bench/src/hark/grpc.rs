@@ -1,13 +1,17 @@
-//! Publishes and subscribes over gRPC streams.
+//! Publishes and subscribes over gRPC streams, and takes jobs with unary calls.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use grpc_api::answer_request::Verdict;
 use grpc_api::publish_response::Outcome;
-use grpc_api::{PublishRequest, PublishResponse, Record, SubscribeRequest, SubscribeResponse};
+use grpc_api::{
+    Ack, AnswerRequest, AnswerResponse, PublishRequest, PublishResponse, Record, SubscribeRequest,
+    SubscribeResponse, TakeRequest, TakeResponse,
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::client::Grpc;
@@ -15,7 +19,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::TOPIC;
+use super::{QUEUE, TOPIC};
 use crate::clock::{Clock, Tally};
 use crate::message::{Messages, number};
 use crate::system::{IN_FLIGHT, Start};
@@ -35,6 +39,14 @@ pub(crate) struct GrpcWriter {
 pub(crate) struct GrpcReader {
     responses: Streaming<SubscribeResponse>,
     received: VecDeque<Record>,
+}
+
+/// A worker of a queue on a dedicated connection.
+#[derive(Debug)]
+pub(crate) struct GrpcWorker {
+    grpc: Grpc<Channel>,
+    /// The leases of the last jobs.
+    leases: Vec<String>,
 }
 
 impl GrpcWriter {
@@ -131,6 +143,65 @@ impl GrpcReader {
         self.received
             .extend(response.context("the stream has ended")?.records);
         Ok(())
+    }
+}
+
+impl GrpcWorker {
+    pub(super) async fn open(address: SocketAddr) -> Result<Self> {
+        Ok(Self {
+            grpc: connect(address).await?,
+            leases: Vec::new(),
+        })
+    }
+
+    pub(crate) async fn ack_and_take(&mut self, max: u64) -> Result<Vec<u64>> {
+        let leases = std::mem::take(&mut self.leases);
+        let acks = leases.len();
+        let (records, results) = match max {
+            0 if acks == 0 => return Ok(Vec::new()),
+            0 => (Vec::new(), self.ack(leases).await?.results),
+            _ => {
+                let taken = self.take(leases, max).await?;
+                (taken.records, taken.results)
+            }
+        };
+        let confirmed = results.iter().filter(|result| result.ok).count();
+        ensure!(
+            confirmed == acks,
+            "{confirmed} of {acks} acks are confirmed"
+        );
+        let mut jobs = Vec::new();
+        for record in records {
+            jobs.push(number(record.message()).context("not a job")?);
+            self.leases.push(record.lease);
+        }
+        Ok(jobs)
+    }
+
+    async fn take(&mut self, ack: Vec<String>, max: u64) -> Result<TakeResponse> {
+        let request = Request::new(TakeRequest {
+            topic: TOPIC.to_owned(),
+            group: QUEUE.to_owned(),
+            max: Some(u32::try_from(max)?),
+            ack,
+            ..TakeRequest::default()
+        });
+        self.grpc.ready().await?;
+        let path = "/hark.v1.Hark/Take".parse()?;
+        let response = self.grpc.unary(request, path, ProstCodec::default()).await;
+        Ok(response?.into_inner())
+    }
+
+    async fn ack(&mut self, leases: Vec<String>) -> Result<AnswerResponse> {
+        let request = Request::new(AnswerRequest {
+            group: QUEUE.to_owned(),
+            leases,
+            verdict: Some(Verdict::Ack(Ack {})),
+        });
+        self.grpc.ready().await?;
+        let path = "/hark.v1.Hark/Answer".parse()?;
+        let response = self.grpc.unary(request, path, ProstCodec::default()).await;
+        Ok(response?.into_inner())
     }
 }
 

@@ -6,12 +6,14 @@
 //! ```
 //!
 //! Every acknowledged message must appear exactly once, in order and in its key's partition, despite node failures.
+//! With `--queue`, the workers of a [`queue`] replace the readers.
 
 mod check;
 mod faults;
 mod findings;
 mod options;
 mod outages;
+mod queue;
 mod reader;
 mod report;
 mod run;
@@ -66,8 +68,11 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     let nodes = nodes::find(&context.client).await?;
     let log = Log::create(args.log.as_deref())?;
     context.client.keep_refreshing_servers();
-    let topic = topic::create(&args, &nodes, &context).await?;
+    let topic = topic::create(args.topic_name(), &args, &nodes, &context).await?;
     let name = topic.name.clone();
+    if args.queue {
+        queue::create(&args, &name, &nodes, &context).await?;
+    }
     let mut stop = StopSignal::new()?;
     let run = begin(&args, &topic, log)?;
     let outcome = work(&run, &args, plan.as_ref(), &nodes, &context, &mut stop).await;
@@ -76,15 +81,8 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     let logged = end(run, &outcome);
     let is_of_interest = outcome.as_ref().is_ok_and(|report| !report.ok);
     let is_kept = args.keep || is_of_interest;
-    let tidying = async {
-        topic::remove_group(&args, &name, &context).await;
-        match is_kept {
-            true => note(&format!("hark: the topic {name} is still there")),
-            false => topic::remove(&name, &context).await,
-        }
-    };
     tokio::select! {
-        () = tidying => {}
+        () = clean_up(&args, &name, is_kept, &context) => {}
         _ = stop.next() => note(&format!("hark: the topic {name} may still be there")),
     }
     let report = outcome?;
@@ -99,12 +97,29 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     }
 }
 
+/// Deletes the run's group and topics. A queue is kept with its topic, because it holds the evidence.
+async fn clean_up(args: &VerifyArgs, name: &str, is_kept: bool, context: &Context) {
+    if args.queue && is_kept {
+        note(&format!("hark: the queue {name} is still there"));
+    } else {
+        topic::remove_group(args, name, context).await;
+    }
+    let failed = args.queue.then(|| queue::failed_topic(name));
+    for name in [name].into_iter().chain(failed.as_deref()) {
+        match is_kept {
+            true => note(&format!("hark: the topic {name} is still there")),
+            false => topic::remove(name, context).await,
+        }
+    }
+}
+
 fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
-    let shape = MessageTemplate::new(
+    let mut shape = MessageTemplate::new(
         random(),
         args.partitions_to_choose(),
         checked_size(args.size, "")?,
     );
+    shape.has_unkeyed_writers = args.queue;
     let interval = Duration::from_secs_f64(f64::from(args.writers) / f64::from(args.rate));
     let name = topic.name.parse().map_err(strange_name)?;
     let run = Run {
@@ -148,8 +163,15 @@ async fn work(
     stop: &mut StopSignal,
 ) -> Outcome {
     let bar = Bar::new(Some(args.duration.0.as_secs()), "{pos}/{len} s");
+    let writing = write_under_faults(run, args, plan, nodes, context);
+    let checking = async {
+        match args.queue {
+            true => queue::process(run, args.workers(), nodes, &context.client, writing).await,
+            false => read(run, args, nodes, writing).await,
+        }
+    };
     tokio::select! {
-        outcome = write_and_read(run, args, plan, nodes, context) => outcome,
+        outcome = checking => outcome,
         () = bar.show(|| run.progress()) => Ok(()),
         () = run.traffic.interrupts(stop) => Err(Failure::new(Exit::Interrupted, "interrupted")),
     }
@@ -177,7 +199,7 @@ fn strange_name(error: model::TopicNameError) -> Failure {
     ))
 }
 
-async fn write_and_read(
+async fn write_under_faults(
     run: &Run,
     args: &VerifyArgs,
     plan: Option<&Plan>,
@@ -195,6 +217,16 @@ async fn write_and_read(
             None => Ok(()),
         }
     };
+    try_join(writing, faults).await.map(drop)
+}
+
+/// Runs the live readers beside `writing`, and then rereads the topic.
+async fn read(
+    run: &Run,
+    args: &VerifyArgs,
+    nodes: &[Node],
+    writing: impl Future<Output = Outcome>,
+) -> Outcome {
     let along = checks(
         run,
         ReaderKind::Live,
@@ -219,7 +251,7 @@ async fn write_and_read(
         run.state.borrow_mut().converged_after = written.unwrap_or_default();
         Ok(())
     };
-    try_join(try_join(writing, faults), reading).await?;
+    try_join(writing, reading).await?;
     if run.is_gossiped {
         let received = nodes::copies_received(nodes).await?;
         run.state.borrow_mut().copies_received = received;

@@ -52,6 +52,27 @@ fn a_healthy_node_passes_and_the_topic_is_deleted() {
 }
 
 #[test]
+fn a_healthy_queue_passes_and_is_deleted_with_its_topics() {
+    let (_directory, node) = node();
+    let args = ["verify", "--queue", "--duration", "2s", "--rate", "500"];
+    let report = node.json(&args);
+    let count = |pointer| report.pointer(pointer).unwrap().as_u64().unwrap();
+    assert_eq!(report["ok"], true, "{report}");
+    assert_eq!(count("/problems/overlapping/count"), 0, "{report}");
+    assert!(count("/queue/acked") > 0, "{report}");
+    assert!(
+        count("/queue/failed") >= count("/queue/rejected"),
+        "{report}"
+    );
+    for (command, list) in [("topic", "topics"), ("group", "groups")] {
+        assert_eq!(
+            node.json(&[command, "list"])[list],
+            Value::Array(Vec::new())
+        );
+    }
+}
+
+#[test]
 fn lost_records_are_reported_and_their_topic_is_kept() {
     let data = tempfile::tempdir().unwrap();
     let options = ["--retention-interval", "100ms", "--segment-bytes", "64KiB"];
@@ -129,8 +150,10 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
 #[test]
 fn invalid_options_are_rejected_at_once() {
     let directory = tempfile::tempdir().unwrap();
-    let cases: [(&[&str], i32, &str); 7] = [
+    let cases: [(&[&str], i32, &str); 9] = [
         (&["--writers", "0"], 2, "--writers"),
+        (&["--workers", "2"], 2, "--queue"),
+        (&["--queue", "--workers", "0"], 2, "--workers"),
         (&["--rate", "0"], 2, "--rate"),
         (&["--size", "10"], 2, "--size"),
         (&["--partitions", "0"], 2, "--partitions"),

@@ -50,6 +50,8 @@ pub(crate) struct MessageTemplate {
     /// A fixed key for all messages. If `None`, keys vary to reach all partitions.
     pub key: Option<String>,
     pub text: String,
+    /// If true, every second writer sends messages without a key.
+    pub has_unkeyed_writers: bool,
     partitions: u32,
     size: usize,
     keys: u64,
@@ -67,6 +69,7 @@ impl MessageTemplate {
             run,
             key: None,
             text: String::new(),
+            has_unkeyed_writers: false,
             partitions,
             size,
             // Use several keys per partition, so that hashing is unlikely to leave a partition empty.
@@ -79,6 +82,12 @@ impl MessageTemplate {
     pub(crate) fn key(&self, writer: u32, count: u64) -> String {
         let varied = || format!("w{writer}-k{}", count % self.keys);
         self.key.clone().unwrap_or_else(varied)
+    }
+
+    /// Returns the only partition of a writer whose messages have no key.
+    pub(crate) fn unkeyed_partition(&self, writer: u32) -> Option<PartitionIndex> {
+        let is_unkeyed = self.has_unkeyed_writers && writer % 2 == 1;
+        is_unkeyed.then(|| PartitionIndex(writer / 2 % self.partitions))
     }
 
     pub(crate) fn partition_of(&self, key: &[u8]) -> PartitionIndex {

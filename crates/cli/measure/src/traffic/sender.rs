@@ -79,7 +79,7 @@ pub(crate) async fn send(
         id,
         share,
         emit,
-        lanes: Batcher::new(producer.terms(), None),
+        lanes: Batcher::new(producer.terms(), run.shape.unkeyed_partition(id)),
         producer: &producer,
         in_flight: FuturesUnordered::new(),
         count: 0,
@@ -140,8 +140,14 @@ impl Sender<'_> {
 
     fn make_one(&mut self) -> Outcome {
         let shape = &self.run.shape;
-        let key = shape.key(self.id, self.count);
-        let partition = shape.partition_of(key.as_bytes()).0;
+        let unkeyed = shape.unkeyed_partition(self.id);
+        let key = match unkeyed {
+            Some(_) => String::new(),
+            None => shape.key(self.id, self.count),
+        };
+        let partition = unkeyed
+            .unwrap_or_else(|| shape.partition_of(key.as_bytes()))
+            .0;
         let sent = self.sent.entry(partition).or_default();
         let message = Message {
             series: Series {
@@ -151,7 +157,8 @@ impl Sender<'_> {
             number: sent.made,
             micros: self.run.now(),
         };
-        let record = shape.record(key, &message);
+        let mut record = shape.record(key, &message);
+        record.key.take_if(|_| unkeyed.is_some());
         let pushed = self.lanes.push(message.number, &record);
         pushed.map_err(|unfit| Failure::new(Exit::Refused, unfit.to_string()))?;
         sent.made += 1;

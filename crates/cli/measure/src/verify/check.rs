@@ -84,6 +84,11 @@ impl ExpectedMessages {
         known.end = end.max(known.end);
     }
 
+    /// Returns the number of messages that must exist in each series.
+    pub(super) fn ends(&self) -> impl Iterator<Item = (Series, u64)> {
+        self.0.iter().map(|(series, known)| (*series, known.end))
+    }
+
     pub(super) fn acknowledge(&mut self, series: Series, first: u64, count: u64, offset: u64) {
         let places = &mut self.0.entry(series).or_default().acknowledged;
         for step in 0..count {

@@ -10,11 +10,15 @@ const EXAMPLES_MAX: usize = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Problem {
-    /// The record was acknowledged or read earlier, but is missing.
+    /// The record was acknowledged or read earlier, but is missing. A job was neither acknowledged nor failed.
     Lost,
     /// The record was acknowledged, but no group member received it.
     Skipped,
     Duplicated,
+    /// A take that began after the job's ack was confirmed has returned the job.
+    Redelivered,
+    /// The job was leased while it, or another job with its key, had a live lease.
+    Overlapping,
     /// The record arrived after a later one from the same writer and partition.
     Reordered,
     /// The record is not in its key's partition.
@@ -69,7 +73,7 @@ pub(super) struct ProblemSummary {
 }
 
 impl Problem {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const OF_READERS: [Self; 7] = [
         Self::Lost,
         Self::Skipped,
         Self::Duplicated,
@@ -84,6 +88,8 @@ impl Problem {
             Self::Lost => "lost",
             Self::Skipped => "skipped",
             Self::Duplicated => "duplicated",
+            Self::Redelivered => "redelivered",
+            Self::Overlapping => "overlapping",
             Self::Reordered => "reordered",
             Self::Misplaced => "misplaced",
             Self::Moved => "moved",

@@ -9,11 +9,14 @@ use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
 use super::faults::Fault;
-use crate::traffic::SENDERS_MAX;
 use crate::traffic::message::checked_size;
+use crate::traffic::{SENDERS_MAX, random};
 use local::{DIR_DEFAULT, DIR_VARIABLE};
 
 const MEMBERS_MAX: u32 = 100;
+
+const WORKERS_DEFAULT: u32 = 16;
+const WORKERS_MAX: u32 = 1_000;
 
 const PARTITIONS_DEFAULT: u32 = 6;
 
@@ -21,7 +24,7 @@ const PARTITIONS_DEFAULT: u32 = 6;
 pub struct VerifyArgs {
     /// Name of the topic to create; it must not exist [default: hark-verify-…].
     #[arg(long, env = "HARK_VERIFY_TOPIC", value_name = "TOPIC")]
-    pub(super) topic: Option<TopicName>,
+    topic: Option<TopicName>,
     /// Mode of the topic: `leader` or `gossip`.
     #[arg(
         long,
@@ -60,6 +63,12 @@ pub struct VerifyArgs {
         default_value_t = 2
     )]
     pub(super) members: u32,
+    /// Check a work queue: workers take the messages as jobs, instead of readers and a consumer group.
+    #[arg(long, env = "HARK_VERIFY_QUEUE")]
+    pub(super) queue: bool,
+    /// Number of workers, for --queue [default: 16].
+    #[arg(long, env = "HARK_VERIFY_WORKERS", value_name = "N")]
+    workers: Option<u32>,
     /// Total messages per second.
     #[arg(
         long,
@@ -112,6 +121,18 @@ pub struct VerifyArgs {
 }
 
 impl VerifyArgs {
+    /// Returns the given name, or a new random one.
+    pub(super) fn topic_name(&self) -> String {
+        match &self.topic {
+            Some(name) => name.to_string(),
+            None => format!("hark-verify-{:08x}", random()),
+        }
+    }
+
+    pub(super) fn workers(&self) -> u32 {
+        self.workers.unwrap_or(WORKERS_DEFAULT)
+    }
+
     pub(super) fn local_dir(&self) -> PathBuf {
         let given = self.dir.clone();
         let of_local = || {
@@ -146,6 +167,18 @@ impl VerifyArgs {
             (
                 self.members > MEMBERS_MAX,
                 format!("--members {}: at most {MEMBERS_MAX}", self.members),
+            ),
+            (
+                !(1..=WORKERS_MAX).contains(&self.workers()),
+                format!("--workers {}: must be 1 to {WORKERS_MAX}", self.workers()),
+            ),
+            (
+                self.workers.is_some() && !self.queue,
+                "--workers: only with --queue".to_owned(),
+            ),
+            (
+                self.log.is_some() && self.queue,
+                "--log: `hark analyze` cannot check a run with --queue".to_owned(),
             ),
             (self.rate == 0, "--rate: at least 1".to_owned()),
             (

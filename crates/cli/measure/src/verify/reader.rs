@@ -134,13 +134,7 @@ impl<'a> Reader<'a> {
             }
         }
         for gap in &answer.gaps {
-            state.remark(format!(
-                "partition {}: offsets {} to {} cannot be read: {}",
-                gap.partition,
-                gap.from,
-                gap.to.saturating_sub(1),
-                gap.reason
-            ));
+            state.remark_gap(gap);
         }
         self.cursor = Some(answer.cursor);
         if !answer.records.is_empty() {

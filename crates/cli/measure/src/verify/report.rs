@@ -11,6 +11,7 @@ use terminal::units::Size;
 use super::faults::InjectedFault;
 use super::findings::{Example, Problem, ProblemSummary};
 use super::outages::{Outage, millis};
+use super::queue::{self, QueueCounts};
 use super::run::{Counts, Run, State};
 use crate::bench::LatencyHistogram;
 
@@ -27,6 +28,8 @@ pub(super) struct Report {
     shape: Layout,
     #[serde(flatten)]
     counts: Counts,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queue: Option<QueueCounts>,
     /// Messages with unknown outcome. Each may be stored at most once.
     unanswered: u64,
     per_second: f64,
@@ -73,7 +76,11 @@ struct Quantiles {
 
 impl Report {
     pub(super) fn new(run: &Run, shape: Layout, state: &State) -> Self {
-        let problems = Problem::ALL.map(|problem| (problem, state.findings.of(problem)));
+        let checked: &[Problem] = match state.queue {
+            Some(_) => queue::problems(run.is_gossiped),
+            None => &Problem::OF_READERS,
+        };
+        let problems = checked.iter().map(|&it| (it, state.findings.of(it)));
         let duration = run.traffic.ends.get() - run.traffic.began;
         let counts = state.counts;
         Self {
@@ -83,9 +90,10 @@ impl Report {
             duration,
             shape,
             counts,
+            queue: state.queue,
             unanswered: counts.made - counts.acknowledged,
             per_second: counts.acknowledged as f64 / duration.as_secs_f64(),
-            problems: problems.into(),
+            problems: problems.collect(),
             remarks: state.remarks.clone(),
             publish_to_acknowledgement_ms: Quantiles::of(&state.acknowledged_after),
             publish_to_delivery_ms: Quantiles::of(&state.delivered_after),
@@ -136,6 +144,13 @@ impl Report {
             row("not answered", format!("{unanswered}, perhaps there"));
         }
         row("read through", shape.read_through.join(", "));
+        for (name, value) in self
+            .queue
+            .iter()
+            .flat_map(|it| queue_rows(it, counts.delivered))
+        {
+            row(name, value);
+        }
         for (problem, found) in &self.problems {
             row(problem.name(), found.count.to_string());
             for example in &found.examples {
@@ -150,7 +165,7 @@ impl Report {
         row("to delivery", self.publish_to_delivery_ms.shown());
         let converged = self.converged_after.as_secs_f64();
         row(
-            "all had all",
+            self.queue.map_or("all had all", |_| "drained"),
             format!("{converged:.1} s after the last message"),
         );
         if !self.copies_received.is_empty() {
@@ -197,6 +212,24 @@ impl Quantiles {
             self.p50, self.p99, self.p999, self.max
         )
     }
+}
+
+fn queue_rows(queue: &QueueCounts, delivered: u64) -> [(&'static str, String); 4] {
+    let workers = counted(queue.workers.into(), "worker");
+    let answers = format!(
+        "{} acked, {} nacked, {} extended, {} rejected, {} too late",
+        queue.acked, queue.nacked, queue.extended, queue.rejected, queue.refused
+    );
+    let pause = queue.longest_pause.as_secs_f64();
+    [
+        (
+            "leases",
+            format!("{delivered} to {workers}, {} abandoned", queue.abandoned),
+        ),
+        ("answers", answers),
+        ("failed jobs", queue.failed.to_string()),
+        ("longest pause", format!("{pause:.1} s without a delivery")),
+    ]
 }
 
 fn shown(example: &Example) -> String {

@@ -4,12 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use analysis::event::Event;
+use http_api::GapAnswer;
 use serde::Serialize;
 
 use super::check::{ExpectedMessages, ReadChecker};
 use super::faults::InjectedFault;
 use super::findings::Findings;
 use super::outages::{OUTAGE_MIN, Outage, Outages};
+use super::queue::QueueCounts;
 use crate::bench::LatencyHistogram;
 use crate::traffic::Traffic;
 use crate::traffic::log::Log;
@@ -43,6 +45,8 @@ pub(super) struct State {
     pub converged_after: Duration,
     /// Bytes that each node received by gossip per new byte. Empty for a leader topic.
     pub copies_received: Vec<f64>,
+    /// Present in a run with `--queue`.
+    pub queue: Option<QueueCounts>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize)]
@@ -114,6 +118,7 @@ impl Run {
             count => format!(", {count} WRONG"),
         };
         let doing = match (self.traffic.written_at.get().is_some(), state.faults.last()) {
+            (true, _) if state.queue.is_some() => ", draining".to_owned(),
             (true, _) => format!(", {} read again", counts.read_again),
             (false, Some(fault)) if fault.whole_after.is_zero() => {
                 format!(", {} node {}", fault.fault.done(), fault.node)
@@ -168,6 +173,7 @@ impl State {
             remarks: Vec::new(),
             converged_after: Duration::ZERO,
             copies_received: Vec::new(),
+            queue: None,
         }
     }
 
@@ -181,6 +187,16 @@ impl State {
         if let Some(fault) = faults.find(|fault| fault.at < wait.to) {
             fault.outage = fault.outage.max(wait.length());
         }
+    }
+
+    pub(super) fn remark_gap(&mut self, gap: &GapAnswer) {
+        self.remark(format!(
+            "partition {}: offsets {} to {} cannot be read: {}",
+            gap.partition,
+            gap.from,
+            gap.to.saturating_sub(1),
+            gap.reason
+        ));
     }
 
     pub(super) fn remark(&mut self, what: String) {

@@ -11,23 +11,19 @@ use terminal::output::note;
 
 use super::options::VerifyArgs;
 use crate::traffic::nodes::Node;
-use crate::traffic::random;
 
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
 /// The default replication factor, given enough nodes.
 const REPLICAS_MAX: usize = 3;
 
-/// Creates the topic. Fails if it already exists.
+/// Creates a topic. Fails if it already exists.
 pub(super) async fn create(
+    name: String,
     args: &VerifyArgs,
     nodes: &[Node],
     context: &Context,
 ) -> Outcome<TopicAnswer> {
     let factor = u16::try_from(nodes.len().min(REPLICAS_MAX)).unwrap_or(1);
-    let name = match &args.topic {
-        Some(name) => name.to_string(),
-        None => format!("hark-verify-{:08x}", random()),
-    };
     let request = Request::post(&["admin", "topics"]).json(&CreateTopicRequest {
         name,
         partitions: (!args.is_gossiped()).then(|| args.partitions_to_choose()),
@@ -51,7 +47,8 @@ pub(super) async fn create(
 
 /// Deletes the group named after the topic. Removes its members first, because an interrupted run leaves them in it.
 pub(super) async fn remove_group(args: &VerifyArgs, name: &str, context: &Context) {
-    for id in 0..args.members as usize {
+    let members = if args.queue { 0 } else { args.members };
+    for id in 0..members as usize {
         let leave = Request::post(&["unsubscribe"]).json(&UnsubscribeRequest {
             group: Some(name.to_owned()),
             consumer: Some(consumer(id)),
