@@ -50,7 +50,8 @@ tests! {
     portable_sqlite_on_tmpfs: check(PORTABLE, Kind::Sqlite, FileSystem::Tmpfs);
 }
 
-/// Like APFS, btrfs copies on write, and the portable calls cannot turn that off. So a full disk may refuse even a deletion.
+/// Like APFS, btrfs copies on write, and the portable calls cannot turn that off. So a full disk may refuse even a deletion,
+/// or the replay of the journal at a restart.
 /// Nothing acknowledged is lost, and the store recovers once other files make room.
 fn check_copy_on_write(kind: Kind, test: &str) {
     on_small_disk(FileSystem::Btrfs, test, |root| {
@@ -59,8 +60,10 @@ fn check_copy_on_write(kind: Kind, test: &str) {
         while user.append(LARGE, BATCH_BYTES).is_ok() {}
         fill_disk(&root.join("crumbs"));
         user.is_refused();
-        user.reopen();
+        user.check();
+        user.close();
         remove_file(root.join("ballast")).unwrap();
+        user.open();
         user.is_accepted();
         user.drop_partition(LARGE);
         user.reopen();
