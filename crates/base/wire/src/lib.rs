@@ -19,6 +19,7 @@ pub mod index;
 pub mod murmur2;
 mod reader;
 pub mod segment;
+mod selector;
 mod spread;
 mod varint;
 
@@ -27,4 +28,5 @@ pub use cursor::{Cursor, CursorError};
 pub use epoch::EpochStart;
 pub use gap::Gap;
 pub use murmur2::{murmur2, partition_for_key};
+pub use selector::TopicSelector;
 pub use spread::Spread;

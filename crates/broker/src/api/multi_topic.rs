@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::limits::{TOPIC_NAME_BYTES_MAX, TOPICS_MAX};
-use model::{Delivered, NodeId, TopicId, TopicName, TopicSelector};
+use model::{Delivered, NodeId, TopicId, TopicName};
 use thiserror::Error;
+use wire::TopicSelector;
 
 use super::{Assignment, Gap, MultiCursor, Order, Share, Start, Unavailable};
 

@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use hark_client::consumer::Membership;
 use hark_client::{Backoff, Client};
-use model::{Timestamp, TopicName, TopicSelector};
+use model::{Timestamp, TopicName};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
@@ -45,6 +45,7 @@ use terminal::stop::end_in_any_case;
 use terminal::time::now;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use wire::TopicSelector;
 
 pub use self::args::SubscribeArgs;
 pub(crate) use self::args::checked_start;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use model::{TopicName, TopicSelector};
+use model::TopicName;
+use wire::TopicSelector;
 use wire::codec::{Coded, DecodeError};
 use wire::cursor::Cursor;
 

@@ -6,10 +6,11 @@ use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args};
 use hark_client::consumer::Membership;
 use http_api::{NodeRef, STARTS, StartAt, parse_start};
-use model::{Timestamp, TopicName, TopicSelector};
+use model::{Timestamp, TopicName};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
 use terminal::units::Span;
+use wire::TopicSelector;
 
 use super::printer::Style;
 use crate::sealing::OpenArgs;

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use hark_client::{CallError, ErrorCode, Request};
 use http_api::{PollAnswer, UnavailableAnswer};
+use model::TopicName;
 use model::limits::POLL_RECORDS_MAX;
-use model::{TopicName, TopicSelector};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Format, Out};
 use terminal::text::counted;
 use tokio::task::yield_now;
 use tokio::time::timeout;
+use wire::TopicSelector;
 
 use self::survey::Survey;
 use super::args::Order;

@@ -13,13 +13,14 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use hark_client::consumer::Membership;
 use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
 use http_api::{GroupAnswer, TopicAnswer, TopicNamesAnswer, TopicsAnswer};
+use model::TopicName;
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
-use model::{TopicName, TopicSelector};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
 use terminal::text::counted;
 use tokio::time::{Instant, sleep, timeout};
+use wire::TopicSelector;
 
 use super::denied::{Bookmark, DeniedTopics, left_out, readable};
 use super::retry::initial_backoff;

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hark_client::{Client, ErrorCode, Request};
-use model::{TopicName, TopicSelector};
+use model::TopicName;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use tokio::time::Instant;
+use wire::TopicSelector;
 
 use crate::subscribe::SubscribeArgs;
 use crate::subscribe::denied::left_out;
