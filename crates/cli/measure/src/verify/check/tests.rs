@@ -70,7 +70,7 @@ impl Topic {
             check.take(record, &mut findings);
         }
         check.finish(&self.written, &mut findings);
-        let found = Problem::ALL.map(|problem| findings.of(problem));
+        let found = Problem::OF_READERS.map(|problem| findings.of(problem));
         let example = found.iter().rev().find_map(|found| found.examples.first());
         let place = example.map(|example| example.place);
         (found.map(|found| found.count), place)
@@ -278,7 +278,7 @@ fn groups_get_at_least_once_delivery() {
         check.take(record, &mut findings);
     }
     check.finish(&topic.written, &mut findings);
-    let counts = Problem::ALL.map(|problem| findings.of(problem).count);
+    let counts = Problem::OF_READERS.map(|problem| findings.of(problem).count);
     assert_eq!(counts, [0, 1, 0, 0, 0, 0, 0]);
 }
 
@@ -325,7 +325,7 @@ fn gossip_topics_are_ordered_per_origin_log_only() {
             };
             assert_eq!(check.take(&record, &mut findings), Some(message));
         }
-        let found = Problem::ALL
+        let found = Problem::OF_READERS
             .into_iter()
             .find(|it| findings.of(*it).count > 0);
         assert_eq!(
