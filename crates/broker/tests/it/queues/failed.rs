@@ -1,7 +1,8 @@
 //! Failed messages, and the failed topic.
 
 use broker::{
-    Broker, LeaseError, MessageQuery, MessageState, QueueMessage, QueueSettingsChange, Verdict,
+    Broker, LeaseError, MessageQuery, MessageState, QueueMessage, QueueSettingsChange,
+    TopicSettings, Verdict,
 };
 use model::PartitionIndex;
 
@@ -96,7 +97,12 @@ async fn a_redrive_outlasts_retention_and_publishes_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_is_too_large_to_copy_stays_and_holds_back_no_other() {
     let node = Node::new(Engine::Log).await;
-    let (broker, large) = (&node.broker, "a".repeat((1 << 20) - 150));
+    let (broker, large) = (&node.broker, "a".repeat(1_000));
+    let small = TopicSettings {
+        max_message_bytes: Some(500),
+        ..TopicSettings::default()
+    };
+    node.topic_with("dead", 1, small).await;
     send(broker, &[&large]).await;
     send(broker, &["b"]).await;
     create(broker, with_failed_topic()).await;
