@@ -126,6 +126,7 @@ async fn foreign_pages_change_nothing() {
         let path = path
             .replace("{topic}", TOPIC)
             .replace("{group}", GROUP)
+            .replace("{id}", "m")
             .replace("{node}", "1");
         for query in queries {
             let target = format!("{path}?{query}");
@@ -269,6 +270,10 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "commit" => return format!("commit=false&group={GROUP}&consumer=new"),
         "consumer" => return format!("consumer=new&group={GROUP}"),
         "acks" => "all",
+        "delay_ms" => "1",
+        "deliver_at" => "1800000000000",
+        "id" => "m",
+        "state" => "failed",
         "lose_partitions" | "last" | "in_sync" => "true",
         "principal" => "anonymous",
         "effect" => "allow",
