@@ -18,7 +18,7 @@ const OVERHEAD_BYTES: usize = 2 << 20;
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 48] = [
+const CASES: [Case; 57] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -58,6 +58,15 @@ const CASES: [Case; 48] = [
     ("PATCH /admin/topics/t", [r#"{"cleanup":""#, "x", r#""}"#]),
     ("POST /admin/topics/t/mode", [r#"{"mode":""#, "x", r#""}"#]),
     ("POST /admin/topics/t/delete-records", [r#"{"partition":""#, "0", r#""}"#]),
+    ("POST /take", [r#"{"topic":"t","group":"q","timeout_ms":0,"ack":["""#, r#","""#, "]}"]),
+    ("POST /take", [r#"{"topic":"t","group":"q","consumer":""#, "c", r#""}"#]),
+    ("POST /ack", [r#"{"group":"q","leases":["""#, r#","""#, "]}"]),
+    ("POST /nack", [r#"{"group":"q","leases":[""],"reason":""#, "r", r#""}"#]),
+    ("POST /extend", [r#"{"group":"q","leases":[""#, "l", r#""]}"#]),
+    ("POST /reject", [r#"{"leases":[""],"group":""#, "g", r#""}"#]),
+    ("POST /admin/groups", [r#"{"kind":"queue","name":""#, "q", r#""}"#]),
+    ("PATCH /admin/groups/g", [r#"{"failed_topic":""#, "t", r#""}"#]),
+    ("POST /admin/groups/g/redrive", [r#"{"max":""#, "1", r#""}"#]),
     ("POST /admin/groups/g/reset", [r#"{"topic":"t","from":""#, "0", r#""}"#]),
     ("POST /internal/brokers", [r#"{"version":1,"brokers":[{"peer":"","http":""}"#, r#",{"peer":"","http":""}"#, "]}"]),
     ("POST /internal/brokers", [r#"{"version":1,"brokers":[{"http":"","peer":""#, "p", r#""}]}"#]),

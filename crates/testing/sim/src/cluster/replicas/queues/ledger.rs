@@ -135,7 +135,8 @@ impl Ledger {
         result: LeaseResult,
         (sent, now): (Instant, Instant),
     ) -> Result<(), Violation> {
-        if *verdict == Verdict::Ack {
+        // A fallback coordinator refuses the retry of an ack that the regular one may have applied.
+        if *verdict == Verdict::Ack && result != Err(LeaseError::Foreign) {
             let job = self.job(lease);
             if let Some(index) = job.unconfirmed_acks.iter().position(|it| *it == lease) {
                 job.unconfirmed_acks.swap_remove(index);
