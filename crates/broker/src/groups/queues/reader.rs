@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
 use queue::{Input, KeyHash, Message};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
 
@@ -15,6 +15,7 @@ use super::QueueHost;
 use super::host::HostState;
 use crate::api::{Delivered, Gap, Polled, Unavailable};
 use crate::error::FetchError;
+use crate::revision::Revision;
 
 const POLL_WAIT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,7 +30,7 @@ const CACHE_HEADROOM_BYTES: usize = 16 << 20;
 pub(super) struct ReaderSignals {
     wake: Notify,
     /// The number of catch-up requests that are complete.
-    caught_up: watch::Sender<u64>,
+    caught_up: Revision,
 }
 
 #[derive(Debug)]
@@ -105,7 +106,6 @@ impl QueueHost {
 
     /// Waits until the queue has ready messages, or has found that its topic offers none.
     pub(super) async fn catch_up(&self) {
-        let mut caught_up = self.signals.reader.caught_up.subscribe();
         let request = self.update(|state| {
             state.reader.catch_ups += 1;
             self.interrupt_reader();
@@ -113,7 +113,7 @@ impl QueueHost {
         });
         tokio::select! {
             biased;
-            _ = caught_up.wait_for(|done| *done >= request) => {}
+            () = self.signals.reader.caught_up.reached(request) => {}
             _ = self.signals.stopped.wait() => {}
             () = sleep(CATCH_UP_TIMEOUT) => {}
         }
@@ -146,7 +146,7 @@ impl QueueHost {
             self.handle(state, Input::TopicDeleted(topic));
         }
         let requested = state.reader.catch_ups;
-        let catch_up = Some(requested).filter(|it| *it > *self.signals.reader.caught_up.borrow());
+        let catch_up = Some(requested).filter(|it| *it > self.signals.reader.caught_up.get());
         let max_records = self.wanted(state, catch_up.is_some());
         let Some(topic) = state.queue.topic().filter(|_| max_records > 0).cloned() else {
             state.reader.is_idle = true;
@@ -212,7 +212,7 @@ impl QueueHost {
 
     fn end_catch_up(&self, requests: Option<u64>) {
         if let Some(requests) = requests {
-            self.signals.reader.caught_up.send_replace(requests);
+            self.signals.reader.caught_up.raise(requests);
         }
     }
 }
