@@ -18,6 +18,8 @@ mod replication;
 pub(crate) mod signer;
 mod skipped;
 pub(crate) mod tail;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -261,6 +263,9 @@ impl Replica {
         }
         if !log.leads {
             self.cache.tail.clear();
+        }
+        // A resignation ends with its epoch, even if this node has skipped the states in which another node led.
+        if self.leader_epoch() != agreed.leader_epoch {
             self.role.resigns.store(false, Ordering::Release);
         }
         self.role

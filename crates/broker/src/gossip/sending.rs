@@ -296,17 +296,10 @@ pub(super) type Head = (PartitionIndex, Offset);
 #[cfg(test)]
 mod tests {
     use model::{LeaderEpoch, Record, Timestamp};
-    use seglog::Bounds;
-    use tokio::runtime::Handle;
     use wire::BatchBuilder;
 
     use super::*;
-    use crate::environment::SystemClock;
-    use crate::replica::ids::{IdPool, IdTable};
-    use crate::replica::partial::PartialBatchCache;
-    use crate::replica::tail::TailCache;
-    use crate::replica::{Cache, Context, RecoveredState};
-    use crate::waiters::Waiters;
+    use crate::replica::tests::replica;
 
     /// Returns a log with this number of batches of about 1 KB each, all cached in memory.
     fn log(index: u32, batches: u64) -> (Part, Option<Arc<Replica>>) {
@@ -315,34 +308,7 @@ mod tests {
             index: PartitionIndex(index),
         };
         let offset = |offset| Offset::new(offset).unwrap();
-        let held = RecoveredState {
-            bounds: Bounds {
-                start: Offset::ZERO,
-                end: offset(batches),
-            },
-            bytes: 0,
-            producers: None,
-            ids: IdTable::new(IdPool::new(Arc::new(SystemClock::new()), 0)),
-            id_window_start: None,
-            skipped: Default::default(),
-            marks: Default::default(),
-        };
-        let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
-        let context = Context {
-            me: NodeId(0),
-            mode: model::Mode::Gossip,
-            waiters,
-            counts: Arc::default(),
-            replication: Arc::default(),
-            grown: None,
-            closed: Arc::default(),
-            follows_others: false,
-        };
-        let cache = Cache {
-            tail: TailCache::new(Arc::default()),
-            partial: PartialBatchCache::new(Arc::default()),
-        };
-        let log = Replica::new(id, held, cache, context);
+        let log = replica(id, model::Mode::Gossip, offset(batches));
         for base in 0..batches {
             let mut builder = BatchBuilder::new(Timestamp::default());
             let value = Some(vec![7; 1000].into());
