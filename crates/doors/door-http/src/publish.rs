@@ -150,13 +150,9 @@ pub(crate) async fn records(
             let message = "NDJSON lines carry their own keys: leave out 'key'";
             return Err(HttpError::new(ErrorCode::InvalidQuery, message));
         }
-        if id.is_some() {
-            let message =
-                "Idempotency-Key names one message: give each NDJSON line an 'id' instead";
-            return Err(HttpError::new(ErrorCode::InvalidRequest, message));
-        }
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;
-        return Box::pin(bulk::publish_lines(&door, topic, placement, acks, reader)).await;
+        let publish = bulk::publish_lines(&door, topic, placement, acks, id, reader);
+        return Box::pin(publish).await;
     }
     let limit = door.limits().body_bytes_max;
     let (value, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;

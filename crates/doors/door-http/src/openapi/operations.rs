@@ -42,7 +42,7 @@ fn binary(description: &str) -> Value {
 #[rustfmt::skip]
 fn publish() -> Vec<Operation> {
     let accepted = "Accepted, but not yet on disk. Only with `acks=0`.";
-    let id = "The id of a single message, quoted or not. A repeat within five minutes gets the first receipt.";
+    let id = "The message's id, quoted or not. A repeat within five minutes gets the first receipt. An NDJSON line without `id` gets `KEY:LINE`.";
     vec![
         op("POST /publish", "publish", "Publish one message")
             .query::<PublishQuery>().request_header("Idempotency-Key", "acks", id).body::<PublishRequest>()

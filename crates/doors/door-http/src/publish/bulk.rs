@@ -32,14 +32,17 @@ pub(super) async fn publish_lines(
     topic: TopicName,
     default: Placement,
     acks: Acks,
+    request_id: Option<Bytes>,
     reader: BodyReader<'_>,
 ) -> Reply {
+    let mut pending = Chunk::new(1);
+    pending.request_id = request_id;
     let mut bulk = BulkPublisher {
         door: door.clone(),
         topic,
         default,
         acks,
-        pending: Chunk::new(1),
+        pending,
         reader,
         in_flight: None,
         written: Acknowledged::default(),

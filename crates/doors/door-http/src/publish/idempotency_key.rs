@@ -1,4 +1,4 @@
-//! The request header `Idempotency-Key`, which sets the id of a single message.
+//! The request header `Idempotency-Key`, which sets the id of a message, or the ids of NDJSON lines.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -18,11 +18,11 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
         let Some(first) = values.next() else {
             return Ok(Self(None));
         };
-        match unquoted(first.as_bytes()).filter(|_| values.next().is_none()) {
+        match unquoted(first.as_bytes()).filter(|id| !id.is_empty() && values.next().is_none()) {
             Some(id) => Ok(Self(Some(id.into()))),
             None => Err(HttpError::new(
                 ErrorCode::InvalidRequest,
-                "send one Idempotency-Key, as plain text or as one quoted string",
+                "send one Idempotency-Key that is not empty, as plain text or as one quoted string",
             )),
         }
     }

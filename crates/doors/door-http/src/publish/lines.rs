@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::Delayed;
+use broker::{Delayed, set_id};
 use bytes::{Bytes, BytesMut};
 use http_api::{PublishLine, with_whole_number};
 use listener::Blocks;
@@ -88,6 +88,8 @@ pub(crate) struct Chunk {
     lines: u64,
     /// The size and the line number of the largest record.
     largest: (usize, u64),
+    /// The request's `Idempotency-Key`. A line without an id gets the id `KEY:LINE`.
+    pub(super) request_id: Option<Bytes>,
 }
 
 impl Chunk {
@@ -101,6 +103,7 @@ impl Chunk {
             first_line,
             lines: 0,
             largest: (0, 0),
+            request_id: None,
         }
     }
 
@@ -122,7 +125,10 @@ impl Chunk {
 
     /// Returns this chunk, and replaces it with an empty chunk that starts at the next line.
     pub(super) fn take(&mut self) -> Self {
-        let next = Self::new(self.next_line());
+        let next = Self {
+            request_id: self.request_id.take(),
+            ..Self::new(self.next_line())
+        };
         std::mem::replace(self, next)
     }
 
@@ -162,7 +168,11 @@ impl Chunk {
         // The parser sees only this line, so its line number is always 1.
         let in_line = |text: &str| text.replace(" at line 1 column ", " at column ");
         let parsed = parse_line(line, block, topic);
-        let (named, record) = parsed.map_err(|refusal| refusal.with_message(in_line))?;
+        let (named, mut record) = parsed.map_err(|refusal| refusal.with_message(in_line))?;
+        if let Some(key) = self.request_id.as_ref().filter(|_| !has_id(&record)) {
+            let id = [key, format!(":{}", self.next_line()).as_bytes()].concat();
+            set_id(&mut record, Some(id.into()))?;
+        }
         let size = record.size();
         self.record_bytes += size;
         self.largest = self.largest.max((size, self.next_line()));
@@ -177,13 +187,17 @@ impl Chunk {
             return Ok(());
         }
         let records = self.records.entry(partition).or_default();
-        if record.headers.iter().any(|it| it.name == broker::ID_HEADER) {
+        if has_id(&record) {
             let id_lines = self.id_lines.entry(partition).or_default();
             id_lines.push((records.len(), number));
         }
         records.push(record);
         Ok(())
     }
+}
+
+fn has_id(record: &Record) -> bool {
+    record.headers.iter().any(|it| it.name == broker::ID_HEADER)
 }
 
 fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {

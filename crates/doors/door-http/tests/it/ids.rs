@@ -67,7 +67,8 @@ async fn an_invalid_id_is_refused() {
         (RECORDS, &[key("\"a\", \"b\"")], "m"),
         (RECORDS, &[key("a"), key("b")], "m"),
         (RECORDS, &[key(&long)], "m"),
-        (RECORDS, &[key("a"), NDJSON], r#"{"message":"m"}"#),
+        (RECORDS, &[key(""), NDJSON], r#"{"message":"m"}"#),
+        (RECORDS, &[key(&long), NDJSON], r#"{"message":"m"}"#),
         (RECORDS, &[NDJSON], r#"{"message":"m","id":""}"#),
         (
             "/publish",
@@ -99,4 +100,20 @@ async fn lines_count_their_repeats_and_name_a_reused_id() {
     let body = format!("{}\n{{\"message\":\"other\",\"id\":\"7\"}}\n", line(1));
     let (status, refusal) = post(&node, RECORDS, &[NDJSON], &body).await;
     assert_eq!((status, &refusal["error"]["line"]), (409, &json!(3)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_key_of_an_ndjson_request_covers_each_line() {
+    let node = node().await;
+    let headers = [key("upload"), NDJSON];
+    // Identical lines in several chunks.
+    let line = format!("{{\"message\":\"{}\"}}\n", "m".repeat(1000));
+    let (_, interrupted) = post(&node, RECORDS, &headers, &line.repeat(1200)).await;
+    assert_eq!(interrupted["duplicates"], Value::Null);
+    let body = line.repeat(3000) + r#"{"message":"own","id":"upload:7"}"#;
+    let (status, refusal) = post(&node, RECORDS, &headers, &body).await;
+    assert_eq!((status, &refusal["error"]["line"]), (409, &json!(3001)));
+    let (_, receipt) = post(&node, RECORDS, &headers, &line.repeat(3000)).await;
+    assert_eq!(receipt["duplicates"], 3000);
+    assert_eq!(receipt["partitions"][0]["last_offset"], 2999);
 }
