@@ -13,6 +13,7 @@ use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use super::GroupOffset;
+use crate::groups::queues::SharedQueue;
 
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 32;
@@ -52,8 +53,14 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, GroupOffset>>
     logs.filter(|_| rest.is_empty())
 }
 
+/// Decodes offsets or a queue's definition, and encodes the result. For fuzzing.
 pub fn reread_progress(bytes: &[u8]) -> Option<Bytes> {
-    decode(bytes).map(|logs| encode(&logs))
+    let Some(shared) = SharedQueue::parse(bytes) else {
+        return decode(bytes).map(|logs| encode(&logs));
+    };
+    let (topic, settings) = shared.definition()?;
+    let first = SharedQueue::default().revised(Some((&topic, &settings)));
+    Some(first.bytes().to_vec().into())
 }
 
 #[cfg(test)]

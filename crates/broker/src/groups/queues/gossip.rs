@@ -109,3 +109,22 @@ impl QueueHost {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_of_definitions_is_stable() {
+        let (topic, settings) = ("jobs".parse().unwrap(), Settings::default());
+        let defined = SharedQueue::default().revised(Some((&topic, &settings)));
+        let deleted = defined.revised(None);
+        let expected = [b"\x02\0\0\0\0\0\0\0\x01\x04jobs", &*settings.encode()].concat();
+        assert_eq!(defined.bytes(), expected);
+        assert_eq!(deleted.bytes(), b"\x02\0\0\0\0\0\0\0\x02");
+        let definition = |bytes| SharedQueue::parse(bytes).unwrap().definition();
+        assert_eq!(definition(&expected), Some((topic, settings)));
+        assert_eq!(definition(deleted.bytes()), None);
+        assert!(deleted > defined);
+    }
+}
