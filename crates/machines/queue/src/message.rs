@@ -6,6 +6,9 @@ use core::time::Duration;
 
 use model::{Offset, PartitionId, Timestamp, mix};
 
+/// The reference counts of an `Arc`, and the allocator's overhead.
+const ARC_BYTES: usize = 32;
+
 /// Numbers the messages in the order in which a queue opened them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageNumber(pub u64);
@@ -90,6 +93,13 @@ impl State {
 }
 
 impl Status {
+    /// Returns the heap memory of the holder and the reason. Messages may share them, so a sum is an upper bound.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let holder = |it: &Holder| 2 * ARC_BYTES + size_of::<Holder>() + it.consumer.len();
+        let reason = |it: &str| ARC_BYTES + it.len();
+        self.holder.as_deref().map_or(0, holder) + self.reason.as_deref().map_or(0, reason)
+    }
+
     pub(crate) fn take(&self) -> u64 {
         self.holder.as_ref().map_or(0, |it| it.take)
     }

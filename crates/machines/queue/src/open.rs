@@ -42,6 +42,8 @@ struct Index {
     counts: Counts,
     ready: BTreeSet<MessageNumber>,
     ready_bytes: usize,
+    /// The sum of [`Status::heap_bytes`].
+    status_bytes: usize,
     /// Empty without `key_order`.
     lines: BTreeSet<(KeyHash, Rank, MessageNumber)>,
     /// The leased messages, by the take that holds them.
@@ -67,6 +69,10 @@ impl OpenMessages {
 
     pub(crate) const fn ready_bytes(&self) -> usize {
         self.index.ready_bytes
+    }
+
+    pub(crate) const fn status_bytes(&self) -> usize {
+        self.index.status_bytes
     }
 
     pub(crate) fn get(&self, number: MessageNumber) -> Option<&Entry> {
@@ -251,6 +257,7 @@ impl Index {
             entry.status.state = place.map_or(State::Ready, |_| State::Blocked);
         }
         self.lines.extend(place);
+        self.status_bytes += entry.status.heap_bytes();
         self.deadlines.extend(entry.deadline.map(|at| (at, number)));
         self.add_state(number, entry);
     }
@@ -262,6 +269,7 @@ impl Index {
         if let Some(at) = entry.deadline {
             self.deadlines.remove(&(at, number));
         }
+        self.status_bytes -= entry.status.heap_bytes();
         self.remove_state(number, entry);
     }
 

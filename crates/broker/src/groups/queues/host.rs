@@ -198,7 +198,8 @@ impl QueueHost {
     }
 
     fn account(&self, state: &mut HostState) {
-        let bytes = state.queue.open_count() * OPEN_MESSAGE_BYTES + state.cache.bytes();
+        let open = state.queue.open_count() * OPEN_MESSAGE_BYTES + state.queue.status_bytes();
+        let bytes = open + state.cache.bytes();
         let before = std::mem::replace(&mut state.bytes, bytes);
         self.services
             .bytes

@@ -45,6 +45,11 @@ impl Queue {
         self.open.len()
     }
 
+    /// Returns an upper bound on the memory of the open messages' reasons and consumer names.
+    pub const fn status_bytes(&self) -> usize {
+        self.open.status_bytes()
+    }
+
     /// Returns the number of further messages that `max_open` allows.
     pub fn room(&self) -> usize {
         (self.definition.settings.max_open as usize).saturating_sub(self.open.len())

@@ -105,6 +105,27 @@ fn records_stay_below_a_mebibyte_with_the_longest_texts() {
 }
 
 #[test]
+fn reasons_and_consumer_names_are_counted_until_their_messages_close() {
+    let mut host = backlog(10, None);
+    assert_eq!(host.queue.status_bytes(), 0);
+    let take = Take {
+        consumer: "w".repeat(249).into(),
+        ..take(u64::MAX, 10)
+    };
+    let grants = grants(host.call(Request::Take(take)));
+    let leased = host.queue.status_bytes();
+    assert!(leased >= 10 * 249);
+    let reason = Some("r".repeat(REASON_BYTES_MAX).into());
+    host.answer(&grants, Verdict::Reject { reason });
+    let failed = host.queue.status_bytes();
+    assert!(failed >= leased + 10 * REASON_BYTES_MAX);
+    assert!(host.restart());
+    assert_eq!(host.queue.status_bytes(), failed);
+    host.answer(&grants, Verdict::Ack);
+    assert_eq!(host.queue.status_bytes(), 0);
+}
+
+#[test]
 fn a_take_has_a_size_limit_that_its_first_message_may_exceed() {
     let mut host = Host::new(Settings::default());
     for quarters in [5, 2, 2, 1] {
