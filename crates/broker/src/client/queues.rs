@@ -36,7 +36,7 @@ impl Client {
     pub fn answer(&self, answer: LeaseAnswer) -> QueueCall<'_, Vec<LeaseResult>> {
         let granted = self.authorize(Read, Group(&answer.group));
         call(granted, |services| {
-            services.groups.answer_for_client(answer)
+            services.groups.answer_or_abandon(answer)
         })
     }
 

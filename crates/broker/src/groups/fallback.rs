@@ -10,16 +10,19 @@ use std::time::Duration;
 
 use catalog::PartitionState;
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use queue::LeaseError;
 use tokio::time::sleep;
 
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::log::{Loaders, Log};
+use super::member::name;
 use super::queues::is_fallback_lease;
 use super::route::partition_of;
+use crate::api::{LeaseAnswer, LeaseResult};
 use crate::environment::Cluster;
-use crate::error::{GroupError, Outage};
+use crate::error::{GroupError, Outage, QueueError};
 use crate::remote::GroupRequest;
 use crate::remote::message::queues::QueueRequest;
 use crate::topics::internal::GROUPS_ID;
@@ -36,6 +39,30 @@ impl Groups {
             true => self.fallback_node(request.group()),
             false => None,
         }
+    }
+
+    /// Answers for leases. If the coordinator of a gossip topic's queue stays unavailable, reports them as lost: a worker
+    /// that retried the answer would not return to taking messages from the fallback coordinator.
+    pub(crate) async fn answer_or_abandon(
+        &self,
+        answer: LeaseAnswer,
+    ) -> Result<Vec<LeaseResult>, GroupError> {
+        let (group, count) = (answer.group.clone(), answer.leases.len());
+        match self.answer_for_client(answer).await {
+            Err(
+                GroupError::CoordinatorUnavailable(_)
+                | GroupError::NotDurable(_)
+                | GroupError::Queue(QueueError::NotStored),
+            ) if self.queue_uses_fallback(&group) => Ok(vec![Err(LeaseError::Foreign); count]),
+            results => results,
+        }
+    }
+
+    fn queue_uses_fallback(&self, group: &str) -> bool {
+        let shared = name(group).ok().and_then(|it| self.progress.queue(&it));
+        shared.is_some_and(|(topic, _)| self.topics.gossip_by_name(&topic).is_some())
+            && self.fallback_node(group).is_some()
+            && !self.node.is_closed()
     }
 
     fn is_about_gossip(&self, request: &GroupRequest) -> bool {

@@ -30,7 +30,7 @@ pub enum LeaseError {
     )]
     Ended,
     #[error(
-        "the lease belongs to another queue, or to this one before it was deleted or while the cluster was partitioned"
+        "the lease belongs to another queue, to this one before it was deleted, or to the other side of a network partition"
     )]
     Foreign,
 }

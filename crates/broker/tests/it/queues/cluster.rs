@@ -129,6 +129,8 @@ async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
     let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
     send(alone, &["a1"]).await;
     work_until(coordinator, &["a1"]).await;
+    send(alone, &["h1"]).await;
+    let [held] = take(alone, ["h1"]).await;
 
     cluster.hub.part([id]);
     cluster.hub.move_to_minority(id);
@@ -145,6 +147,9 @@ async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
     for job in jobs.unwrap().records.iter().filter(|it| text(it) != "d1") {
         ack(alone, job).await;
     }
+    // A worker that was busy when the partition began must not retry its answer until the network heals.
+    let answered = answer(alone, &held, Verdict::Ack).await;
+    assert_eq!(answered, Err(LeaseError::Foreign));
 
     // The job that the isolated side did not finish is not lost.
     cluster.hub.part([]);
