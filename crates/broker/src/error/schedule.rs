@@ -33,9 +33,9 @@ pub enum ScheduleError {
     #[error("the message is due and is being delivered, so it can no longer be cancelled")]
     Delivering,
     #[error(
-        "the message is cancelled where it was found, but a node that did not respond may hold a copy; repeat the request"
+        "a node that may hold the message did not confirm the cancellation, so it may still be delivered; repeat the request"
     )]
-    PartlyCancelled,
+    CancellationUnconfirmed,
     #[error("'max' must lie between 1 and {SCHEDULED_PAGE_MAX}")]
     PageSize,
     #[error("'after' must be the 'next' of an earlier page")]
@@ -47,7 +47,7 @@ codes!(ScheduleError, Self::Publish(inner) => inner {
     Self::IdReused => IdReused;
     Self::Limit { .. } => LimitReached;
     Self::Unknown | Self::Delivering => UnknownMessage;
-    Self::PartlyCancelled => OutcomeUnknown;
+    Self::CancellationUnconfirmed => OutcomeUnknown;
     Self::InvalidPage => InvalidCursor;
 });
 

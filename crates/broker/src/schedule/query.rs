@@ -9,7 +9,7 @@ use model::{Mode, NodeId, Timestamp, TopicName};
 use super::Scheduler;
 use super::route::{FAILOVER_TIMEOUT, of_empty_log};
 use crate::api::{SCHEDULED_PAGE_MAX, ScheduledMessage, ScheduledPage};
-use crate::error::{ID_BYTES_MAX, ScheduleError};
+use crate::error::{ID_BYTES_MAX, PublishError, ScheduleError};
 use crate::remote::message::scheduled::{
     Position, ScheduleLog, ScheduleOperation, ScheduleResponse, Target,
 };
@@ -98,7 +98,11 @@ impl Scheduler {
             None if is_cancelled => Ok(()),
             None => Err(ScheduleError::Unknown),
             // A retry through another node, or an interrupted transfer, leaves a message in two logs.
-            Some(ScheduleError::Publish(_)) if is_cancelled => Err(ScheduleError::PartlyCancelled),
+            Some(ScheduleError::Publish(error))
+                if is_cancelled || matches!(error, PublishError::OutcomeUnknown(_)) =>
+            {
+                Err(ScheduleError::CancellationUnconfirmed)
+            }
             Some(error) => Err(error),
         }
     }

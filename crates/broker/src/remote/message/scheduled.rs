@@ -120,6 +120,6 @@ wire::coded! { Rpc:
         9 => PageSize,
         10 => InvalidPage,
         11 => Seconds,
-        12 => PartlyCancelled,
+        12 => CancellationUnconfirmed,
     }
 }
