@@ -423,10 +423,18 @@ async fn consumers_that_start_at_the_end_wait_for_every_leader() {
     let options = client.consumer("t").session_timeout(Duration::from_secs(3));
     let latest = || options.clone().start(Start::Latest);
     cluster.node(2).kill();
-    let (cursor, many, _, restarted) = tokio::join!(
+    let latest_many = || client.consumer("t*").start(Start::Latest);
+    let (cursor, many, _, _, restarted) = tokio::join!(
         async { soon(latest().subscribe()).await.unwrap().cursor().unwrap() },
         soon(client.consumer("t*").subscribe_many()),
         async { soon(latest().join("g")).await.unwrap().close().await },
+        async {
+            soon(latest_many().join_many("m"))
+                .await
+                .unwrap()
+                .close()
+                .await
+        },
         async {
             sleep(Duration::from_secs(8)).await;
             cluster.node(2).up().await
@@ -443,10 +451,17 @@ async fn consumers_that_start_at_the_end_wait_for_every_leader() {
         soon(alone.recv()).await.unwrap();
         soon(member.recv()).await.unwrap();
     }
-    let (mut many, mut received) = (many.unwrap(), 0);
-    while received < 3 {
-        received += soon(many.poll()).await.unwrap().len();
+    let member = soon(latest_many().join_many("m")).await;
+    for mut many in [many.unwrap(), member.unwrap()] {
+        let mut received = 0;
+        while received < 3 {
+            received += soon(many.poll()).await.unwrap().len();
+        }
+        many.close().await.unwrap();
     }
+    // A group with commits does not wait.
+    cluster.node(2).kill();
+    soon(latest_many().join_many("m")).await.unwrap();
 }
 
 #[tokio::test]

@@ -1,8 +1,11 @@
 //! The consumer of several topics and patterns, with or without a group. The server does the matching.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use http_api::{CommitAnswer, CommitRequest, PollAnswer, RecordAnswer, UnavailableAnswer};
+use http_api::{
+    CommitAnswer, CommitRequest, GroupAnswer, PollAnswer, RecordAnswer, UnavailableAnswer,
+};
 use model::limits::POLL_RECORDS_DEFAULT;
 use reqwest::StatusCode;
 
@@ -65,8 +68,9 @@ impl ConsumerBuilder {
     }
 
     /// Joins a consumer group for several topics, and waits for the rebalance. The members share the partitions of all
-    /// topics.
+    /// topics. With [`Start::Latest`], also waits for the leaders of partitions without a commit.
     pub async fn join_many(mut self, group: &str) -> Result<MultiTopicConsumer, Error> {
+        let is_latest = self.start == Some(Start::Latest);
         let name = self.member_name.take();
         let session_timeout = self.session_timeout;
         let mut consumer = self.many(&Start::Earliest);
@@ -75,7 +79,12 @@ impl ConsumerBuilder {
             session_timeout,
             ..Membership::new(group, name.unwrap_or_else(Membership::unique_name))
         });
-        consumer.begin().await
+        let mut consumer = consumer.begin().await?;
+        if is_latest && let Err(error) = consumer.until_started(group).await {
+            let _ = consumer.close().await;
+            return Err(error.into());
+        }
+        Ok(consumer)
     }
 
     fn many(self, default: &Start) -> MultiTopicConsumer {
@@ -157,6 +166,34 @@ impl MultiTopicConsumer {
         while self.fetch(Duration::ZERO).await? == Some(0) {}
         self.client.discover_servers().await;
         Ok(self)
+    }
+
+    /// Polls until the group has a commit in each of this member's unavailable partitions, or their leaders are back.
+    async fn until_started(&mut self, group: &str) -> Result<(), CallError> {
+        let mut backoff = Backoff::lasting(self.retry_for);
+        while let Err(error) = self.check_started(group).await {
+            if !(error.is_transient() && backoff.pause(&error).await) {
+                return Err(error);
+            }
+            // Fetched messages are uncommitted, so the next poll returns them again.
+            self.fetched = None;
+            while self.fetch(Duration::ZERO).await? == Some(0) {}
+        }
+        Ok(())
+    }
+
+    /// Fails if the leader of a partition without a commit is down.
+    async fn check_started(&mut self, group: &str) -> Result<(), CallError> {
+        if self.unavailable.is_empty() {
+            return Ok(());
+        }
+        let describe = Request::group(group, Request::get, &[]);
+        let GroupAnswer { commits, .. } = self.client.ask(&describe).await?;
+        let committed = BTreeSet::from_iter(commits.iter().map(|it| (&it.topic, it.partition)));
+        self.unavailable.retain(|it| {
+            !committed.contains(&(it.topic.as_ref().unwrap_or(&self.topics), it.partition))
+        });
+        self.check_available()
     }
 
     /// Fails if a leader is down. A later poll would find the end of its partition, and skip the messages in between.
