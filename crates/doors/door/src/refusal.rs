@@ -77,7 +77,7 @@ impl From<SelectionError> for Refusal {
     fn from(error: SelectionError) -> Self {
         match error {
             SelectionError::Name(_) => Self::new(ErrorCode::InvalidTopicName, error),
-            SelectionError::TooMany => Self::new(ErrorCode::LimitReached, error),
+            SelectionError::TooMany => Self::new(ErrorCode::InvalidRequest, error),
         }
     }
 }
@@ -142,6 +142,7 @@ impl From<LimitError> for Refusal {
         use LimitError::*;
         let code = match error {
             RequestMemory(_) | AnswerMemory | TooSlow => ErrorCode::Busy,
+            HeadTooLarge => ErrorCode::InvalidRequest,
             BodyTimeout => ErrorCode::BodyTimeout,
             BodyBroken | InvalidGzip => ErrorCode::BodyIncomplete,
             BodyTooLarge(_) | ExpandsTooMuch(_) => ErrorCode::BodyTooLarge,

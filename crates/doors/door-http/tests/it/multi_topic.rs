@@ -69,7 +69,7 @@ async fn invalid_selections_starts_and_cursors_are_refused() {
         (json!({"topic": "a", "topics": ["b"]}), "invalid_query"),
         (json!({"topic": "a*", "partition": "0"}), "invalid_query"),
         (json!({"topic": "a,__groups"}), "unknown_topic"),
-        (json!({"topics": many_patterns}), "limit_reached"),
+        (json!({"topics": many_patterns}), "invalid_request"),
         (
             json!({"topic": "a*", "cursor": cursor(&one)}),
             "invalid_cursor",
