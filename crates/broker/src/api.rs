@@ -37,7 +37,7 @@ pub use model::Delivered;
 pub use replica::Lag;
 
 pub use self::access::*;
-pub use self::browse::{Browse, Browsed, BrowsedRecord};
+pub use self::browse::{Browse, Browsed, BrowsedRecord, truncated_copy};
 pub use self::chain::*;
 pub use self::classic::*;
 pub use self::configuration::*;

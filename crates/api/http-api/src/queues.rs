@@ -183,6 +183,9 @@ pub struct QueueMessageAnswer<'a> {
     /// Omitted if the record was deleted, or cannot be read now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<RecordAnswer<'a>>,
+    /// True if `truncate` cut the record's message, key or a header value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub truncated: bool,
 }
 
 /// The parameters of `POST /admin/groups/{group}/redrive`.

@@ -59,24 +59,28 @@ impl BrowsedRecord {
     /// Copies a record, so that it does not pin its batch in memory. Keeps at most `truncate` bytes of the key, the
     /// message and each header value.
     pub fn new(topic: TopicId, whole: &Delivered, truncate: Option<usize>) -> Self {
-        let max = truncate.unwrap_or(usize::MAX);
-        let copy = |bytes: &Bytes| Bytes::copy_from_slice(prefix(bytes, max));
-        let header = |header: &Header| Header {
-            name: Bytes::copy_from_slice(&header.name),
-            value: header.value.as_ref().map(copy),
-        };
-        let record = Record {
-            key: whole.record.key.as_ref().map(copy),
-            value: whole.record.value.as_ref().map(copy),
-            headers: whole.record.headers.iter().map(header).collect(),
-            timestamp: whole.record.timestamp,
-        };
+        let record = truncated_copy(&whole.record, truncate.unwrap_or(usize::MAX));
         Self {
             topic,
             message_bytes: whole.record.value.as_ref().map_or(0, Bytes::len),
             is_truncated: record.size() < whole.record.size(),
             delivered: Delivered { record, ..*whole },
         }
+    }
+}
+
+/// Copies at most `max` bytes of a record's key, of its message and of each header value.
+pub fn truncated_copy(record: &Record, max: usize) -> Record {
+    let copy = |bytes: &Bytes| Bytes::copy_from_slice(prefix(bytes, max));
+    let header = |header: &Header| Header {
+        name: Bytes::copy_from_slice(&header.name),
+        value: header.value.as_ref().map(copy),
+    };
+    Record {
+        key: record.key.as_ref().map(copy),
+        value: record.value.as_ref().map(copy),
+        headers: record.headers.iter().map(header).collect(),
+        timestamp: record.timestamp,
     }
 }
 

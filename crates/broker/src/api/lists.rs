@@ -29,6 +29,8 @@ pub struct GroupFilter {
     pub names: NameFilter,
     /// Selects only groups with a commit or an assigned partition in this topic.
     pub topic: Option<TopicName>,
+    /// Selects only queues that have failed messages.
+    pub only_failed: bool,
     /// Sorts by descending lag, with unknown lags last, and omits groups without lag. Ignores [`NameFilter::after`].
     pub by_lag: bool,
 }

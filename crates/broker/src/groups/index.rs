@@ -63,6 +63,16 @@ impl Groups {
         index: &mut GroupIndex,
         names: &[String],
     ) -> Vec<GroupDescription> {
+        self.describe_matching(index, names, |_| true).await
+    }
+
+    /// Like [`Self::describe_indexed`], but skips the groups that do not match before it measures lags.
+    pub(crate) async fn describe_matching(
+        &self,
+        index: &mut GroupIndex,
+        names: &[String],
+        matches: impl Fn(&GroupDescription) -> bool,
+    ) -> Vec<GroupDescription> {
         let (mut groups, mut by_node) = (Vec::new(), BTreeMap::<NodeId, Vec<String>>::new());
         for name in names {
             match index.groups.remove_entry(name) {
@@ -79,6 +89,7 @@ impl Groups {
                 Err(error) => index.add_silent(*node, &error.into_cause()),
             }
         }
+        groups.retain(matches);
         groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         self.add_offsets_and_lags(&mut groups).await;
         groups

@@ -238,3 +238,19 @@ scenario("a queue is created, shows its leases and failures, and redrives and di
 	await page.goto("/ui/#/topics/queued/groups");
 	await seesColumn(page, "Groups", "Name", [`${name} queue`]);
 });
+
+scenario(
+	"the overview leads to a failed message of a queue without lag, which loads in full when opened",
+	async (page) => {
+		await publishMany("long-jobs", 1, () => ({ message: `${"long ".repeat(1000)}the last words` }));
+		const { records } = await api("POST /take", { topic: "long-jobs", group: "drained" });
+		await api("POST /reject", { group: "drained", leases: [records[0].lease] });
+		await page.goto("/ui/#/");
+		await sees(page, "Queue drained has 1 failed message.");
+		const listed = page.waitForResponse(/drained\/messages/);
+		await follow(page, "Show the messages");
+		assert.equal((await (await listed).json()).messages[0].truncated, true);
+		await page.getByRole("button", { name: "0:0" }).press("Enter");
+		await sees(page.getByRole("dialog"), "the last words");
+	},
+);

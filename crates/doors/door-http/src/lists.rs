@@ -55,6 +55,8 @@ pub(crate) struct GroupsQuery {
     /// Lists only groups with a commit or an assigned partition in this topic.
     #[cfg_attr(test, schemars(transform = http_api::schema::topic_name))]
     topic: Option<String>,
+    /// True to list only queues that have failed messages.
+    failed: Option<bool>,
     sort: Option<GroupOrder>,
 }
 
@@ -111,6 +113,7 @@ pub(crate) async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Repl
     let filter = GroupFilter {
         names: name_filter(query.contains, query.after, query.max)?,
         topic: query.topic.as_deref().map(topic_name).transpose()?,
+        only_failed: query.failed == Some(true),
         by_lag: query.sort == Some(GroupOrder::Lag),
     };
     if filter.by_lag && filter.names.after.is_some() {

@@ -2,7 +2,7 @@
 
 use axum::extract::{FromRequest as _, Request};
 use axum::http::StatusCode;
-use broker::{Delivered, MessageQuery, MessageState, NewQueue, Redriven, Start};
+use broker::{Delivered, MessageQuery, MessageState, NewQueue, Redriven, Start, truncated_copy};
 use http_api::{
     CreateGroupRequest, GroupKind, QueueConfigRequest, QueueMessagesAnswer, RedriveAnswer,
     RedriveRequest,
@@ -30,6 +30,8 @@ pub(crate) struct MessagesQuery {
     /// The maximum number of messages. Defaults to 50. Values above 1000 count as 1000.
     #[cfg_attr(test, schemars(range(min = 1)))]
     max: Option<usize>,
+    /// The maximum number of bytes of each message, key and header value. Text is cut at a character boundary.
+    truncate: Option<usize>,
     /// The queue's name, if the path has `-` in its place.
     #[cfg_attr(test, schemars(transform = http_api::schema::group_name))]
     group: Option<String>,
@@ -91,6 +93,7 @@ pub(crate) async fn messages(
             "'max' is at least 1",
         ));
     }
+    let truncate = query.truncate;
     let query = MessageQuery {
         group: group_named(in_path, query.group)?,
         state: query.state.as_deref().map(state_named).transpose()?,
@@ -100,17 +103,27 @@ pub(crate) async fn messages(
     let mut page = door.client().queue_messages(query).await?;
     let records = page.messages.iter_mut().map(|it| {
         let (partition, offset) = (it.partition, it.offset);
-        it.record.take().map(|record| Delivered {
+        let Some(whole) = it.record.take() else {
+            return (None, false);
+        };
+        let size = whole.size();
+        let record = match truncate {
+            Some(max) => truncated_copy(&whole, max),
+            None => whole,
+        };
+        let is_truncated = record.size() < size;
+        let delivered = Delivered {
             partition,
             offset,
             record,
-        })
+        };
+        (Some(delivered), is_truncated)
     });
     let records: Vec<_> = records.collect();
     let messages = page.messages.into_iter().zip(&records);
     reply::ok(&QueueMessagesAnswer {
         messages: messages
-            .map(|(it, record)| queue_message(it, record.as_ref()))
+            .map(|(it, (record, is_truncated))| queue_message(it, record.as_ref(), *is_truncated))
             .collect(),
         next: page.next,
     })

@@ -45,9 +45,14 @@ impl Client {
             };
             let mut names = index.names();
             names.retain(|name| self.may(Describe, Group(name)));
-            let mut page = if filter.by_lag {
-                let all = groups.describe_indexed(&mut index, &names).await;
-                most_lagging(self.visible_reports(all), filter.names.max)
+            let mut page = if filter.by_lag || filter.only_failed {
+                let matches = |it: &GroupDescription| !filter.only_failed || has_failed(it);
+                let all = groups.describe_matching(&mut index, &names, matches).await;
+                let all = self.visible_reports(all);
+                match filter.by_lag {
+                    true => most_lagging(all, filter.names.max),
+                    false => filter.names.page(all, |it| &it.group.name),
+                }
             } else {
                 let page = filter.names.page(names, String::as_str);
                 let described = groups.describe_indexed(&mut index, &page.entries).await;
@@ -106,6 +111,10 @@ impl Client {
         report.group = self.visible_group(report.group);
         report
     }
+}
+
+fn has_failed(group: &GroupDescription) -> bool {
+    group.queue.as_ref().is_some_and(|it| it.failed() > 0)
 }
 
 fn most_lagging(mut entries: Vec<GroupReport>, max: Option<usize>) -> ListPage<GroupReport> {

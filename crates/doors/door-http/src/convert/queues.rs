@@ -57,6 +57,7 @@ pub(super) fn queue_answer(group: &GroupDescription) -> Option<Box<QueueAnswer>>
 pub(crate) fn queue_message(
     message: QueueMessage,
     record: Option<&Delivered>,
+    truncated: bool,
 ) -> QueueMessageAnswer<'_> {
     QueueMessageAnswer {
         partition: message.partition.0,
@@ -68,6 +69,7 @@ pub(crate) fn queue_message(
         remaining_ms: message.remaining.map(millis),
         in_failed_topic: message.is_in_failed_topic,
         record: record.map(record_answer),
+        truncated,
     }
 }
 

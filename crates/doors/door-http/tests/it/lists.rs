@@ -58,6 +58,7 @@ async fn short_pages_of_groups_are_diagnosed() {
         ("?topic=other", json!([[], 0, null])),
         ("?contains=CUR", json!([["current"], 1, null])),
         ("?sort=lag", json!([["behind"], 1, null])),
+        ("?failed=true", json!([[], 0, null])),
     ];
     for (query, expected) in cases {
         let path = format!("/admin/groups{query}");

@@ -87,8 +87,9 @@ async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
         )
         .await;
     assert_eq!(status, 201);
-    node.publish("jobs", "a").await;
+    node.publish("jobs", "aé").await;
     let first = take(&node, json!({"consumer": "w"})).await;
+    assert_eq!(node.get_ok("/admin/groups?failed=true").await["total"], 0);
     let nack =
         json!({"group": "q", "leases": [first["records"][0]["lease"]], "reason": "é".repeat(300)});
     node.post_ok("/nack", nack).await;
@@ -99,9 +100,21 @@ async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
     let listed = &failed["messages"][0];
     assert_eq!(
         (&listed["consumer"], &listed["record"]["message"]),
-        (&json!("w"), &json!("a"))
+        (&json!("w"), &json!("aé"))
     );
     assert_eq!(listed["reason"], "é".repeat(256));
+    assert_eq!(listed.get("truncated"), None);
+    let path = "/admin/groups/q/messages?state=failed&truncate=2";
+    let cut = &node.get_ok(path).await["messages"][0];
+    assert_eq!(
+        (&cut["truncated"], &cut["record"]["message"]),
+        (&json!(true), &json!("a"))
+    );
+    let queue = &node.get_ok("/admin/groups?failed=true&max=1").await["groups"][0];
+    assert_eq!(
+        (&queue["lag"], &queue["diagnosis"][0]["reason"]),
+        (&json!(0), &json!("failed_messages"))
+    );
     let redriven = execute(node.request(Method::POST, "/admin/groups/q/redrive")).await;
     assert_eq!(redriven, (200, json!({"count": 1, "remaining": 0})));
     let mut again = take(&node, json!({"consumer": "w"})).await;

@@ -13,7 +13,9 @@ export const listGroups = (filter) => ({
 	query: filter,
 	hark: filter.sort
 		? "hark group list does not sort by lag."
-		: { name: "group list", options: { contains: filter.contains, topic: filter.topic } },
+		: filter.failed
+			? "hark group list shows the number of failed messages of each queue."
+			: { name: "group list", options: { contains: filter.contains, topic: filter.topic } },
 });
 
 /** @param {string} group @returns {Call<Api.Group>} */

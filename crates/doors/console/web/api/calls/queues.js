@@ -19,11 +19,14 @@ export const configureQueue = (queue, body) => ({
 	hark: { name: "group config", args: [queue], options: optionsOf(body) },
 });
 
-/** @param {string} queue @param {{state?: string, after?: string}} filter @returns {Call<Api.QueueMessages>} */
-export function listQueueMessages(queue, filter) {
+/**
+ * @param {string} queue @param {{state?: string, after?: string}} filter @param {number} [truncate]
+ * @returns {Call<Api.QueueMessages>}
+ */
+export function listQueueMessages(queue, filter, truncate) {
 	const { path, query } = locate(queue, "/messages");
 	const hark = { name: "group messages", args: [queue], options: filter };
-	return { method: "GET", path, query: { ...query, ...filter }, hark };
+	return { method: "GET", path, query: { ...query, ...filter, truncate }, hark };
 }
 
 /** @param {string} queue @param {number} [max] @returns {Call<Api.Redriven>} */

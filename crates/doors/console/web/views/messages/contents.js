@@ -32,10 +32,13 @@ export function contents(facts, record, remark) {
 	);
 }
 
-/** Shows a message that a list has loaded in full. @param {{title: string, facts: Facts, record?: Api.Content, onClose: () => void}} props */
-export function ContentsDrawer({ title, facts, record, onClose }) {
+/**
+ * Shows a message that a list has loaded.
+ * @param {{title: string, facts: Facts, record?: Api.Content, remark?: Child, onClose: () => void}} props
+ */
+export function ContentsDrawer({ title, facts, record, remark, onClose }) {
 	const shown = record && abridged(record, SHOWN_BYTES_MAX);
-	const remark =
+	const cutRemark =
 		shown?.message !== record?.message && notice("info", `This shows about the first ${size(SHOWN_BYTES_MAX)}.`);
 	return h(
 		Dialog,
@@ -43,7 +46,7 @@ export function ContentsDrawer({ title, facts, record, onClose }) {
 		box(
 			"stack",
 			shown
-				? contents(facts, shown, remark)
+				? contents(facts, shown, remark || cutRemark)
 				: [definitions("facts", facts), notice("info", "The message was deleted, or cannot be read now.")],
 		),
 	);

@@ -35,7 +35,7 @@ export function messageTable(rows, { hrefOf, search, isCompact }) {
 }
 
 /**
- * The columns for the key and the message of rows that were not truncated by the node.
+ * The columns for the key and the message of rows that the node may not have truncated.
  * @template T @param {(row: T) => Api.Content | undefined} contentOf @returns {import("../../ui/table.js").Column<T>[]}
  */
 export function contentColumns(contentOf) {

@@ -26,16 +26,18 @@ export function OverviewPage() {
 	const isRestricted = Boolean(denial(identity, "describe", "the cluster"));
 	const laggards = listGroups({ sort: "lag", max: 5 });
 	const groups = useQuery(laggards, 2 * REFRESH_MS).data?.groups ?? [];
+	const failing = listGroups({ failed: true, max: 5 });
+	const queues = useQuery(failing, 5 * REFRESH_MS).data?.groups ?? [];
 	// The first message creates a topic, and must not make its own form disappear.
 	const wasEmpty = useRef(false);
 	wasEmpty.current ||= status?.topics === 0 && identity.can_create_topics === true;
 
-	const problems = problemsOf(shared, groups).map(({ tone, text, advice, link: target }) =>
+	const problems = problemsOf(shared, groups, queues).map(({ tone, text, advice, link: target }) =>
 		notice(tone, sentence(text), advice && sentence(advice), " ", target && link(...target)),
 	);
 	return h(
 		Page,
-		{ title: "Overview", calls: isRestricted ? [laggards] : [getStatus(), getStats(), laggards] },
+		{ title: "Overview", calls: isRestricted ? [laggards, failing] : [getStatus(), getStats(), laggards, failing] },
 		h(
 			"section",
 			{ class: "stack tight", "aria-label": "Problems" },

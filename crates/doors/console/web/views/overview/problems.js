@@ -14,9 +14,10 @@ const RECENT_SAMPLES = 10;
 
 /**
  * Returns the most serious problems first.
- * @param {import("../../app/context.js").Shared} shared @param {Api.Group[]} groups
+ * @param {import("../../app/context.js").Shared} shared @param {Api.Group[]} groups Those with the largest lag.
+ * @param {Api.Group[]} queues Those with failed messages.
  */
-export function problemsOf({ status, stats, samples }, groups) {
+export function problemsOf({ status, stats, samples }, groups, queues) {
 	const recent = samples.slice(-RECENT_SAMPLES);
 	const failures = recent.reduce((sum, { rates }) => sum + (rates.publishes_failed ?? 0), 0) / recent.length;
 	/** @type {(Problem | false)[]} */
@@ -28,6 +29,7 @@ export function problemsOf({ status, stats, samples }, groups) {
 			advice: "Each publisher receives an error with the reason",
 		},
 		...groups.flatMap(ofGroup).slice(0, GROUPS_MAX),
+		...queues.slice(0, GROUPS_MAX).map(ofFailedMessages),
 		...(status?.warnings ?? []).map(ofWarning),
 	];
 	const order = ["bad", "warn", "info"];
@@ -157,6 +159,7 @@ function ofWarning(warning) {
 /** @param {Api.Group} group @returns {Problem[]} */
 const ofGroup = ({ name, lag, queue, diagnosis = [] }) =>
 	diagnosis
+		.filter(({ reason }) => reason !== "failed_messages")
 		.slice(0, 1)
 		.map(({ message, advice }) => ({
 			tone: "warn",
@@ -164,3 +167,11 @@ const ofGroup = ({ name, lag, queue, diagnosis = [] }) =>
 			advice: `${message} ${advice}`,
 			link: [href(["groups", name]), `Show the ${queue ? "queue" : "group"}`],
 		}));
+
+/** @param {Api.Group} group @returns {Problem} */
+const ofFailedMessages = ({ name, queue, diagnosis = [] }) => ({
+	tone: "warn",
+	text: `Queue ${name} has ${counted(queue?.failed ?? 0, "failed message")}`,
+	advice: diagnosis.find(({ reason }) => reason === "failed_messages")?.advice,
+	link: [href(["groups", name, "failed"]), "Show the messages"],
+});

@@ -8,12 +8,13 @@ import { REFRESH_MS, denial } from "../../app/context.js";
 import { route } from "../../app/router.js";
 import { TIME_ZONE, localTime } from "../../text/time.js";
 import { count, counted, duration } from "../../text/units.js";
-import { empty, muted, plain } from "../../ui/elements.js";
+import { empty, muted, notice, plain, sentence } from "../../ui/elements.js";
 import { loaded } from "../../ui/page.js";
 import { Pager, table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { ContentsDrawer } from "../messages/contents.js";
+import { PREVIEW_BYTES } from "../messages/feed.js";
 import { contentColumns, positionOf } from "../messages/table.js";
 
 export const STATES = { ready: "Ready", blocked: "Blocked", leased: "Leased", waiting: "Waiting" };
@@ -35,7 +36,7 @@ export function QueueMessages({ name, queue, state }) {
 	const denied = topic.data && denial(topic.data, "read", "the queue's topic");
 	// The failed topic may have messages even after the queue's topic was deleted.
 	const mayList = !denied && Boolean(topic.data ?? topic.error);
-	const query = useQuery(mayList ? listQueueMessages(name, { state, after }) : null, REFRESH_MS);
+	const query = useQuery(mayList ? listQueueMessages(name, { state, after }, PREVIEW_BYTES) : null, REFRESH_MS);
 	const [opened, open] = useState(/** @type {Api.QueueMessage | null} */ (null));
 	if (queue.topic === null) return muted("There are no messages that you may see.");
 	if (denied) return empty("key", "You may not read these messages", denied);
@@ -62,8 +63,28 @@ export function QueueMessages({ name, queue, state }) {
 				}),
 		]),
 		opened &&
-			h(ContentsDrawer, { title: "Message", facts: factsOf(opened), record: opened.record, onClose: () => open(null) }),
+			h(MessageDrawer, { opened, wholePage: listQueueMessages(name, { state, after }), onClose: () => open(null) }),
 	);
+}
+
+/**
+ * Shows a message of the list. If it was truncated, loads its page in full, because no route reads a single one.
+ * @param {{opened: Api.QueueMessage, wholePage: Call<Api.QueueMessages>, onClose: () => void}} props
+ */
+function MessageDrawer({ opened, wholePage, onClose }) {
+	const { data, error } = useQuery(opened.truncated ? wholePage : null);
+	const whole = data?.messages.find(
+		(it) => positionOf(it) === positionOf(opened) && it.record?.timestamp === opened.record?.timestamp,
+	);
+	const why = error ? error.message : data ? "The message has left this page." : "The rest is loading.";
+	const remark = opened.truncated && !whole && notice("info", "This shows only the beginning.", sentence(why));
+	return h(ContentsDrawer, {
+		title: "Message",
+		facts: factsOf(opened),
+		record: (whole ?? opened).record,
+		remark,
+		onClose,
+	});
 }
 
 /** @param {string | undefined} state @param {(message: Api.QueueMessage) => void} open */
