@@ -44,7 +44,7 @@ pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
-pub use self::ids::{ID_HEADER, ID_WINDOW, set_id};
+pub use self::ids::{ID_HEADER, ID_WINDOW, has_id, set_id};
 pub(crate) use self::ids::{check_id, id_of, is_id};
 pub use self::lists::*;
 pub(crate) use self::multi_cursor::{IdPrefix, Origin};

@@ -37,6 +37,11 @@ pub(crate) fn check_id(record: &Record) -> Result<bool, PublishError> {
     }
 }
 
+/// Returns true if the record has an id header, valid or not.
+pub fn has_id(record: &Record) -> bool {
+    record.headers.iter().any(is_id)
+}
+
 pub(crate) fn id_of(record: &Record) -> Option<&Bytes> {
     record.headers.iter().find(|it| is_id(it))?.value.as_ref()
 }

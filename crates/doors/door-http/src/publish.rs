@@ -136,7 +136,7 @@ pub(crate) async fn records(
     door: Door,
     Topic(topic): Topic,
     Query(query): Query<RecordsQuery>,
-    IdempotencyKey(id): IdempotencyKey,
+    id: IdempotencyKey,
     request: Request,
 ) -> Reply {
     let (parts, body) = request.into_parts();
@@ -150,6 +150,7 @@ pub(crate) async fn records(
             let message = "NDJSON lines carry their own keys: leave out 'key'";
             return Err(HttpError::new(ErrorCode::InvalidQuery, message));
         }
+        let id = id.into_prefix()?;
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;
         let publish = bulk::publish_lines(&door, topic, placement, acks, id, reader);
         return Box::pin(publish).await;
@@ -161,7 +162,7 @@ pub(crate) async fn records(
         value: Some(value),
         ..Record::default()
     };
-    set_id(&mut record, id)?;
+    set_id(&mut record, id.0)?;
     respond_to_one(&door, topic, placement, record, memory, acks).await
 }
 

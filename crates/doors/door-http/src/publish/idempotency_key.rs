@@ -7,8 +7,30 @@ use model::ErrorCode;
 
 use crate::error::HttpError;
 
+/// The longest key of an NDJSON request. It leaves room in an id for a colon and any line number.
+const PREFIX_BYTES_MAX: usize = 1000;
+const _: () = assert!(PREFIX_BYTES_MAX + ":18446744073709551615".len() <= broker::ID_BYTES_MAX);
+
 #[derive(Debug)]
 pub(crate) struct IdempotencyKey(pub(super) Option<Bytes>);
+
+impl IdempotencyKey {
+    /// Returns the key as the prefix of the ids of NDJSON lines.
+    pub(super) fn into_prefix(self) -> Result<Option<Bytes>, HttpError> {
+        if self
+            .0
+            .as_ref()
+            .is_some_and(|it| it.len() > PREFIX_BYTES_MAX)
+        {
+            let message = format!(
+                "the Idempotency-Key of an NDJSON request has at most {PREFIX_BYTES_MAX} bytes (the limit is fixed), \
+                 because the id of each line adds its number"
+            );
+            return Err(HttpError::new(ErrorCode::InvalidRequest, message));
+        }
+        Ok(self.0)
+    }
+}
 
 impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = HttpError;

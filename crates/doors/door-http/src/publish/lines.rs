@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::{Delayed, set_id};
+use broker::{Delayed, has_id, set_id};
 use bytes::{Bytes, BytesMut};
 use http_api::{PublishLine, with_whole_number};
 use listener::Blocks;
@@ -194,10 +194,6 @@ impl Chunk {
         records.push(record);
         Ok(())
     }
-}
-
-fn has_id(record: &Record) -> bool {
-    record.headers.iter().any(|it| it.name == broker::ID_HEADER)
 }
 
 fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {

@@ -117,3 +117,15 @@ async fn the_key_of_an_ndjson_request_covers_each_line() {
     assert_eq!(receipt["duplicates"], 3000);
     assert_eq!(receipt["partitions"][0]["last_offset"], 2999);
 }
+
+#[tokio::test]
+async fn a_key_without_room_for_line_numbers_is_refused_before_the_first_line() {
+    let node = node().await;
+    let (long, body) = ("k".repeat(1001), "{\"message\":1}\n".repeat(10));
+    let (status, refusal) = post(&node, RECORDS, &[key(&long), NDJSON], &body).await;
+    assert_eq!(status, 400);
+    assert!(refusal.to_string().contains("1000 bytes"), "{refusal}");
+    assert_eq!(node.get("/admin/topics/t").await.0, 404);
+    let (_, receipt) = post(&node, RECORDS, &[key(&long[1..]), NDJSON], &body).await;
+    assert_eq!(receipt["count"], 10);
+}
