@@ -1,4 +1,4 @@
-//! Publishes and subscribes over gRPC streams, and takes jobs with unary calls.
+//! Publishes, subscribes and takes jobs over gRPC streams.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -9,8 +9,8 @@ use bytes::Bytes;
 use grpc_api::answer_request::Verdict;
 use grpc_api::publish_response::Outcome;
 use grpc_api::{
-    Ack, AnswerRequest, AnswerResponse, PublishRequest, PublishResponse, Record, SubscribeRequest,
-    SubscribeResponse, TakeRequest, TakeResponse,
+    Ack, AnswerRequest, PublishRequest, PublishResponse, Record, SubscribeRequest,
+    SubscribeResponse, WorkRequest, WorkResponse,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -44,7 +44,8 @@ pub(crate) struct GrpcReader {
 /// A worker of a queue on a dedicated connection.
 #[derive(Debug)]
 pub(crate) struct GrpcWorker {
-    grpc: Grpc<Channel>,
+    requests: mpsc::UnboundedSender<WorkRequest>,
+    responses: Streaming<WorkResponse>,
     /// The leases of the last jobs.
     leases: Vec<String>,
 }
@@ -148,60 +149,56 @@ impl GrpcReader {
 
 impl GrpcWorker {
     pub(super) async fn open(address: SocketAddr) -> Result<Self> {
+        let (requests, sent) = mpsc::unbounded_channel();
+        requests.send(WorkRequest {
+            topic: TOPIC.to_owned(),
+            group: QUEUE.to_owned(),
+            ..WorkRequest::default()
+        })?;
+        let (request, path) = (
+            Request::new(UnboundedReceiverStream::new(sent)),
+            "/hark.v1.Hark/Work".parse()?,
+        );
+        let opened = connect(address)
+            .await?
+            .streaming(request, path, ProstCodec::default())
+            .await;
         Ok(Self {
-            grpc: connect(address).await?,
+            requests,
+            responses: opened?.into_inner(),
             leases: Vec::new(),
         })
     }
 
     pub(crate) async fn ack_and_take(&mut self, max: u64) -> Result<Vec<u64>> {
         let leases = std::mem::take(&mut self.leases);
-        let acks = leases.len();
-        let (records, results) = match max {
-            0 if acks == 0 => return Ok(Vec::new()),
-            0 => (Vec::new(), self.ack(leases).await?.results),
-            _ => {
-                let taken = self.take(leases, max).await?;
-                (taken.records, taken.results)
-            }
+        let mut unconfirmed = leases.len();
+        let request = WorkRequest {
+            credit: u32::try_from(max)?,
+            answers: vec![AnswerRequest {
+                leases,
+                verdict: Some(Verdict::Ack(Ack {})),
+                ..AnswerRequest::default()
+            }],
+            ..WorkRequest::default()
         };
-        let confirmed = results.iter().filter(|result| result.ok).count();
-        ensure!(
-            confirmed == acks,
-            "{confirmed} of {acks} acks are confirmed"
-        );
+        self.requests
+            .send(request)
+            .context("the stream has ended")?;
         let mut jobs = Vec::new();
-        for record in records {
-            jobs.push(number(record.message()).context("not a job")?);
-            self.leases.push(record.lease);
+        while unconfirmed > 0 || (jobs.len() as u64) < max {
+            let response = self.responses.message().await?;
+            let response = response.context("the stream has ended")?;
+            for result in response.results {
+                ensure!(result.ok && unconfirmed > 0, "unexpected {result:?}");
+                unconfirmed -= 1;
+            }
+            for record in response.records {
+                jobs.push(number(record.message()).context("not a job")?);
+                self.leases.push(record.lease);
+            }
         }
         Ok(jobs)
-    }
-
-    async fn take(&mut self, ack: Vec<String>, max: u64) -> Result<TakeResponse> {
-        let request = Request::new(TakeRequest {
-            topic: TOPIC.to_owned(),
-            group: QUEUE.to_owned(),
-            max: Some(u32::try_from(max)?),
-            ack,
-            ..TakeRequest::default()
-        });
-        self.grpc.ready().await?;
-        let path = "/hark.v1.Hark/Take".parse()?;
-        let response = self.grpc.unary(request, path, ProstCodec::default()).await;
-        Ok(response?.into_inner())
-    }
-
-    async fn ack(&mut self, leases: Vec<String>) -> Result<AnswerResponse> {
-        let request = Request::new(AnswerRequest {
-            group: QUEUE.to_owned(),
-            leases,
-            verdict: Some(Verdict::Ack(Ack {})),
-        });
-        self.grpc.ready().await?;
-        let path = "/hark.v1.Hark/Answer".parse()?;
-        let response = self.grpc.unary(request, path, ProstCodec::default()).await;
-        Ok(response?.into_inner())
     }
 }
 

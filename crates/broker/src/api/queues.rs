@@ -26,6 +26,8 @@ pub struct Take {
     pub lease: Option<Duration>,
     /// Leases to acknowledge first, in the same write.
     pub acks: Vec<String>,
+    /// If true, a take with a short wait may miss records that the queue has not read yet.
+    pub skips_catch_up: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

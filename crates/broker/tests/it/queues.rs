@@ -40,6 +40,7 @@ fn request(max_records: usize, wait: Duration) -> Take {
         wait,
         lease: Some(HOUR),
         acks: Vec::new(),
+        skips_catch_up: false,
     }
 }
 

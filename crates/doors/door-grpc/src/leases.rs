@@ -89,6 +89,7 @@ pub(crate) fn take_of(door: &Door, request: TakeRequest) -> Result<Take, GrpcErr
         wait: wait.unwrap_or(POLL_TIMEOUT_DEFAULT).min(POLL_TIMEOUT_MAX),
         lease: request.lease_ms.map(Duration::from_millis),
         acks: request.ack,
+        skips_catch_up: false,
     })
 }
 

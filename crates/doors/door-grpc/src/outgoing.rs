@@ -90,6 +90,10 @@ impl Outgoing {
         room.map(drop).map_err(|_| GrpcError::cancelled())
     }
 
+    pub(crate) fn is_ready(&self) -> bool {
+        self.frames.capacity() > 0
+    }
+
     /// Sends encoded messages. A large send fails if the client reads slowly while other clients need the memory.
     pub(crate) async fn send(&self, messages: Bytes) -> Result<(), GrpcError> {
         if messages.len() <= UNCOUNTED_BYTES {

@@ -1,21 +1,19 @@
 //! The `Work` method: leases messages against the worker's credit, and accepts its answers on the same stream.
 //!
-//! [`receive`] applies the answers while [`respond`] waits in a take, so neither delays the other. Only `respond` writes
-//! to the stream.
+//! Answers are applied while a take waits, so neither delays the other. A busy worker sends acks together with new
+//! credit. Those become one take, which costs one call to the coordinator, one write to disk and one response.
 
-use std::future::pending;
-use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker::{LeaseAnswer, Operation, Resource, Take};
-use bytes::Bytes;
+use broker::{LeaseAnswer, Operation, Resource, Take, Verdict};
 use door::Door;
-use futures_util::future::BoxFuture;
-use futures_util::{StreamExt as _, TryFutureExt as _, stream};
+use futures_util::stream::{self, FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _};
 use grpc_api::{LeaseResult, TakeRequest, TakeResponse, WorkRequest, WorkResponse};
 use listener::LimitError;
 use model::limits::TAKE_RECORDS_MAX;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::GrpcError;
@@ -30,12 +28,18 @@ const ROUND_BYTES: usize = 64 * 1024;
 /// Maximum number of a stream's answers that are in progress at once. They share a write to disk.
 const CONCURRENT_ANSWERS_MAX: usize = 32;
 
-/// The progress that [`receive`] reports to [`respond`].
-#[derive(Debug)]
-enum Event {
-    Credit(usize),
-    /// An encoded response with results.
-    Answered(Bytes),
+struct WorkStream {
+    door: Door,
+    settings: TakeRequest,
+    /// The pattern of the stream's takes.
+    take: Take,
+    /// The unused credit, including that of the take in progress.
+    credit: AtomicUsize,
+    credit_granted: Notify,
+    outgoing: Outgoing,
+    /// The time of the last response. Locked while one is sent, because a large one is sent in pieces. `None` if a
+    /// response was cut short, after which no other may follow.
+    last_response: Mutex<Option<Instant>>,
 }
 
 /// The requests that arrived together.
@@ -44,8 +48,6 @@ struct Round {
     credit: usize,
     answers: Vec<LeaseAnswer>,
 }
-
-type PendingTake<'a> = Option<BoxFuture<'a, Result<TakeResponse, GrpcError>>>;
 
 pub(crate) async fn work(
     door: Door,
@@ -57,114 +59,168 @@ pub(crate) async fn work(
     let Some(first) = door.unless_closing(incoming.next(1, 0)).await?? else {
         return Ok(());
     };
-    let request = frames::decode(first.all.first().cloned().unwrap_or_default())?;
-    let settings = settings_of(&request);
-    drop(request);
-    let take = Take {
-        // Ends before a heartbeat is due, so that an idle stream reports unavailable partitions.
-        wait: HEARTBEAT - Duration::from_millis(500),
-        ..take_of(&door, settings.clone())?
+    let settings = settings_of(&frames::decode(
+        first.all.first().cloned().unwrap_or_default(),
+    )?);
+    let stream = WorkStream {
+        door: door.clone(),
+        take: take_of(&door, settings.clone())?,
+        settings,
+        credit: AtomicUsize::new(0),
+        credit_granted: Notify::new(),
+        outgoing,
+        last_response: Mutex::new(Some(Instant::now())),
     };
-    may_take(&door, &take)?;
-    let (events, reported) = mpsc::channel(1);
-    // After an invalid request, `respond` still sends the results of the earlier ones.
-    let received = async { Ok(receive(&door, &settings, first, incoming, events).await) };
-    let (received, ()) = tokio::try_join!(received, respond(&door, &take, reported, &outgoing))?;
-    received
-}
-
-/// Handles requests in rounds, until the worker closes the stream.
-async fn receive(
-    door: &Door,
-    settings: &TakeRequest,
-    mut requests: Messages,
-    mut incoming: Incoming<'_>,
-    events: mpsc::Sender<Event>,
-) -> Result<(), GrpcError> {
-    let report = |event| events.send(event).map_err(|_| GrpcError::cancelled());
-    loop {
-        let Messages { all, memory } = requests;
-        let mut round = Round::default();
-        let parsed = all
-            .into_iter()
-            .try_for_each(|bytes| round.add(frames::decode(bytes)?, settings));
-        if round.credit > 0 && parsed.is_ok() {
-            let reported = report(Event::Credit(round.credit));
-            incoming.unless_stalled(reported).await?;
-        }
-        let answers = stream::iter(round.answers).map(|answer| apply(door, answer));
-        let mut responses = answers.buffered(CONCURRENT_ANSWERS_MAX).boxed();
-        while let Some(response) = responses.next().await {
-            let reported = report(Event::Answered(response));
-            incoming.unless_stalled(reported).await?;
-        }
-        parsed?;
-        drop(memory);
-        incoming.receive_ahead(1).await;
-        match incoming.next(ROUND_REQUESTS_MAX, ROUND_BYTES).await? {
-            Some(next) => requests = next,
-            None => return Ok(()),
-        }
+    stream.may_take()?;
+    // Unlike `select!`, this polls only the parts that were woken. The first part to end cancels the others.
+    let mut parts = FuturesUnordered::from_iter([
+        stream.receive(first, incoming).boxed(),
+        stream.use_credit().boxed(),
+        stream.send_heartbeats().boxed(),
+        stream.until_interrupted().boxed(),
+    ]);
+    let ended = parts.next().await.unwrap_or(Ok(()));
+    // Completes a response that is being sent.
+    tokio::select! {
+        biased;
+        _ = stream.last_response.lock() => {}
+        _ = parts.next() => {}
     }
+    ended
 }
 
-/// Sends records, results and heartbeats, until [`receive`] ends. That cancels the waiting take.
-async fn respond(
-    door: &Door,
-    take: &Take,
-    mut events: mpsc::Receiver<Event>,
-    outgoing: &Outgoing,
-) -> Result<(), GrpcError> {
-    let mut denied = pin!(door.client().until_denied(|| may_take(door, take)));
-    let mut closing = pin!(door.listener().closing());
-    let mut heartbeat = pin!(sleep_until(Instant::now() + HEARTBEAT));
-    let (mut credit, mut taking): (usize, PendingTake<'_>) = (0, None);
-    loop {
-        if credit > 0 && taking.is_none() {
-            let take = Take {
-                max_records: credit,
-                ..take.clone()
-            };
-            // Leases would expire in the send buffer of a worker that does not read.
-            outgoing.ready().await?;
-            taking = Some(Box::pin(lease(door, take)));
-        }
-        let response = tokio::select! {
-            biased;
-            () = &mut closing => return Err(LimitError::Closing.into()),
-            denied = &mut denied => return Err(denied.into()),
-            taken = finish(&mut taking) => {
-                let TakeResponse { records, results, gaps, unavailable } = taken?;
-                credit = credit.saturating_sub(records.len());
-                frames::encode(&WorkResponse { records, results, gaps, unavailable })
+impl WorkStream {
+    /// Handles requests in rounds, until the worker closes the stream.
+    async fn receive(
+        &self,
+        mut requests: Messages,
+        mut incoming: Incoming<'_>,
+    ) -> Result<(), GrpcError> {
+        loop {
+            let Messages { all, memory } = requests;
+            let mut round = Round::default();
+            let parsed = all
+                .into_iter()
+                .try_for_each(|bytes| round.add(frames::decode(bytes)?, &self.settings));
+            // After an invalid request, the earlier ones still get their results.
+            if parsed.is_err() {
+                round.credit = 0;
             }
-            event = events.recv() => match event {
-                Some(Event::Credit(more)) => {
-                    credit = credit.saturating_add(more);
-                    continue;
+            if let Some(response) = self.ack_and_take(&mut round).await {
+                incoming.unless_stalled(self.send(response)).await?;
+            }
+            self.grant(round.credit);
+            if !round.answers.is_empty() {
+                let answers = stream::iter(round.answers).map(|it| apply(&self.door, it));
+                let mut responses = answers.buffered(CONCURRENT_ANSWERS_MAX).boxed();
+                while let Some(response) = responses.next().await {
+                    incoming.unless_stalled(self.send(response)).await?;
                 }
-                Some(Event::Answered(response)) => response,
+            }
+            parsed?;
+            drop(memory);
+            incoming.receive_ahead(1).await;
+            match incoming.next(ROUND_REQUESTS_MAX, ROUND_BYTES).await? {
+                Some(next) => requests = next,
                 None => return Ok(()),
-            },
-            () = &mut heartbeat => frames::encode(&WorkResponse::default()),
+            }
+        }
+    }
+
+    /// Serves a round of only acks and credit with a take that does not wait, and leaves the unused credit in the round.
+    /// If that take fails, the round is unchanged: repeating an ack is harmless.
+    async fn ack_and_take(&self, round: &mut Round) -> Option<WorkResponse> {
+        let can_take = round.credit > 0 && self.credit() == 0 && self.outgoing.is_ready();
+        let acks = match round.answers.as_slice() {
+            [answer] if can_take && answer.verdict == Verdict::Ack => answer.leases.clone(),
+            _ => return None,
         };
-        outgoing.send(response).await?;
-        heartbeat.as_mut().reset(Instant::now() + HEARTBEAT);
+        let take = Take {
+            max_records: round.credit,
+            wait: Duration::ZERO,
+            acks,
+            skips_catch_up: true,
+            ..self.take.clone()
+        };
+        let mut response = response_of(lease(&self.door, take).await.ok()?);
+        name_leases(&mut response.results, round.answers.pop()?.leases);
+        round.credit = round.credit.saturating_sub(response.records.len());
+        Some(response)
+    }
+
+    fn credit(&self) -> usize {
+        self.credit.load(Ordering::Relaxed)
+    }
+
+    /// All parts run in one task, so changes of the credit do not race.
+    fn grant(&self, more: usize) {
+        if more > 0 {
+            let credit = self.credit().saturating_add(more);
+            self.credit.store(credit, Ordering::Relaxed);
+            self.credit_granted.notify_one();
+        }
+    }
+
+    /// Waits for messages while there is credit.
+    async fn use_credit(&self) -> Result<(), GrpcError> {
+        loop {
+            while self.credit() == 0 {
+                self.credit_granted.notified().await;
+            }
+            // Leases would expire in the send buffer of a worker that does not read.
+            self.outgoing.ready().await?;
+            let take = Take {
+                max_records: self.credit(),
+                // Ends before a heartbeat is due, so that an idle stream reports unavailable partitions.
+                wait: HEARTBEAT - Duration::from_millis(500),
+                ..self.take.clone()
+            };
+            let taken = lease(&self.door, take).await?;
+            let credit = self.credit().saturating_sub(taken.records.len());
+            self.credit.store(credit, Ordering::Relaxed);
+            self.send(response_of(taken)).await?;
+        }
+    }
+
+    async fn send_heartbeats(&self) -> Result<(), GrpcError> {
+        loop {
+            let last_response = *self.last_response.lock().await;
+            let due = last_response.ok_or_else(GrpcError::cancelled)? + HEARTBEAT;
+            match Instant::now() < due {
+                true => sleep_until(due).await,
+                false => self.send(WorkResponse::default()).await?,
+            }
+        }
+    }
+
+    async fn until_interrupted(&self) -> Result<(), GrpcError> {
+        let denied = self.door.client().until_denied(|| self.may_take());
+        tokio::select! {
+            biased;
+            () = self.door.listener().closing() => Err(LimitError::Closing.into()),
+            denied = denied => Err(denied.into()),
+        }
+    }
+
+    async fn send(&self, response: WorkResponse) -> Result<(), GrpcError> {
+        let encoded = frames::encode(&response);
+        drop(response);
+        let mut last_response = self.last_response.lock().await;
+        last_response.take().ok_or_else(GrpcError::cancelled)?;
+        self.outgoing.send(encoded).await?;
+        *last_response = Some(Instant::now());
+        Ok(())
+    }
+
+    fn may_take(&self) -> Result<(), broker::Denied> {
+        let check = |resource| self.door.client().check(Operation::Read, resource);
+        check(Resource::Topic(&self.take.topic))?;
+        check(Resource::Group(&self.take.group))
     }
 }
 
-/// Waits for the take, or forever if there is none. Cancel safe.
-async fn finish(taking: &mut PendingTake<'_>) -> Result<TakeResponse, GrpcError> {
-    let Some(take) = taking else {
-        return pending().await;
-    };
-    let taken = take.await;
-    *taking = None;
-    taken
-}
-
-/// Applies an answer, and returns the encoded response. If the answer fails as a whole, each lease gets that error.
-async fn apply(door: &Door, answer: LeaseAnswer) -> Bytes {
+/// Applies an answer. If it fails as a whole, each lease gets that error.
+async fn apply(door: &Door, answer: LeaseAnswer) -> WorkResponse {
     let leases = answer.leases.clone();
     let mut results: Vec<_> = match door.client().answer(answer).await {
         Ok(results) => results.into_iter().map(lease_result).collect(),
@@ -176,19 +232,26 @@ async fn apply(door: &Door, answer: LeaseAnswer) -> Bytes {
             vec![failed; leases.len()]
         }
     };
+    name_leases(&mut results, leases);
+    WorkResponse {
+        results,
+        ..WorkResponse::default()
+    }
+}
+
+fn name_leases(results: &mut [LeaseResult], leases: Vec<String>) {
     for (result, lease) in results.iter_mut().zip(leases) {
         result.lease = lease;
     }
-    frames::encode(&WorkResponse {
-        results,
-        ..WorkResponse::default()
-    })
 }
 
-fn may_take(door: &Door, take: &Take) -> Result<(), broker::Denied> {
-    let check = |resource| door.client().check(Operation::Read, resource);
-    check(Resource::Topic(&take.topic))?;
-    check(Resource::Group(&take.group))
+fn response_of(taken: TakeResponse) -> WorkResponse {
+    WorkResponse {
+        records: taken.records,
+        results: taken.results,
+        gaps: taken.gaps,
+        unavailable: taken.unavailable,
+    }
 }
 
 fn settings_of(first: &WorkRequest) -> TakeRequest {

@@ -121,6 +121,7 @@ fn take_of(request: TakeRequest, now: Timestamp) -> Result<Take, HttpError> {
         wait: wait_time(request.timeout_ms),
         lease: request.lease_ms.map(Duration::from_millis),
         acks: request.ack,
+        skips_catch_up: false,
     })
 }
 

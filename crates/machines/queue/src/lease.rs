@@ -8,6 +8,8 @@ use thiserror::Error;
 
 use crate::MessageNumber;
 
+const TEXT_BYTES_MAX: usize = 16 + 1 + 16 + 1 + 8 + 1 + 6;
+
 /// One delivery of one message. Its text is the three fields and a checksum, in hexadecimal, joined by hyphens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lease {
@@ -42,10 +44,27 @@ impl Lease {
     }
 }
 
+// Every message passes through both conversions, so they avoid the general number routines, which are slower.
 impl fmt::Display for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (queue, number, serial) = (self.queue, self.number.0, self.serial);
-        write!(f, "{queue:x}-{number:x}-{serial:x}-{:x}", self.checksum())
+        let mut text = [b'-'; TEXT_BYTES_MAX];
+        let mut end = 0;
+        for field in [
+            self.queue,
+            self.number.0,
+            self.serial.into(),
+            self.checksum(),
+        ] {
+            let digits = field.checked_ilog2().unwrap_or(0) as usize / 4 + 1;
+            let slots = text.iter_mut().skip(end).take(digits);
+            for (slot, place) in slots.zip((0..digits).rev()) {
+                let nibble = (field >> (4 * place)) as u8 & 0xf;
+                *slot = nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+            }
+            end += digits + 1;
+        }
+        let text = text.get(..end - 1).and_then(|it| str::from_utf8(it).ok());
+        f.write_str(text.ok_or(fmt::Error)?)
     }
 }
 
@@ -53,11 +72,8 @@ impl FromStr for Lease {
     type Err = LeaseError;
 
     fn from_str(text: &str) -> Result<Self, LeaseError> {
-        let mut parts = text.splitn(4, '-');
-        let mut next = || {
-            let number = parts.next().and_then(|it| u64::from_str_radix(it, 16).ok());
-            number.ok_or(LeaseError::Invalid)
-        };
+        let mut parts = text.as_bytes().splitn(4, |byte| *byte == b'-');
+        let mut next = || parts.next().and_then(parse_hex).ok_or(LeaseError::Invalid);
         let lease = Self {
             queue: next()?,
             number: MessageNumber(next()?),
@@ -66,4 +82,14 @@ impl FromStr for Lease {
         let is_valid = next()? == lease.checksum() && lease.serial > 0;
         is_valid.then_some(lease).ok_or(LeaseError::Invalid)
     }
+}
+
+fn parse_hex(digits: &[u8]) -> Option<u64> {
+    let (mut number, mut is_valid) = (0, (1..=16).contains(&digits.len()));
+    for digit in digits {
+        is_valid &= digit.is_ascii_hexdigit();
+        // Bit 6 is set in letters, whose low bits count from 1.
+        number = number << 4 | u64::from((digit & 0xf) + 9 * (digit >> 6));
+    }
+    is_valid.then_some(number)
 }

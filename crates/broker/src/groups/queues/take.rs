@@ -103,7 +103,8 @@ impl QueueHost {
             let is_first = !state.reader.has_workers(now);
             state.reader.running_takes += 1;
             (state.reader.last_take, state.reader.has_had_take) = (now, true);
-            (is_first || take.wait < SHORT_WAIT)
+            !take.skips_catch_up
+                && (is_first || take.wait < SHORT_WAIT)
                 && state.queue.counts().ready < take.max_records as u64
         });
         let running = RunningTake {

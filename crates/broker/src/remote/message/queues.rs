@@ -75,7 +75,7 @@ wire::coded! { Rpc:
         4 => Redriven(redriven),
     }
     struct TakeId { random, retries }
-    struct Take { group, consumer, topic, start, max_records, wait, lease, acks }
+    struct Take { group, consumer, topic, start, max_records, wait, lease, acks, skips_catch_up }
     struct Taken { records, gaps, unavailable, acks }
     struct Unavailable { partition, node, reason }
     struct LeasedRecord { delivered, lease, duration, attempt }

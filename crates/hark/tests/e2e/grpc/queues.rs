@@ -233,6 +233,35 @@ async fn a_stream_leases_only_its_credit_and_answers_while_a_take_waits() {
 }
 
 #[tokio::test]
+async fn acks_with_credit_get_one_response_and_never_wait_for_messages() {
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
+    let hark = Hark::of(&node);
+    publish_all(&hark, vec![message("t", "m"); 2]).await;
+    let (send, mut responses) = open(&hark).await;
+    send.send(work(1, Vec::new())).await.unwrap();
+    let mut lease = records(&mut responses, 1).await.remove(0).lease;
+    until("the queue has read ahead", DEADLINE, async || {
+        describe(&hark).await.ready == 1
+    })
+    .await;
+    for expected in [1, 0] {
+        let answers = vec![answer(&["x", &lease], ACK)];
+        send.send(work(1, answers)).await.unwrap();
+        let response = next(&mut responses).await.unwrap().unwrap();
+        let results = response.results.iter().map(|it| (&*it.lease, it.ok));
+        assert_eq!(Vec::from_iter(results), [("x", false), (&*lease, true)]);
+        assert_eq!(response.records.len(), expected);
+        lease = response.records.into_iter().map(|it| it.lease).collect();
+    }
+
+    // The credit that found no message remains.
+    publish_all(&hark, vec![message("t", "m"); 2]).await;
+    assert_eq!(records(&mut responses, 1).await.len(), 1);
+    let queue = describe(&hark).await;
+    assert_eq!((queue.leased, queue.waiting_takes), (1, 0));
+}
+
+#[tokio::test]
 async fn an_invalid_request_ends_a_stream_after_the_earlier_results() {
     let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);

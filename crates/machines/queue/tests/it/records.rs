@@ -103,7 +103,8 @@ proptest! {
     #[test]
     fn a_lease_round_trips_and_detects_a_changed_digit(lease in lease(), at: Index, digit in "[0-9a-f]") {
         let text = lease.to_string();
-        prop_assert!(text.len() <= 64);
+        let fields = format!("{:x}-{:x}-{:x}-", lease.queue, lease.number.0, lease.serial);
+        prop_assert!(text.starts_with(&fields) && text.len() <= 64);
         prop_assert_eq!(text.parse(), Ok(lease));
         let (mut changed, at) = (text.clone(), at.index(text.len()));
         changed.replace_range(at..=at, &digit);

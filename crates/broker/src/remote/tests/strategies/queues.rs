@@ -94,6 +94,7 @@ fn take() -> impl Strategy<Value = QueueRequest> {
                 wait,
                 lease,
                 acks,
+                skips_catch_up: retries % 2 == 0,
             };
             QueueRequest::Take(take, TakeId { random, retries })
         },

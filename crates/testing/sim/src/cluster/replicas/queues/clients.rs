@@ -71,6 +71,7 @@ impl Workload {
             wait: Duration::from_millis([0, 400, 1_200][self.below(3) as usize]),
             lease: self.chance(50).then(|| self.millis(1_000, 4_000)),
             acks: acks.iter().map(Lease::to_string).collect(),
+            skips_catch_up: worker.is_multiple_of(2) && !acks.is_empty(),
         };
         let is_cancelled = self.chance(8) && !self.ledger.lock().is_calm;
         let time_limit = match is_cancelled {
