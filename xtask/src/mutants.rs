@@ -9,6 +9,7 @@ mod new_topics;
 mod plant;
 mod queues;
 mod replicas;
+mod scheduled;
 mod seeds;
 mod storage;
 
@@ -24,7 +25,7 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 7] = [
+const SCENARIOS: [(&str, &[Mutant]); 8] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
@@ -32,6 +33,7 @@ const SCENARIOS: [(&str, &[Mutant]); 7] = [
     ("new-topics", new_topics::MUTANTS),
     ("access", access::MUTANTS),
     ("queues", queues::MUTANTS),
+    ("scheduled", scheduled::MUTANTS),
 ];
 /// A mutant that hangs the simulator counts as not caught.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);

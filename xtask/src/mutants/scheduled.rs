@@ -1,0 +1,22 @@
+//! Mutants in the delivery of delayed messages.
+
+use super::Mutant;
+
+pub(super) const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "released-without-its-id",
+        file: "broker/src/schedule/release.rs",
+        find: "to_publish(&it.message)",
+        replace: "it.message.record.clone()",
+        caught_by: &["D1"],
+        why: "after a failover, only the id shows that an unfinished release has already published a message",
+    },
+    Mutant {
+        name: "released-by-the-local-clock",
+        file: "broker/src/schedule/time.rs",
+        find: "self.watchdog.cluster_time().map(|(earliest, _)| earliest)",
+        replace: "Some(self.node.clock.wall())",
+        caught_by: &["D2"],
+        why: "the local clock is right in almost every test, but one that is ahead releases messages early",
+    },
+];
