@@ -142,7 +142,6 @@ impl From<LimitError> for Refusal {
         use LimitError::*;
         let code = match error {
             RequestMemory(_) | AnswerMemory | TooSlow => ErrorCode::Busy,
-            HeadTooLarge => ErrorCode::InvalidRequest,
             BodyTimeout => ErrorCode::BodyTimeout,
             BodyBroken | InvalidGzip => ErrorCode::BodyIncomplete,
             BodyTooLarge(_) | ExpandsTooMuch(_) => ErrorCode::BodyTooLarge,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http_body_util::{BodyExt as _, Collected};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
-use hyper::header::{CONNECTION, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
@@ -27,8 +27,6 @@ use crate::{Connection, Handler, Reuse};
 
 /// Maximum size of hyper's read buffer. It must hold a request head, and it bounds the chunks of a body.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
-/// The number of header fields that hyper accepts by default.
-const HEADERS_MAX: usize = 100;
 
 pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
     let exchange = Arc::new(Exchange::default());
@@ -85,14 +83,6 @@ async fn run_hyper(
             return Some(socket);
         }
         Some(Ok(())) => {}
-        Some(Err(error)) if error.is_parse_too_large() => {
-            let parts = http.into_parts()?;
-            let mut socket = parts.io.into_inner();
-            if socket.owes_refusal() {
-                let response = refusal(&**handler, LimitError::HeadTooLarge, &parts.read_buf);
-                let _ = socket.send_last(&response).await;
-            }
-        }
         Some(Err(error)) => tracing::debug!(%error, "a connection ended"),
     }
     None
@@ -113,13 +103,7 @@ fn builder(keeps_alive: bool) -> Builder {
 
 /// Serializes the handler's refusal without hyper. `head` is the part of the request that was read, and may be empty.
 pub(crate) fn refusal(handler: &dyn Handler, why: LimitError, head: &[u8]) -> Vec<u8> {
-    let (mut parts, body) = handler.refuse(why, &headers_in(head)).into_parts();
-    if why == LimitError::HeadTooLarge {
-        parts.status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-        parts
-            .headers
-            .insert(CONNECTION, HeaderValue::from_static("close"));
-    }
+    let (parts, body) = handler.refuse(why, &headers_in(head)).into_parts();
     let body = body.collect().now_or_never().and_then(Result::ok);
     let body = body.map(Collected::to_bytes).unwrap_or_default();
     let (status, length) = (parts.status, body.len());
@@ -136,8 +120,7 @@ pub(crate) fn refusal(handler: &dyn Handler, why: LimitError, head: &[u8]) -> Ve
 
 fn headers_in(head: &[u8]) -> HeaderMap {
     let text = String::from_utf8_lossy(head);
-    let lines = text.lines().skip(1).take(HEADERS_MAX);
-    let lines = lines.take_while(|line| !line.is_empty());
+    let lines = text.lines().skip(1).take_while(|line| !line.is_empty());
     let field = |(name, value): (&str, &str)| {
         let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
         Some((name, HeaderValue::from_str(value.trim()).ok()?))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use listener::{Limits, Stream, Timer};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use crate::Protocol;
 use crate::connection::{Connection, Phase};
@@ -25,18 +25,8 @@ pub(crate) struct Socket {
     /// The phase for which the read timer runs.
     timed: Phase,
     read_timer: Timer,
-    output: Output,
 
     half_closed: HalfClosed,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Output {
-    /// The next write begins with a status line.
-    BetweenResponses,
-    InResponse,
-    /// hyper's own response to an oversized head was dropped, because it has no body to explain the limit.
-    Withheld,
 }
 
 impl Socket {
@@ -52,7 +42,6 @@ impl Socket {
             ahead: Vec::new(),
             timed: Phase::Head,
             read_timer,
-            output: Output::BetweenResponses,
 
             half_closed: HalfClosed::default(),
         })
@@ -79,28 +68,6 @@ impl Socket {
 
     pub(crate) fn unread(&mut self, bytes: &[u8]) {
         self.ahead = [bytes, &self.ahead].concat();
-    }
-
-    /// Returns true if hyper has refused a request head as too large. [`Self::send_last`] must then send a response.
-    pub(crate) fn owes_refusal(&self) -> bool {
-        self.output == Output::Withheld
-    }
-
-    pub(crate) async fn send_last(&mut self, response: &[u8]) -> io::Result<()> {
-        self.connection.enter(Phase::Closing);
-        self.stream.write_all(response).await?;
-        self.stream.shutdown().await
-    }
-
-    /// Records a write that begins with `bytes`. Returns false if it must be withheld.
-    fn begin_write(&mut self, bytes: &[u8]) -> bool {
-        self.connection.set_flushed(false);
-        self.output = match self.output {
-            Output::BetweenResponses if bytes.get(8..13) == Some(b" 431 ") => Output::Withheld,
-            Output::BetweenResponses => Output::InResponse,
-            other => other,
-        };
-        !self.owes_refusal()
     }
 
     /// Switches an idle connection to the header timeout. Called when bytes arrive.
@@ -178,9 +145,7 @@ impl AsyncWrite for Socket {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        if !this.begin_write(buf) {
-            return Poll::Ready(Ok(buf.len()));
-        }
+        this.connection.set_flushed(false);
         Pin::new(&mut this.stream).poll_write(cx, buf)
     }
 
@@ -190,9 +155,7 @@ impl AsyncWrite for Socket {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        if !this.begin_write(bufs.first().map_or(&[], |it| it)) {
-            return Poll::Ready(Ok(bufs.iter().map(|it| it.len()).sum()));
-        }
+        this.connection.set_flushed(false);
         Pin::new(&mut this.stream).poll_write_vectored(cx, bufs)
     }
 
@@ -208,9 +171,6 @@ impl AsyncWrite for Socket {
         let flushed = Pin::new(&mut this.stream).poll_flush(cx)?;
         this.connection.set_flushed(flushed.is_ready());
         ready!(flushed);
-        if this.output == Output::InResponse && matches!(this.timed, Phase::Idle | Phase::Head) {
-            this.output = Output::BetweenResponses;
-        }
         if this.timed == Phase::Closing {
             return Pin::new(this).poll_shutdown(cx);
         }
@@ -234,9 +194,6 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.owes_refusal() {
-            return Poll::Ready(Ok(()));
-        }
         this.connection.enter(Phase::Closing);
         Pin::new(&mut this.stream).poll_shutdown(cx)
     }

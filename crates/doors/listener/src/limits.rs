@@ -52,11 +52,6 @@ pub enum LimitError {
     TooSlow,
     #[error("the rest of the body did not arrive in time (the limit is fixed); send it again")]
     BodyTimeout,
-    #[error(
-        "the URL and headers exceed {max} bytes or 100 fields (the limit is fixed); send a long cursor in the body of a \
-         POST, or split the topics among several streams", max = model::limits::HTTP_HEAD_BYTES_MAX
-    )]
-    HeadTooLarge,
     #[error("the body ended too early, or its chunks are invalid")]
     BodyBroken,
     #[error("the body is larger than {0} bytes (the limit is fixed); send it in smaller parts")]

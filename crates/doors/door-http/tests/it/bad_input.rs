@@ -101,15 +101,14 @@ async fn requests_that_are_not_http() {
     let endless_head = format!("GET / HTTP/1.1\r\n{{H}}x: {}", "y".repeat(200_000));
     let many = format!("GET / HTTP/1.1\r\n{{H}}{}\r\n", "a: b\r\n".repeat(200));
     let long_target = format!("/{}", "a".repeat(70_000));
-    let code = "invalid_request";
     check(
         &node,
         vec![
             case("garbage", "\x16\x03\x01 hello\r\n\r\n", 400, ""),
-            case("a head over the limit", long_head, 431, code),
-            case("a head without end", endless_head, 431, code),
-            case("ten times the usual headers", many, 431, code),
-            get("a target over the limit", &long_target, 431, code),
+            case("a head over the limit", long_head, 431, ""),
+            case("a head without end", endless_head, 431, ""),
+            case("ten times the usual headers", many, 431, ""),
+            get("a target over the limit", &long_target, 431, ""),
             case(
                 "a space in a header name",
                 "GET / HTTP/1.1\r\n{H}a b: c\r\n\r\n",

@@ -36,9 +36,6 @@ async fn readers_of_ten_thousand_partitions_come_to_the_end() {
     let far = (0..PARTITIONS_PER_TOPIC_MAX).map(|index| (PartitionIndex(index), far(index)));
     let long = Cursor::new(topic, far).encode();
     assert!(long.len() > HTTP_HEAD_BYTES_MAX);
-    let (status, refused) = node.get(&format!("/topics/t/stream?cursor={long}")).await;
-    assert_eq!(status, 431);
-    assert!(refused.to_string().contains("in the body"), "{refused}");
     // A stream has already sent its status, and reports the error as an event.
     for (path, expected) in [("/topics/t/fetch", 409), ("/topics/t/stream", 200)] {
         let request = node.request(Method::POST, path);
