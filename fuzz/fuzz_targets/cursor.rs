@@ -4,9 +4,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use broker::MultiCursor;
 use libfuzzer_sys::fuzz_target;
-use wire::cursor::{BrowseCursor, Cursor};
+use wire::cursor::{BrowseCursor, Cursor, MultiCursor};
 
 fuzz_target!(|input: &[u8]| {
     if let Ok(text) = str::from_utf8(input) {

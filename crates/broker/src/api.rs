@@ -10,7 +10,6 @@ mod groups;
 mod health;
 mod ids;
 mod lists;
-mod multi_cursor;
 mod multi_topic;
 mod node_set;
 mod progress;
@@ -36,6 +35,9 @@ pub use catalog::{ReplicationChanges, ReplicationSettings, TopicChanges, TopicSe
 pub use model::Delivered;
 pub use replica::Lag;
 
+pub(crate) use wire::cursor::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin};
+pub use wire::cursor::{MultiCursor, MultiCursorError};
+
 pub use self::access::*;
 pub use self::browse::{Browse, Browsed, BrowsedRecord, truncated_copy};
 pub use self::chain::*;
@@ -47,8 +49,6 @@ pub use self::health::{Condition, NodeHealth};
 pub use self::ids::{ID_HEADER, ID_WINDOW, has_id, set_id};
 pub(crate) use self::ids::{check_id, id_of, is_id};
 pub use self::lists::*;
-pub(crate) use self::multi_cursor::{IdPrefix, Origin};
-pub use self::multi_cursor::{MultiCursor, MultiCursorError};
 pub use self::multi_topic::*;
 pub use self::node_set::NodeSet;
 pub use self::progress::*;

@@ -19,6 +19,7 @@
 
 mod browse;
 mod dense;
+mod multi;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -32,6 +33,9 @@ use model::{Offset, PartitionIndex, TopicId};
 use thiserror::Error;
 
 pub use self::browse::{BrowseCursor, BrowseKind, BrowsePosition, Generation};
+pub use self::multi::{
+    FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, MultiCursor, MultiCursorError, Origin,
+};
 use crate::reader::{ReadFault, Reader};
 use crate::varint;
 

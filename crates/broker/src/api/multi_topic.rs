@@ -9,12 +9,8 @@ use model::{Delivered, NodeId, TopicId, TopicName};
 use thiserror::Error;
 use wire::TopicSelector;
 
-use super::{Assignment, Gap, MultiCursor, Order, Share, Start, Unavailable};
+use super::{Assignment, FOLLOWED_TOPICS_MAX, Gap, MultiCursor, Order, Share, Start, Unavailable};
 
-/// Maximum topics that one read follows. A group member has a lower limit.
-pub const FOLLOWED_TOPICS_MAX: usize = 5_000;
-/// Maximum partitions in the topics that one read follows.
-pub const FOLLOWED_PARTITIONS_MAX: usize = 25_000;
 /// Maximum patterns in one request. Each may be compared with the name of every topic.
 const PATTERNS_MAX: usize = 100;
 

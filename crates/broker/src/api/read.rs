@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::limits::{POLL_RECORDS_MAX, POLL_TIMEOUT_MAX};
-use model::{Delivered, NodeId, Offset, PartitionIndex, Timestamp, TopicName};
+use model::{Delivered, NodeId, Offset, PartitionIndex, StartAt, Timestamp, TopicName};
 use tokio::time::Instant;
 use wire::Batch;
 use wire::cursor::Cursor;
@@ -78,6 +78,30 @@ pub enum Start {
     Time(Timestamp),
     /// The cursor of an earlier response.
     Cursor(Cursor),
+}
+
+impl Start {
+    /// Returns the start position, unless it is a cursor.
+    pub(crate) const fn position(&self) -> Option<StartAt> {
+        Some(match self {
+            Self::Earliest => StartAt::Earliest,
+            Self::Latest => StartAt::Latest,
+            Self::Offset(offset) => StartAt::Offset(*offset),
+            Self::Time(time) => StartAt::Time(*time),
+            Self::Cursor(_) => return None,
+        })
+    }
+}
+
+impl From<StartAt> for Start {
+    fn from(start: StartAt) -> Self {
+        match start {
+            StartAt::Earliest => Self::Earliest,
+            StartAt::Latest => Self::Latest,
+            StartAt::Offset(offset) => Self::Offset(offset),
+            StartAt::Time(time) => Self::Time(time),
+        }
+    }
 }
 
 /// A compact [`ReadRequest`] for decoded records. Nodes forward polls to each other in this form.

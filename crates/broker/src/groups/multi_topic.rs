@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
-use model::{Offset, PartitionId, TopicName};
+use model::{Offset, PartitionId, StartAt, TopicName};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
@@ -18,7 +18,7 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::member::new_name;
 use crate::api::{
-    MemberOptions, MultiCommit, MultiCursor, MultiGroupPoll, MultiPolled, Start, TopicSet, deadline,
+    MemberOptions, MultiCommit, MultiCursor, MultiGroupPoll, MultiPolled, TopicSet, deadline,
 };
 use crate::error::{Denied, FetchError, GroupError, Limit, PermissionError};
 use crate::remote::GroupRequest;
@@ -196,7 +196,7 @@ impl Groups {
 }
 
 fn response(read: TopicsRead, after: Option<MultiCursor>) -> MultiPolled {
-    let mut cursor = MultiCursor::new(read.origin, Start::Earliest);
+    let mut cursor = MultiCursor::new(read.origin, StartAt::Earliest);
     cursor.revision = read.revision;
     read.cursors.iter().for_each(|(_, it)| cursor.insert(it));
     MultiPolled {

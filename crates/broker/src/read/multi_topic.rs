@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use model::TopicName;
+use model::{StartAt, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
@@ -111,9 +111,9 @@ impl ReadService {
                 cursor.revision = cursor.revision.min(self.node.catalog().revision());
                 Ok(cursor)
             }
-            MultiStart::At(Start::Cursor(_)) => Err(FetchError::ForeignCursor),
             MultiStart::At(start) => {
-                if start != Start::Earliest && self.node.cluster.has_majority() {
+                let start = start.position().ok_or(FetchError::ForeignCursor)?;
+                if start != StartAt::Earliest && self.node.cluster.has_majority() {
                     // A topic that this node does not know yet would count as new. That skips nothing, so the read
                     // continues after a failure.
                     let _ = Box::pin(self.topics.refresh()).await;
@@ -181,12 +181,12 @@ impl ReadService {
 
     /// Returns the start position in a topic that has no entry in the cursor.
     fn start_in(&self, topic: &Arc<Topic>, cursor: &MultiCursor, is_first: bool) -> Start {
-        match &cursor.start {
-            start if is_first => start.clone(),
+        match Start::from(cursor.start) {
+            start if is_first => start,
             _ if !self.topics.existed_at(topic, cursor.origin) => Start::Earliest,
             // The end has moved since the reader began.
             Start::Latest => Start::Time(cursor.origin.time),
-            start => start.clone(),
+            start => start,
         }
     }
 

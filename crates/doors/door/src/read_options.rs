@@ -6,7 +6,7 @@ use broker::{
     MultiCursor, MultiPoll, MultiStart, NodeError, NodeSyntax, Order, Poll, ReadRequest, Start,
     TopicSet,
 };
-use model::{ErrorCode, NodeId, StartAt, Timestamp};
+use model::{ErrorCode, NodeId, Timestamp};
 use wire::cursor::{Cursor, CursorError};
 
 use crate::{Door, Refusal};
@@ -77,10 +77,5 @@ pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
 
 /// Parses the start position of a read, in one of the forms of [`model::STARTS`].
 pub fn parse_start(text: &str, now: Timestamp) -> Option<Start> {
-    Some(match model::parse_start(text, now)? {
-        StartAt::Earliest => Start::Earliest,
-        StartAt::Latest => Start::Latest,
-        StartAt::Offset(offset) => Start::Offset(offset),
-        StartAt::Time(time) => Start::Time(time),
-    })
+    model::parse_start(text, now).map(Start::from)
 }

@@ -2,20 +2,25 @@
 //!
 //! A topic is identified by half of its id, so that a thousand topics fit into a request head.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
-use model::{Offset, PartitionIndex, Timestamp, TopicId};
+use model::{Offset, PartitionIndex, StartAt, Timestamp, TopicId};
 use thiserror::Error;
-use wire::codec::{DecodeError, Format};
-use wire::cursor::Cursor;
 
-use super::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, Start};
+use super::{Cursor, checksummed_text};
+use crate::codec::{DecodeError, Format};
 
+/// Maximum topics that one read follows. A group member has a lower limit.
+pub const FOLLOWED_TOPICS_MAX: usize = 5_000;
+/// Maximum partitions in the topics that one read follows.
+pub const FOLLOWED_PARTITIONS_MAX: usize = 25_000;
 /// Differs from the first byte of all other cursors.
 const VERSION: u8 = 48;
 /// The character that [`VERSION`] becomes in base64.
@@ -24,32 +29,32 @@ const FIRST_CHARACTER: char = 'M';
 const TEXT_BYTES_MAX: usize = 480 * 1024;
 
 type Positions = Vec<(PartitionIndex, Offset)>;
-type Reader<'a> = wire::codec::Reader<'a, CursorFormat>;
-type Writer = wire::codec::Writer<CursorFormat>;
+type Reader<'a> = crate::codec::Reader<'a, CursorFormat>;
+type Writer = crate::codec::Writer<CursorFormat>;
 
 /// A reader's position in several topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MultiCursor {
     /// A catalog revision that includes every change of the list of topics. A node must apply it before it can tell a
     /// deleted topic from one that it does not know yet.
-    pub(crate) revision: u64,
-    pub(crate) origin: Origin,
-    /// The start position in a topic that existed at the origin and has no entry. Never a cursor.
-    pub(crate) start: Start,
+    pub revision: u64,
+    pub origin: Origin,
+    /// The start position in a topic that existed at the origin and has no entry.
+    pub start: StartAt,
     /// The positions in each topic, sorted by partition.
-    pub(crate) topics: BTreeMap<IdPrefix, Positions>,
+    pub topics: BTreeMap<IdPrefix, Positions>,
 }
 
 /// The moment at which a reader began, which separates the topics that existed from those that appeared later.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Origin {
-    pub(crate) revision: u64,
-    pub(crate) time: Timestamp,
+pub struct Origin {
+    pub revision: u64,
+    pub time: Timestamp,
 }
 
 /// The first half of a topic id. Ids are random, so it is unique in practice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct IdPrefix([u8; 8]);
+pub struct IdPrefix([u8; 8]);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum MultiCursorError {
@@ -69,7 +74,7 @@ impl Format for CursorFormat {
 }
 
 impl MultiCursor {
-    pub(crate) const fn new(origin: Origin, start: Start) -> Self {
+    pub const fn new(origin: Origin, start: StartAt) -> Self {
         Self {
             revision: origin.revision,
             origin,
@@ -97,18 +102,18 @@ impl MultiCursor {
         }
     }
 
-    pub(crate) fn position(&self, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
+    pub fn position(&self, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
         let positions = self.topics.get(&topic.into())?;
         let found = positions.binary_search_by_key(&partition, |(index, _)| *index);
         positions.get(found.ok()?).map(|(_, offset)| *offset)
     }
 
-    pub(crate) fn of_topic(&self, topic: TopicId) -> Option<Cursor> {
+    pub fn of_topic(&self, topic: TopicId) -> Option<Cursor> {
         let positions = self.topics.get(&topic.into())?;
         Some(Cursor::new(topic, positions.iter().copied()))
     }
 
-    pub(crate) fn insert(&mut self, cursor: &Cursor) {
+    pub fn insert(&mut self, cursor: &Cursor) {
         let positions = cursor.positions().to_vec();
         self.topics.insert(cursor.topic().into(), positions);
     }
@@ -118,18 +123,16 @@ impl MultiCursor {
         to.u8(VERSION).put(&self.revision);
         to.put(&self.origin.revision).put(&self.origin.time);
         match &self.start {
-            Start::Earliest | Start::Cursor(_) => to.u8(0),
-            Start::Latest => to.u8(1),
-            Start::Offset(at) => to.u8(2).put(at),
-            Start::Time(time) => to.u8(3).put(time),
+            StartAt::Earliest => to.u8(0),
+            StartAt::Latest => to.u8(1),
+            StartAt::Offset(at) => to.u8(2).put(at),
+            StartAt::Time(time) => to.u8(3).put(time),
         };
         to.count(self.topics.len());
         for (key, positions) in &self.topics {
             write_positions(to.raw(&key.0), positions);
         }
-        let mut bytes = to.finish();
-        bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_be_bytes());
-        URL_SAFE_NO_PAD.encode(bytes)
+        checksummed_text(to.finish())
     }
 
     fn read(content: &[u8]) -> Result<Self, DecodeError> {
@@ -140,10 +143,10 @@ impl MultiCursor {
             time: from.get()?,
         };
         let start = match from.u8()? {
-            0 => Start::Earliest,
-            1 => Start::Latest,
-            2 => Start::Offset(from.get()?),
-            3 => Start::Time(from.get()?),
+            0 => StartAt::Earliest,
+            1 => StartAt::Latest,
+            2 => StartAt::Offset(from.get()?),
+            3 => StartAt::Time(from.get()?),
             tag => return Err(from.unknown("start", tag)),
         };
         let count = from.count()?;
@@ -195,7 +198,7 @@ impl FromStr for MultiCursor {
 
 impl IdPrefix {
     /// Returns the lowest topic id with this prefix.
-    pub(crate) fn first_id(self) -> TopicId {
+    pub fn first_id(self) -> TopicId {
         TopicId::from_bytes((u128::from(u64::from_be_bytes(self.0)) << 64).to_be_bytes())
     }
 }
@@ -247,9 +250,9 @@ mod tests {
     }
 
     /// Returns a cursor with the same offset in these partitions of each topic.
-    fn uniform(topics: usize, partitions: std::ops::Range<u32>, at: Offset) -> MultiCursor {
+    fn uniform(topics: usize, partitions: core::ops::Range<u32>, at: Offset) -> MultiCursor {
         let time = Timestamp::from_millis(1_700_000_000_000).unwrap();
-        let mut cursor = MultiCursor::new(Origin { revision: 7, time }, Start::Latest);
+        let mut cursor = MultiCursor::new(Origin { revision: 7, time }, StartAt::Latest);
         for topic in 1..=topics as u128 {
             for index in partitions.clone().map(PartitionIndex) {
                 cursor.set(TopicId::from_bytes(topic.to_le_bytes()), index, at);
@@ -262,10 +265,10 @@ mod tests {
         let offsets = || (0..=Offset::MAX.get()).prop_map(offset);
         let times = || (0..1_i64 << 50).prop_map(|it| Timestamp::from_millis(it).unwrap());
         let start = prop_oneof![
-            Just(Start::Earliest),
-            Just(Start::Latest),
-            offsets().prop_map(Start::Offset),
-            times().prop_map(Start::Time),
+            Just(StartAt::Earliest),
+            Just(StartAt::Latest),
+            offsets().prop_map(StartAt::Offset),
+            times().prop_map(StartAt::Time),
         ];
         let index = prop_oneof![3 => 0..3_u32, 1 => 0..PARTITIONS_PER_TOPIC_MAX];
         let positions = btree_map(index.prop_map(PartitionIndex), offsets(), 0..4);
