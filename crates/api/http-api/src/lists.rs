@@ -52,6 +52,7 @@ list_fields! {
     AllTopics, "topics", TOPICS_EVER_MAX;
     Subscriptions, "subscriptions", TOPICS_EVER_MAX;
     Assignment, "assignment", TOPICS_EVER_MAX;
+    TopicIds, "topic_ids", TOPICS_EVER_MAX;
     AllPartitions, "partitions", PARTITIONS_PER_CLUSTER_MAX;
     UnavailableEntries, "unavailable", PARTITIONS_PER_CLUSTER_MAX;
     Commits, "commits", PARTITIONS_PER_CLUSTER_MAX;
@@ -154,7 +155,11 @@ impl<'de, F: ListField, T: Deserialize<'de>> Visitor<'de> for ListVisitor<F, T> 
 pub(crate) fn assignment<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, Vec<u32>>, D::Error> {
-    deserializer.deserialize_map(AssignmentVisitor)
+    #[derive(Deserialize)]
+    struct TopicPartitions(#[serde(deserialize_with = "list::<AllPartitions, _, _>")] Vec<u32>);
+    let visitor = MapVisitor::<Assignment, TopicPartitions>(PhantomData);
+    let topics = deserializer.deserialize_map(visitor)?.into_iter();
+    Ok(topics.map(|(topic, it)| (topic, it.0)).collect())
 }
 
 /// Deserializes an [`assignment`] that may be null.
@@ -167,25 +172,31 @@ pub(crate) fn optional_assignment<'de, D: Deserializer<'de>>(
     Ok(assigned.map(|Assigned(assignment)| assignment))
 }
 
-struct AssignmentVisitor;
+/// Deserializes the ids of topics by name, for a field that may be omitted.
+pub(crate) fn topic_ids<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<BTreeMap<String, String>>, D::Error> {
+    let ids = deserializer.deserialize_map(MapVisitor::<TopicIds, _>(PhantomData));
+    ids.map(Some)
+}
 
-impl<'de> Visitor<'de> for AssignmentVisitor {
-    type Value = BTreeMap<String, Vec<u32>>;
+struct MapVisitor<F, T>(PhantomData<(F, T)>);
+
+impl<'de, F: ListField, T: Deserialize<'de>> Visitor<'de> for MapVisitor<F, T> {
+    type Value = BTreeMap<String, T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a map")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        #[derive(Deserialize)]
-        struct TopicPartitions(#[serde(deserialize_with = "list::<AllPartitions, _, _>")] Vec<u32>);
-        let mut assignment = BTreeMap::new();
-        while let Some((topic, TopicPartitions(partitions))) = map.next_entry()? {
-            if assignment.len() == Assignment::MAX {
-                return Err(A::Error::custom(too_many::<Assignment>()));
+        let mut entries = BTreeMap::new();
+        while let Some((key, value)) = map.next_entry()? {
+            if entries.len() == F::MAX {
+                return Err(A::Error::custom(too_many::<F>()));
             }
-            assignment.insert(topic, partitions);
+            entries.insert(key, value);
         }
-        Ok(assignment)
+        Ok(entries)
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::headers::Headers;
 use crate::lists::{
     AllPartitions, Batches, Gaps, Records, Topics, UnavailableEntries, list, optional_assignment,
-    shared_ids,
+    shared_ids, topic_ids,
 };
 use crate::text::{owned_text_or_null, text_or_null};
 use crate::{DeliverAt, ErrorBody, ModeName, ScheduleReceipt, UnavailableAnswer};
@@ -288,6 +288,10 @@ pub struct PollAnswer<'a> {
     pub unavailable: Vec<UnavailableAnswer>,
     /// The position after this response. Pass it to the next poll. In a group, that also commits these records.
     pub cursor: String,
+    /// With `topic_ids=true`: the id that is read under the name of each topic. A change of mode gives a topic a new id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "topic_ids")]
+    pub topic_ids: Option<BTreeMap<String, String>>,
     /// In a group: the generation, which identifies the rebalance that produced the assignment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<u32>,

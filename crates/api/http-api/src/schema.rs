@@ -28,7 +28,7 @@ pub fn topic_name(schema: &mut Schema) {
 /// Constrains topic names and patterns that are separated by commas, or each entry of a list of them.
 pub fn topic_selection(schema: &mut Schema) {
     let one = format!("[a-zA-Z0-9._*-]{{1,{}}}", limits::TOPIC_NAME_BYTES_MAX);
-    set_text_pattern(schema, format!("^{one}(,{one})*$"));
+    set_text_pattern(schema, format!("^!?{one}(,!?{one})*$"));
 }
 
 fn set_text_pattern(schema: &mut Schema, pattern: String) {
@@ -70,7 +70,6 @@ pub fn session(schema: &mut Schema) {
 }
 
 pub fn poll_records(schema: &mut Schema) {
-    set(schema, "minimum", 1);
     set(schema, "default", limits::POLL_RECORDS_DEFAULT);
 }
 

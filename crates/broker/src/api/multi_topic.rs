@@ -1,6 +1,6 @@
 //! The request and response types of reads that follow several topics.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +11,10 @@ use wire::TopicSelector;
 
 use super::{Assignment, FOLLOWED_TOPICS_MAX, Gap, MultiCursor, Order, Share, Start, Unavailable};
 
-/// Maximum patterns in one request. Each may be compared with the name of every topic.
+/// Maximum patterns and exclusions in one request. Each may be compared with the name of every topic.
 const PATTERNS_MAX: usize = 100;
+/// The prefix of a name or pattern that the patterns do not match.
+const EXCLUDE: char = '!';
 
 /// The topics that a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,11 +24,12 @@ pub enum Selection {
     Several(TopicSet),
 }
 
-/// Topic names and patterns. Cheap to clone.
+/// Topic names, patterns, and exclusions from the patterns. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSet {
     names: Arc<BTreeSet<TopicName>>,
     patterns: Arc<[TopicSelector]>,
+    excluded: Arc<[TopicSelector]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -98,6 +101,8 @@ pub struct MultiPolled {
     /// Sorted by topic and partition.
     pub unavailable: Vec<(TopicName, Unavailable)>,
     pub cursor: MultiCursor,
+    /// The id that is read under the name of each topic. Omits a topic whose start is unknown.
+    pub ids: BTreeMap<TopicName, TopicId>,
     /// `None` without a group.
     pub assignment: Option<Assignment>,
 }
@@ -126,26 +131,34 @@ impl Selection {
 }
 
 impl TopicSet {
-    /// Parses texts that each hold one name or pattern.
+    /// Parses texts that each hold one name, pattern or exclusion.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, SelectionError> {
         let (mut names, mut patterns) = (BTreeSet::new(), BTreeSet::new());
-        for (count, text) in texts.into_iter().enumerate() {
+        let mut excluded = BTreeSet::new();
+        for (count, whole) in texts.into_iter().enumerate() {
+            let text = whole.strip_prefix(EXCLUDE).unwrap_or(whole);
             if text.len() > TOPIC_NAME_BYTES_MAX {
                 // Fails without the copy that parsing a pattern makes.
                 name(text)?;
             }
             match text.parse().map_err(SelectionError::Name)? {
+                selector if whole.starts_with(EXCLUDE) => excluded.insert(selector),
                 TopicSelector::Name(name) => names.insert(name),
                 pattern @ TopicSelector::Pattern(_) => patterns.insert(pattern),
             };
             if names.len() > FOLLOWED_TOPICS_MAX
-                || patterns.len() > PATTERNS_MAX
+                || patterns.len() + excluded.len() > PATTERNS_MAX
                 || count > TOPICS_MAX
             {
                 return Err(SelectionError::TooMany);
             }
         }
+        if patterns.is_empty() && !excluded.is_empty() {
+            let why = "'!' excludes topics from a pattern, and the request has no pattern";
+            return Err(SelectionError::Name(why.to_owned()));
+        }
         Ok(Self {
+            excluded: excluded.into_iter().collect(),
             names: Arc::new(names),
             patterns: patterns.into_iter().collect(),
         })
@@ -161,7 +174,21 @@ impl TopicSet {
     }
 
     pub(crate) fn matches(&self, name: &TopicName) -> bool {
-        self.names.contains(name) || self.patterns.iter().any(|it| it.matches(name.as_str()))
+        self.names.contains(name)
+            || self.patterns.iter().any(|it| it.matches(name.as_str())) && !self.excludes(name)
+    }
+
+    /// Returns true if no pattern may match a topic.
+    pub(crate) fn excludes(&self, name: &TopicName) -> bool {
+        self.excluded.iter().any(|it| it.matches(name.as_str()))
+    }
+
+    /// Returns the texts that parse to this set: the names, the patterns and the exclusions, each sorted.
+    pub(crate) fn texts(&self) -> Vec<String> {
+        let names = self.names.iter().map(TopicName::to_string);
+        let patterns = self.patterns.iter().map(TopicSelector::to_string);
+        let excluded = self.excluded.iter().map(|it| format!("{EXCLUDE}{it}"));
+        names.chain(patterns).chain(excluded).collect()
     }
 }
 

@@ -4,8 +4,9 @@
 //! topics match, the waiting poll is cancelled and sent again. That loses nothing, because the coordinator never commits
 //! the records that it returns: for `auto_commit`, this node commits them before it responds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
 use model::{Offset, PartitionId, StartAt, TopicName};
@@ -23,6 +24,7 @@ use crate::api::{
 use crate::error::{Denied, FetchError, GroupError, Limit, PermissionError};
 use crate::remote::GroupRequest;
 use crate::remote::message::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled, TopicsRead};
+use crate::topic::Topic;
 use crate::topics::matching::{Matches, MayRead, check_followed};
 
 impl Groups {
@@ -34,7 +36,7 @@ impl Groups {
     ) -> Result<MultiPolled, GroupError> {
         let (begun, until) = (self.node.time(), deadline(poll.wait));
         let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
-        let mut read = loop {
+        let (mut read, mut matched) = loop {
             let mut matches = self.topics.matches(&poll.topics, may_read);
             request.names = names_to_join(&poll.topics, &matches)?;
             request.revision = matches.revision;
@@ -49,7 +51,7 @@ impl Groups {
                 },
             };
             match answer {
-                TopicsPolled::Read(read) => break read,
+                TopicsPolled::Read(read) => break (read, matches.topics),
                 TopicsPolled::Outdated(revision) => {
                     // Joining with outdated topics costs only another rebalance.
                     let _ = self.topics.catch_up_with(revision).await;
@@ -62,6 +64,7 @@ impl Groups {
         read.topics.retain(|topic| may_read(&topic.name));
         read.cursors.retain(|(name, _)| may_read(name));
         read.unavailable.retain(|(name, _)| may_read(name));
+        matched.retain(|topic| may_read(&topic.name));
         if poll.auto_commit && !read.topics.is_empty() {
             let commit = TopicsCommit {
                 group: poll.group.clone(),
@@ -72,7 +75,7 @@ impl Groups {
             Box::pin(call).await?.done()?;
         }
         self.note_topics_poll(client, &poll, begun, !read.topics.is_empty());
-        Ok(response(read, poll.after))
+        Ok(response(read, &matched, poll.after))
     }
 
     /// Commits the positions in the topics that the client may read. Fails afterwards if the cursor has others.
@@ -195,11 +198,22 @@ impl Groups {
     }
 }
 
-fn response(read: TopicsRead, after: Option<MultiCursor>) -> MultiPolled {
+fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>) -> MultiPolled {
     let mut cursor = MultiCursor::new(read.origin, StartAt::Earliest);
     cursor.revision = read.revision;
     read.cursors.iter().for_each(|(_, it)| cursor.insert(it));
+    // The member has no partitions in a topic without a cursor. The group reads that topic's current id.
+    let mut ids: BTreeMap<_, _> = matched.iter().map(|it| (it.name.clone(), it.id)).collect();
+    for (name, _) in &read.unavailable {
+        ids.remove(name);
+    }
+    ids.extend(
+        read.cursors
+            .into_iter()
+            .map(|(name, it)| (name, it.topic())),
+    );
     MultiPolled {
+        ids,
         topics: read.topics,
         unavailable: read.unavailable,
         // While the group is rebalancing, a member that reads ahead keeps its cursor.

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use model::{StartAt, TopicName};
+use model::{StartAt, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
@@ -24,8 +24,8 @@ pub(crate) use self::ready::Lane;
 pub(crate) use self::round::{Backoff, Outages, Round};
 use super::ReadService;
 use crate::api::{
-    MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadMode, ReadRequest, Start, TopicSet,
-    UNRESOLVED_START, deadline,
+    MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadMode, ReadRequest, Start,
+    TopicRecords, TopicSet, UNRESOLVED_START, deadline,
 };
 use crate::error::{FetchError, GroupError, Outage};
 use crate::topic::Topic;
@@ -45,6 +45,11 @@ impl ReadService {
     ) -> Result<MultiPolled, GroupError> {
         let until = deadline(poll.wait);
         let start = std::mem::replace(&mut poll.start, MultiStart::At(Start::Earliest));
+        // Listing the topics must not subscribe this node to them: a group reads on its coordinator.
+        let mode = match (&start, poll.max_records) {
+            (MultiStart::At(Start::Earliest), 0) => ReadMode::Passive,
+            _ => mode,
+        };
         let mut is_first = matches!(start, MultiStart::At(_));
         let mut cursor = self.first_cursor(&poll.topics, start).await?;
         let mut backoff = Backoff::default();
@@ -71,6 +76,7 @@ impl ReadService {
             let is_over = poll.max_records == 0 || Instant::now() >= until || self.node.is_closed();
             if is_over || !topics.is_empty() {
                 return Ok(MultiPolled {
+                    ids: self.ids_in(&cursor, &topics, may_read),
                     topics,
                     unavailable: outages.merged(backoff.outages).into_list(),
                     cursor,
@@ -98,6 +104,21 @@ impl ReadService {
         }
         let calls = stream::iter(calls).buffer_unordered(RESOLVES_AT_ONCE);
         calls.collect().await
+    }
+
+    /// Returns the ids of the readable topics in a response. A topic may have been deleted since its records were read.
+    fn ids_in(
+        &self,
+        cursor: &MultiCursor,
+        found: &[TopicRecords],
+        may_read: MayRead<'_>,
+    ) -> BTreeMap<TopicName, TopicId> {
+        let keys = cursor.topics.keys();
+        let topics = keys.filter_map(|key| self.topics.by_prefix(*key));
+        let readable = topics.filter(|it| may_read(&it.name));
+        let mut ids: BTreeMap<_, _> = readable.map(|it| (it.name.clone(), it.id)).collect();
+        ids.extend(found.iter().map(|it| (it.name.clone(), it.id)));
+        ids
     }
 
     async fn first_cursor(

@@ -130,7 +130,8 @@ impl Topics {
             let candidates = from_prefix
                 .skip_while(|(name, _)| name.as_str() < prefix)
                 .take_while(|(name, _)| name.as_str().starts_with(prefix));
-            found.extend(candidates.filter(|(name, _)| pattern.matches(name.as_str())));
+            let matching = candidates.filter(|(name, _)| pattern.matches(name.as_str()));
+            found.extend(matching.filter(|(name, _)| !set.excludes(name)));
         }
         let mut topics: Vec<_> = found.into_values().cloned().collect();
         drop(maps);

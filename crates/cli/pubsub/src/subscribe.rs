@@ -2,8 +2,8 @@
 //!
 //! Standalone, it fetches stored batches and resumes after the last printed message when a connection breaks. In a
 //! group it polls, and commits the messages that the program reading its output has finished (at least once). With
-//! `--exec` it runs a command for each message. Each topic has its own [`TopicReader`], except that several topics are
-//! printed from one [`combined`] poll where that is possible.
+//! `--exec` it runs a command for each message. One [`TopicReader`] reads one topic, or several with a [`combined`]
+//! poll. A server of an earlier release needs a reader [for each topic](per_topic).
 
 mod args;
 mod batches;
@@ -18,13 +18,14 @@ mod idle;
 mod leave;
 mod member;
 mod missing_topic;
-mod multi_topic;
+mod per_topic;
 mod printer;
 mod quota;
 mod reader_probe;
 mod retry;
 mod stdout;
 mod stop;
+mod survey;
 mod topic_reader;
 mod work_queue;
 
@@ -34,7 +35,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::consumer::Membership;
+use hark_client::consumer::{Membership, Selection};
 use hark_client::{Backoff, Client};
 use model::{Timestamp, TopicName};
 use terminal::context::{Context, block_on};
@@ -52,6 +53,7 @@ pub(crate) use self::args::checked_start;
 use self::args::{Order, Until, absolute_start, is_relative};
 use self::denied::Bookmark;
 pub use self::end_offsets::Ends;
+use self::end_offsets::EndsByTopic;
 use self::exec::JobSlots;
 pub use self::idle::Crowd;
 use self::missing_topic::MissingTopic;
@@ -61,7 +63,7 @@ use self::stdout::StdoutWriter;
 use self::stop::{StopEvents, StopReason};
 use self::topic_reader::{TopicReader, TopicSource};
 use crate::sealing::OpeningKeys;
-use crate::unavailable::UnavailablePartitions;
+use crate::unavailable::UnavailableTopics;
 
 const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
 /// The grace period for commands and workers after a signal. Most init systems kill a service after 30 seconds.
@@ -77,6 +79,8 @@ const BACKLOGS_MAX: usize = 8;
 #[derive(Debug)]
 struct Subscription {
     args: SubscribeArgs,
+    /// False if the name of the member is random.
+    has_named_consumer: bool,
     client: Client,
     program: String,
     output: Rc<Output>,
@@ -110,6 +114,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
             .push(TopicSelector::Name(choose_topic(&context).await?));
     }
     args.check()?;
+    let has_named_consumer = args.consumer.is_some();
     args.consumer.get_or_insert_with(Membership::unique_name);
     let subscription = Subscription {
         output: Rc::new(Output::new(args.style(&context.out), opening, args.count)),
@@ -119,26 +124,31 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         slots: Arc::new(JobSlots::new(&args)),
         client: context.client,
         program: context.program,
+        has_named_consumer,
         args,
     };
     let Some(topic) = subscription.args.only_topic() else {
         return match combined::run(&subscription).await? {
             Some(()) => Ok(()),
-            None => multi_topic::run(&subscription).await,
+            None => per_topic::run(&subscription).await,
         };
     };
-    let reader = subscription.reader(topic, TopicSource::Alone, subscription.ends(topic).await?)?;
+    let (selection, until) = (
+        Selection::One(topic.clone()),
+        subscription.ends(topic).await?,
+    );
+    let reader = subscription.reader(selection, TopicSource::Alone, until)?;
     subscription.read(reader, subscription.stop_events()?).await
 }
 
 impl Subscription {
-    async fn ends(&self, topic: &TopicName) -> Outcome<Option<Ends>> {
+    async fn ends(&self, topic: &TopicName) -> Outcome<Option<EndsByTopic>> {
         let (Some(Until::End), None) = (self.args.until, &self.args.queue) else {
             return Ok(None);
         };
         let backoff = initial_backoff(self.args.retry_for);
         let ends = Ends::ask(&self.client, backoff, topic, &self.args.partition);
-        ends.await.map(Some)
+        Ok(Some(EndsByTopic::of(topic, ends.await?)))
     }
 
     fn stop_events(&self) -> Outcome<StopEvents> {
@@ -153,15 +163,15 @@ impl Subscription {
 
     fn reader(
         &self,
-        topic: &TopicName,
+        topic: Selection,
         origin: TopicSource,
-        until: Option<Ends>,
+        until: Option<EndsByTopic>,
     ) -> Outcome<TopicReader> {
         let args = &self.args;
         let mut out = Out::new(Format::Table)?;
         out.keep();
         let mut retry = Retry::new(args.retry_for, Rc::clone(&self.retrying_topics));
-        if args.has_patterns() {
+        if args.only_topic().is_none() {
             retry.expect_server();
         }
         Ok(TopicReader {
@@ -170,7 +180,6 @@ impl Subscription {
                 out,
                 program: self.program.clone(),
             },
-            topic: topic.clone(),
             origin,
             from: match origin {
                 // A topic created after the start is read from its first message.
@@ -181,17 +190,20 @@ impl Subscription {
             partitions: args.partition.clone(),
             prefer: args.prefer_replica.clone(),
             is_by_time: args.order == Some(Order::Hlc),
-            printer: Printer::new(topic, Rc::clone(&self.output)),
+            printer: Printer::new(&topic, Rc::clone(&self.output)),
             stdout: self.stdout.clone(),
             until,
             is_at_end: false,
+            overrun: None,
             retry,
             unavailable: match origin {
-                TopicSource::Alone => UnavailablePartitions::default(),
-                _ => UnavailablePartitions::of(topic),
+                TopicSource::Alone | TopicSource::Combined => UnavailableTopics::default(),
+                _ => UnavailableTopics::of(topic.as_str()),
             },
             missing_topic: MissingTopic::default(),
             backlogs: Arc::clone(&self.backlogs),
+            survey: None,
+            topic,
         })
     }
 
@@ -203,7 +215,10 @@ impl Subscription {
         match (&args.exec, &args.group) {
             (Some(command), _) => exec::run(reader, args, command, &self.slots, stop_events).await,
             (None, Some(group)) => member::run(reader, group, args, stop_events).await,
-            (None, None) => follow::run(reader, stop_events).await,
+            (None, None) => match reader.topic.clone() {
+                Selection::One(topic) => follow::run(reader, &topic, stop_events).await,
+                Selection::Several(_) => combined::print(reader, stop_events).await,
+            },
         }
     }
 }
@@ -219,7 +234,7 @@ async fn time_of_cluster(client: &Client) -> Timestamp {
 }
 
 async fn choose_topic(context: &Context) -> Outcome<TopicName> {
-    let names = multi_topic::names(&context.client, Backoff::brief()).await?;
+    let names = per_topic::names(&context.client, Backoff::brief()).await?;
     let names: Vec<TopicName> = names.iter().filter_map(|it| it.parse().ok()).collect();
     match names.is_empty() {
         true => prompt_topic(),

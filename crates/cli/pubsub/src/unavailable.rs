@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use http_api::UnavailableAnswer;
-use model::TopicName;
 use terminal::output::note;
 use terminal::text::counted;
 
@@ -49,7 +48,7 @@ pub struct UnavailablePartitions {
 }
 
 impl UnavailablePartitions {
-    pub fn of(topic: &TopicName) -> Self {
+    fn of(topic: &str) -> Self {
         Self {
             prefix: format!("topic '{topic}': "),
             ..Self::default()
@@ -99,6 +98,55 @@ impl UnavailablePartitions {
             self.prefix,
             named(&self.now)
         ));
+    }
+}
+
+/// The unavailable partitions of a read, which may have several topics.
+#[derive(Debug, Default)]
+pub(crate) struct UnavailableTopics {
+    /// The partitions of a read with one topic, whose responses do not name it.
+    unnamed: UnavailablePartitions,
+    named: BTreeMap<String, UnavailablePartitions>,
+}
+
+impl UnavailableTopics {
+    /// Creates the state for one topic that the warnings name.
+    pub(crate) fn of(topic: &str) -> Self {
+        Self {
+            unnamed: UnavailablePartitions::of(topic),
+            named: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn update(&mut self, unavailable: Vec<UnavailableAnswer>) {
+        let (mut unnamed, mut by_topic) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+        for mut partition in unavailable {
+            match partition.topic.take() {
+                Some(topic) => by_topic.entry(topic).or_default().push(partition),
+                None => unnamed.push(partition),
+            }
+        }
+        self.unnamed.update(unnamed);
+        for topic in by_topic.keys() {
+            let known = self.named.entry(topic.clone());
+            known.or_insert_with(|| UnavailablePartitions::of(topic));
+        }
+        self.named.retain(|topic, known| {
+            known.update(by_topic.remove(topic).unwrap_or_default());
+            !known.now.is_empty()
+        });
+    }
+
+    pub(crate) fn warn_if_due(&mut self) {
+        let all = self.named.values_mut().chain([&mut self.unnamed]);
+        all.for_each(UnavailablePartitions::warn_if_due);
+    }
+
+    /// Describes the partitions of one topic that are still unavailable, for the final message.
+    pub(crate) fn missing(&self) -> Option<String> {
+        let mut named = self.named.values();
+        let first = named.find_map(|it| Some(format!("{}{}", it.prefix, it.missing()?)));
+        first.or_else(|| self.unnamed.missing())
     }
 }
 

@@ -8,20 +8,24 @@ mod group;
 mod member;
 mod membership;
 mod multi_topic;
+mod positions;
 mod progress;
 mod revocations;
 mod standalone;
+mod topics;
 
 use std::time::Duration;
 
 pub use self::fetch::{Fetch, FetchRequest, FetchedBatches, Position};
 pub use self::group::GroupConsumer;
 pub use self::member::{GroupMember, PollCursors};
-pub use self::membership::{Membership, keep_alive};
+pub use self::membership::Membership;
 pub use self::multi_topic::{MultiTopicConsumer, TopicMessage};
+pub use self::positions::Positions;
 pub use self::progress::Progress;
 pub use self::revocations::Revocations;
 pub use self::standalone::Consumer;
+pub use self::topics::{Selection, Topics};
 pub use crate::message::decode_field;
 use crate::{Client, Gap};
 

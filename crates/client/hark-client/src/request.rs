@@ -16,6 +16,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
 /// The query parameters that become JSON numbers when the query is sent as a body.
 const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];
+/// The query parameters that become JSON booleans.
+const BOOLEANS: [&str; 2] = ["commit", "topic_ids"];
 
 /// An HTTP request that is independent of any server, so that it can be retried on another.
 #[derive(Clone)]
@@ -199,6 +201,7 @@ impl Request {
     fn query_as_json(&self) -> Vec<u8> {
         let value = |name: &str, text: &str| match text.parse::<u64>() {
             Ok(number) if NUMBERS.contains(&name) => Value::from(number),
+            _ if BOOLEANS.contains(&name) => Value::from(text == "true"),
             _ => Value::from(text),
         };
         let fields = self.query.iter();
@@ -247,13 +250,14 @@ mod tests {
         let (http, server) = (crate::plain_http().build().unwrap(), server("http://h:1"));
         let build = |cursor: &str| {
             let request = Request::get(&["poll"]).query("max", 5).query("group", 7);
+            let request = request.query("commit", false);
             let request = request.query("cursor", cursor).or_post(&["fetch"]);
             request.build(&http, &server).build().unwrap()
         };
         let short = build("c");
         assert_eq!(
             short.url().as_str(),
-            "http://h:1/poll?max=5&group=7&cursor=c"
+            "http://h:1/poll?max=5&group=7&commit=false&cursor=c"
         );
         assert_eq!(short.method(), Method::GET);
         let cursor = "c".repeat(CURSOR_IN_HEAD_BYTES_MAX);
@@ -265,7 +269,7 @@ mod tests {
         let body: Value = serde_json::from_slice(long.body().unwrap().as_bytes().unwrap()).unwrap();
         assert_eq!(
             body,
-            serde_json::json!({"max": 5, "group": "7", "cursor": cursor})
+            serde_json::json!({"max": 5, "group": "7", "commit": false, "cursor": cursor})
         );
     }
 

@@ -30,7 +30,7 @@ use crate::reply::{self, Reply};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct PollQuery {
     /// The topic to read, or several names and patterns separated by commas. In a pattern, `*` stands for any
-    /// characters. Required, unless a JSON body has a list `topics` instead.
+    /// characters. After `!`, a name or pattern is excluded from the patterns. Required, unless a JSON body has a list `topics` instead.
     #[cfg_attr(test, schemars(transform = http_api::schema::topic_selection))]
     topic: Option<String>,
     #[cfg_attr(test, schemars(skip))]
@@ -44,7 +44,8 @@ pub(crate) struct PollQuery {
     /// The partitions to read, separated by commas. Defaults to all.
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
     partition: Option<String>,
-    /// The maximum number of records. Values above 10000 count as 10000.
+    /// The maximum number of records. Values above 10000 count as 10000. At least 1, unless `topic_ids` is true and there
+    /// is no group.
     #[cfg_attr(test, schemars(transform = http_api::schema::poll_records))]
     max: Option<usize>,
     /// The maximum time to wait for a record. Values above 300000 count as 300000.
@@ -72,6 +73,9 @@ pub(crate) struct PollQuery {
     /// `partition` keeps only the order within each partition. `hlc` orders by timestamp across partitions and nodes,
     /// and delays the newest records by 250 ms to wait for earlier ones.
     order: Option<Order>,
+    /// With several topics or a pattern: true to get the id of each topic that is read.
+    #[cfg_attr(test, schemars(extend("default" = false)))]
+    topic_ids: Option<bool>,
 }
 
 /// The order of records from several partitions.
@@ -106,6 +110,10 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
             return Box::pin(multi_topic::poll(&door, &reader, topics, query)).await;
         }
     };
+    if query.topic_ids == Some(true) {
+        let why = "'topic_ids' needs several topics or a pattern";
+        return Err(invalid(why.to_owned()));
+    }
     if query.group.is_some() {
         // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
@@ -263,6 +271,7 @@ fn respond(
         gaps: polled.gaps.iter().map(gap_answer).collect(),
         unavailable: unavailable(&polled.unavailable),
         cursor: polled.cursor.encode(),
+        topic_ids: None,
         generation: given.map(|given| given.generation),
         assignment: given.map(assignment),
     };

@@ -45,10 +45,6 @@ pub struct MultiSubscription {
 
 /// The template for each poll. The position and the wait are filled in per poll.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a subscription has one, and is boxed"
-)]
 enum Source {
     Alone(MultiPoll),
     InGroup(MultiGroupPoll, Assignment),

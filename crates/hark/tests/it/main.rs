@@ -31,6 +31,7 @@ mod node;
 mod nonexistent_topic;
 mod outage;
 mod output_safety;
+mod pattern_connections;
 mod patterns;
 mod queues;
 mod reading;

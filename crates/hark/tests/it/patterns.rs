@@ -13,7 +13,7 @@ use crate::support::{
 };
 
 /// The consumer modes of `hark sub`. Each prints `TOPIC:MESSAGE`.
-const CONSUMER_MODES: [&[&str]; 5] = [
+pub(crate) const CONSUMER_MODES: [&[&str]; 5] = [
     &["--topic-separator", ":"],
     &["--topic-separator", ":", "--order", "hlc"],
     &["--topic-separator", ":", "--group", "piped"],
@@ -21,13 +21,13 @@ const CONSUMER_MODES: [&[&str]; 5] = [
     &["--exec", "echo $HARK_TOPIC:$(cat)", "--group", "run"],
 ];
 
-fn sub(node: &Node, words: &str, way: &[&str]) -> Command {
+pub(crate) fn sub(node: &Node, words: &str, way: &[&str]) -> Command {
     let mut command = node.hark(&["sub"]);
     command.args(words.split_whitespace()).args(way);
     command
 }
 
-fn publish(node: &Node, topic: &str, input: &str) {
+pub(crate) fn publish(node: &Node, topic: &str, input: &str) {
     run_with_input(&mut node.hark(&["pub", topic]), input).exits(0);
 }
 
@@ -148,6 +148,122 @@ fn unmatched_patterns_and_invalid_options_are_reported() {
         node.ok(&["sub", "x.failed", "-f", "earliest", "--until", "end"]),
         "poison\n"
     );
+}
+
+#[test]
+fn a_group_is_not_assigned_its_failed_topic() {
+    let (_directory, node) = node();
+    node.ok(&["topic", "create", "x.failed"]);
+    publish(&node, "x.in", "poison");
+    let words = "x.* --group g --exec false --retries 0";
+    let failed = run(&mut sub(&node, words, &[])).exits(1);
+    failed.warns("offset 0 of partition 0 of 'x.in'");
+    let _member = Running::start(&mut sub(&node, words, &["--failed-topic", "x.failed"]));
+    let record = node.json(&["sub", "x.failed", "-f", "earliest", "-n", "1", "-t", "60"]);
+    assert_eq!(record["headers"]["hark-failed-topic"], "x.in");
+    assert_eq!(assigned_topics(&node), ["x.in"]);
+}
+
+/// Returns the topics in which the first member of the group `g` has partitions.
+fn assigned_topics(node: &Node) -> Vec<String> {
+    let group = node.json(&["group", "describe", "g"]);
+    let assignment = group["members"][0]["assignment"].as_object().into_iter();
+    assignment.flat_map(|it| it.keys().cloned()).collect()
+}
+
+#[test]
+fn a_member_that_restarts_under_its_name_gives_up_its_old_topics() {
+    let (_directory, node) = node();
+    publish(&node, "old", "no");
+    publish(&node, "t.new", "yes");
+    let last_run = r#"{"group":"g","consumer":"c","topic":"old","session_timeout_ms":60000}"#;
+    let mut join = Command::new("curl");
+    join.args([
+        "-fsS",
+        "-H",
+        "content-type: application/json",
+        "-d",
+        last_run,
+    ]);
+    run(join.arg(format!("{}/subscribe", node.url))).exits(0);
+    let member = Running::start(&mut sub(&node, "t.* -g g --consumer c", &[]));
+    member.until_printed("yes");
+    assert_eq!(assigned_topics(&node), ["t.new"]);
+}
+
+#[test]
+fn a_topic_is_read_across_a_change_of_its_id() {
+    let (_directory, node) = node();
+    publish(&node, "t.a", "1");
+    publish(&node, "t.b", "1");
+    node.ok(&["topic", "config", "t.a", "--partitions", "2"]);
+    publish(&node, "t.a", "2");
+    let uncommitted = ["--topic-separator", ":", "--group", "g", "--no-commit"];
+    for way in CONSUMER_MODES.into_iter().chain([&uncommitted[..]]) {
+        let read = run(&mut sub(&node, "t.* -f earliest --until end", way)).exits(0);
+        assert_eq!(
+            read.stdout.replace("t.b:1\n", ""),
+            "t.a:1\nt.a:2\n",
+            "{way:?}"
+        );
+        assert_eq!(read.stdout.lines().count(), 3, "{way:?}");
+    }
+}
+
+#[test]
+fn a_member_reaches_the_end_although_some_topic_always_has_a_new_message() {
+    let (_directory, node) = node();
+    publish(&node, "t.a", "m");
+    publish(&node, "t.b", "m");
+    // Each message causes one in the other topic.
+    let exec = format!(
+        "[ $HARK_TOPIC = t.a ] && to=t.b || to=t.a; curl -fsS -o /dev/null -H content-type:text/plain -d m {}/topics/$to/records; sleep 0.2",
+        node.url
+    );
+    run(&mut sub(
+        &node,
+        "t.* --group g --until end",
+        &["--exec", &exec],
+    ))
+    .exits(0);
+}
+
+#[test]
+fn until_end_ignores_new_topics_and_survives_a_revoked_right() {
+    let (directory, node) = node();
+    let token = directory.path().join("data/admin.token");
+    let admin = |words: &str| {
+        let mut command = node.hark(&Vec::from_iter(words.split(' ')));
+        run(command.env("HARK_TOKEN_FILE", &token)).exits(0);
+    };
+    // More than the command fetches ahead.
+    publish(&node, "t.open", &lines(0..250));
+    publish(&node, "t.closed", "no");
+    admin("acl allow anonymous read t.* --group *");
+    admin("user add root --admin --no-password");
+    let exec = [
+        "--exec",
+        "echo $HARK_TOPIC; until [ -e go ]; do sleep 0.05; done",
+    ];
+    let readers = ["", "--group g"].map(|group| {
+        let mut command = sub(
+            &node,
+            &format!("t.* -f earliest --until end {group}"),
+            &exec,
+        );
+        let reader = Running::start(command.current_dir(directory.path()));
+        eventually("a command runs", TIMEOUT, || !reader.lines().is_empty());
+        reader
+    });
+    admin("pub t.late no");
+    admin("acl deny anonymous read t.closed");
+    std::fs::write(directory.path().join("go"), "").unwrap();
+    for mut reader in readers {
+        assert_eq!(reader.process.0.wait().unwrap().code(), Some(77));
+        let count = |topic| reader.lines().iter().filter(|it| *it == topic).count();
+        eventually("all lines arrive", TIMEOUT, || count("t.open") == 250);
+        assert_eq!(count("t.late"), 0);
+    }
 }
 
 #[test]

@@ -161,6 +161,11 @@ fn workers_behind_pipes_keep_the_order_of_keys() {
 }
 
 #[test]
+fn workers_behind_pipes_for_a_pattern_keep_the_order_of_keys() {
+    everything_changes("j*");
+}
+
+#[test]
 fn a_member_that_is_stopped_waits_for_its_busy_worker() {
     let mut scene = Fixture::new();
     scene.publish(2);

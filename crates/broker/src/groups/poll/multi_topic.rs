@@ -82,7 +82,8 @@ impl Groups {
             deliveries.begin_poll(now, &known.consumer, request.session_timeout)
         });
         let done = self.positions_in(&request.done).await?;
-        if !done.is_empty() {
+        // A topic without positions commits nothing, but shows that the member is still working.
+        if !request.done.is_empty() {
             Box::pin(self.commit_done_at(coordinator, &known, done)).await?;
         }
         let slot = coordinator.slot(&request.group, &request.consumer)?;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use model::TopicName;
-use wire::TopicSelector;
 use wire::codec::{Coded, DecodeError};
 use wire::cursor::Cursor;
 
@@ -72,22 +71,16 @@ wire::coded! { Rpc:
     struct Origin { revision, time }
 }
 
-/// Encoded as a list of texts: the names, then the patterns, both sorted.
+/// Encoded as the list of its texts.
 impl Coded<Rpc> for TopicSet {
     fn write(&self, to: &mut Writer) {
-        to.put(&texts_of(self));
+        to.put(&self.texts());
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let texts: Vec<String> = from.get()?;
         let set = Self::parse(texts.iter().map(String::as_str)).ok();
-        set.filter(|set| texts_of(set) == texts)
+        set.filter(|set| set.texts() == texts)
             .ok_or_else(|| from.invalid("topic set"))
     }
-}
-
-fn texts_of(set: &TopicSet) -> Vec<String> {
-    let names = set.names().iter().map(TopicName::to_string);
-    let patterns = set.patterns().iter().map(TopicSelector::to_string);
-    names.chain(patterns).collect()
 }

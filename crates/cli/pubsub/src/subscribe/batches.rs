@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hark_client::consumer::{Fetch, FetchRequest, FetchedBatches, POLL_WAIT, Position};
 use hark_client::{CallError, Error};
+use model::TopicName;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use tokio::task::yield_now;
@@ -21,9 +22,10 @@ const WAIT_BEFORE_END: Duration = Duration::from_millis(100);
 /// Prints messages until the reader is done or a request fails.
 pub(super) async fn read(
     reader: &mut TopicReader,
+    topic: &TopicName,
     position: &mut Position,
 ) -> Outcome<Result<(), CallError>> {
-    let mut next = fetch(reader, position.clone(), true);
+    let mut next = fetch(reader, topic, position.clone(), true);
     while !reader.is_done() {
         let response = reader.printer.quota().unless_used_up(next.response()).await;
         let mut fetched = match response {
@@ -36,6 +38,7 @@ pub(super) async fn read(
         let after = Position::After(fetched.head.cursor.clone());
         next = fetch(
             reader,
+            topic,
             after.clone(),
             fetched.unread_bytes() >= BACKLOG_BYTES,
         );
@@ -52,9 +55,9 @@ pub(super) async fn read(
 }
 
 /// Starts a fetch. A backlog fetch holds one of a few permits that all topics share, so it must not long-poll.
-fn fetch(reader: &TopicReader, position: Position, is_backlog: bool) -> Fetch {
+fn fetch(reader: &TopicReader, topic: &TopicName, position: Position, is_backlog: bool) -> Fetch {
     let request = FetchRequest {
-        topic: reader.topic.clone(),
+        topic: topic.clone(),
         partitions: reader.partition_list(),
         position,
         wait: match reader.until {
@@ -89,7 +92,7 @@ async fn print(
                 reason,
             }) => note(&format!(
                 "hark: {}: records up to offset {last_offset} cannot be decoded: {reason}",
-                reader.printer.partition(partition)
+                reader.printer.partition(None, partition)
             )),
             Err(Error::Call(error)) => return Ok(Err(error)),
             Err(error) => return Err(Failure::failed(error.to_string())),

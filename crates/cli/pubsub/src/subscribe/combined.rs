@@ -1,225 +1,244 @@
-//! Prints several topics with one poll at a time, and so over one connection. The server matches the patterns.
+//! Reads several topics with one poll at a time, and so over one connection. The server matches the patterns.
+//!
+//! With `--until end` the poll names the topics that match at the start instead, so that it reads no later ones.
 
-mod survey;
-
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::BTreeSet;
+use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
+use hark_client::consumer::{POLL_WAIT_BRIEF, Selection};
 use hark_client::{CallError, ErrorCode, Request};
-use http_api::{PollAnswer, UnavailableAnswer};
-use model::TopicName;
+use http_api::{CommitRequest, PollAnswer};
 use model::limits::POLL_RECORDS_MAX;
+use model::{StartAt, TopicName};
 use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::{Format, Out};
-use terminal::text::counted;
+use terminal::output::note;
+use terminal::stop::HURRY;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 use wire::TopicSelector;
+use wire::cursor::{MultiCursor, Origin};
 
-use self::survey::Survey;
-use super::args::Order;
 use super::batches::CHUNK_BYTES;
-use super::stdout::{StdoutWriter, is_reader_gone};
-use super::topic_reader::FLUSH_TIMEOUT;
-use super::{Printer, Retry, StopReason, Subscription};
-use crate::unavailable::UnavailablePartitions;
+use super::survey::Survey;
+use super::{EndsByTopic, Retry, StopEvents, StopReason, Subscription, TopicReader, TopicSource};
 
-struct CombinedReader<'a> {
-    subscription: &'a Subscription,
-    /// The names and patterns, separated by commas.
-    topics: String,
-    cursor: Option<String>,
-    out: Out,
-    stdout: StdoutWriter,
-    printers: BTreeMap<String, Printer>,
-    unavailable: BTreeMap<String, UnavailablePartitions>,
-    retry: Retry,
-    survey: Survey,
-    /// True if the server runs a release that reads one topic per request.
-    is_unsupported: bool,
+/// The duration of a poll without a group, which also is the interval of the warnings about unavailable partitions.
+const POLL_WAIT: Duration = Duration::from_secs(3);
+const CONCURRENT_DESCRIBES: usize = 8;
+
+/// The outcome of the requests before the first poll.
+enum Plan {
+    /// The server, or the coordinator of the group, runs a release that reads one topic per request.
+    Unsupported,
+    NothingToRead,
+    Read(Selection, Option<EndsByTopic>),
 }
 
-/// Prints until stopped. Returns `None` if the options or the server need a reader for each topic.
+/// Reads until stopped. Returns `None` if the server needs a reader for each topic.
 pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
-    let args = &subscription.args;
-    // These track, commit or compare the position in each topic.
-    if args.group.is_some() || args.exec.is_some() || args.until.is_some() {
-        return Ok(None);
-    }
-    let topics: Vec<_> = args.topics.iter().map(TopicSelector::as_str).collect();
-    let mut reader = CombinedReader {
-        subscription,
-        topics: topics.join(","),
-        cursor: None,
-        out: Out::new(Format::Table)?,
-        stdout: subscription.stdout.clone(),
-        printers: BTreeMap::new(),
-        unavailable: BTreeMap::new(),
-        retry: Retry::new(args.retry_for, Rc::clone(&subscription.retrying_topics)),
-        survey: Survey::new(),
-        is_unsupported: false,
-    };
-    reader.out.keep();
+    let (args, client) = (&subscription.args, &subscription.client);
+    let survey = Rc::new(Survey::new(client, args));
+    let mut retry = Retry::new(args.retry_for, Rc::clone(&subscription.retrying_topics));
     let mut stop_events = subscription.stop_events()?;
-    let end = stop_events.of(reader.follow()).await?;
-    if reader.is_unsupported {
-        return Ok(None);
+    let plan = tokio::select! {
+        biased;
+        end = stop_events.reached() => {
+            return stop_early(subscription, &retry, stop_events.is_interrupt(end), end).await.map(Some);
+        }
+        plan = plan(subscription, &survey, &mut retry) => plan?,
+    };
+    let (selection, until) = match plan {
+        Plan::Unsupported => return Ok(None),
+        Plan::NothingToRead => return Ok(Some(())),
+        Plan::Read(selection, until) => (selection, until),
+    };
+    let mut reader = subscription.reader(selection, TopicSource::Combined, until)?;
+    reader.survey = Some(Rc::clone(&survey));
+    let mut failure = None;
+    let watch = async {
+        if args.until.is_none() {
+            failure = Some(survey.watch().await);
+            subscription.output.quota.give_up();
+        }
+        pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        outcome = Box::pin(subscription.read(reader, stop_events)) => outcome?,
+        () = watch => {}
     }
-    reader.flush().await?;
-    match stop_events.is_interrupt(end) {
-        true => Err(Failure::new(Exit::Interrupted, "")),
-        false => reader.outcome(end).map(Some),
+    failure.map_or_else(|| survey.outcome(), Err).map(Some)
+}
+
+/// Prints the topics without a group.
+pub(super) async fn print(mut reader: TopicReader, mut stop_events: StopEvents) -> Outcome {
+    let end = stop_events.of(follow(&mut reader)).await;
+    reader.finish(end?, &mut stop_events).await
+}
+
+/// Returns whether a request for several topics has reached a node of an earlier release.
+pub(super) fn is_unsupported(error: &CallError) -> bool {
+    match error.code() {
+        // The names were validated here, and the cursors come from a node.
+        Some(ErrorCode::InvalidTopicName | ErrorCode::InvalidCursor) => true,
+        Some(ErrorCode::InvalidQuery) => error.to_string().contains("topic_id"),
+        _ => false,
     }
 }
 
-impl CombinedReader<'_> {
-    async fn follow(&mut self) -> Outcome<StopReason> {
-        let Subscription {
-            args,
-            client,
-            output,
-            ..
-        } = self.subscription;
-        while !output.quota.is_used_up() {
-            match client.ask(&self.poll()).await {
-                Ok(answer) => {
-                    if self.retry.reached() {
-                        client.discover_servers().await;
-                    }
-                    self.retry.succeeded();
-                    self.print(answer).await?;
-                }
-                // The names were validated here, so an earlier release has rejected the list or a pattern.
-                Err(error) if error.code() == Some(ErrorCode::InvalidTopicName) => {
-                    self.is_unsupported = self.cursor.is_none();
-                    if self.is_unsupported {
-                        break;
-                    }
-                    let why = "this server runs an earlier release, which cannot continue a read of several topics";
-                    client.prefer_another_server();
-                    self.retry.pause(CallError::Lost(why.to_owned())).await?;
-                }
-                Err(error) => self.retry.pause(error).await?,
-            }
-            if let Some(cursor) = &self.cursor
-                && self.retry.is_connected()
-                && !output.quota.is_used_up()
-            {
-                self.survey.run_if_due(client, args, cursor).await?;
-            }
-        }
-        self.stdout.written().await?;
-        Ok(StopReason::Complete)
-    }
+/// Returns the selection of the topics that have ends, or `None` if there are none.
+pub(super) fn selection_of(ends: &EndsByTopic) -> Option<Selection> {
+    let mut names = Vec::from_iter(ends.0.keys().map(String::as_str));
+    // Repeats a name, because a request with only one has another kind of cursor.
+    names.push(names.first()?);
+    Some(Selection::Several(names.join(",")))
+}
 
-    fn poll(&self) -> Request {
-        let (args, client) = (&self.subscription.args, &self.subscription.client);
-        let left = self.subscription.output.quota.left().unwrap_or(u64::MAX);
-        // The first response pins the start position, and the first after an outage ends the retries.
-        let wait = match self.retry.is_connected() && self.cursor.is_some() {
-            true => client.poll_wait(self.survey.due_in()),
-            false => Duration::ZERO,
+async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -> Outcome<Plan> {
+    let args = &subscription.args;
+    let readable = loop {
+        let readable = match args.until {
+            Some(_) => survey.run_to_end().await,
+            None => survey.run().await,
         };
-        let request = Request::poll(&self.topics, left.min(POLL_RECORDS_MAX as u64), wait)
-            .query_opt("prefer", args.prefer_replica.as_ref())
-            .query_opt("order", (args.order == Some(Order::Hlc)).then_some("hlc"));
-        match &self.cursor {
-            Some(cursor) => request.query("cursor", cursor),
-            None => request.query_opt("from", args.from.as_ref()),
+        match readable {
+            Ok(readable) => break Some(readable),
+            Err(error) if is_unsupported(&error) => break None,
+            Err(error) => retry.pause(error).await?,
         }
-    }
-
-    async fn print(&mut self, answer: PollAnswer<'static>) -> Outcome {
-        let output = &self.subscription.output;
-        for gap in &answer.gaps {
-            let topic = gap.topic.as_deref().unwrap_or_default();
-            printer_of(&mut self.printers, self.subscription, topic)?
-                .gaps(std::slice::from_ref(gap));
-        }
-        for mut record in answer.records {
-            if self.out.kept().len() >= CHUNK_BYTES {
-                self.stdout.queue_output(&mut self.out).await?;
-                // Lets signal handlers and timers run.
-                yield_now().await;
-            }
-            if output.quota.is_used_up() {
-                break;
-            }
-            let topic = record.topic.take().unwrap_or_default();
-            let printer = printer_of(&mut self.printers, self.subscription, &topic)?;
-            self.survey.note_readable(&topic);
-            printer.record(&mut self.out, &record)?;
-        }
-        self.cursor = Some(answer.cursor);
-        self.update_unavailable(answer.unavailable)?;
-        self.stdout.queue_output(&mut self.out).await
-    }
-
-    fn update_unavailable(&mut self, unavailable: Vec<UnavailableAnswer>) -> Outcome {
-        let mut by_topic = BTreeMap::<String, Vec<_>>::new();
-        for mut partition in unavailable {
-            let topic = partition.topic.take().unwrap_or_default();
-            if let Entry::Vacant(entry) = self.unavailable.entry(topic.clone()) {
-                entry.insert(UnavailablePartitions::of(&topic_name(&topic)?));
-            }
-            by_topic.entry(topic).or_default().push(partition);
-        }
-        self.unavailable.retain(|topic, known| {
-            known.update(by_topic.remove(topic).unwrap_or_default());
-            known.missing().is_some()
+    };
+    retry.reached();
+    retry.succeeded();
+    subscription.client.discover_servers().await;
+    let Some(readable) = readable else {
+        return Ok(Plan::Unsupported);
+    };
+    survey.check(&readable)?;
+    let named = args.topics.iter().filter_map(TopicSelector::name).cloned();
+    let matched = readable.iter().filter_map(|it| it.parse().ok());
+    let topics: BTreeSet<TopicName> = named.chain(matched).collect();
+    if topics.is_empty() && survey.outcome().is_ok() {
+        note(match args.until {
+            Some(_) => "hark: no topic matches",
+            None => "hark: no topic matches yet; waiting for one",
         });
-        Ok(())
     }
-
-    /// Writes the last lines. A blocked output is abandoned after a timeout.
-    async fn flush(&mut self) -> Outcome {
-        let stdout = &mut self.stdout;
-        let last_lines = async {
-            stdout.queue_output(&mut self.out).await?;
-            stdout.written().await
-        };
-        match timeout(FLUSH_TIMEOUT, last_lines).await {
-            Ok(Err(failure)) if !is_reader_gone(&failure) => Err(failure),
-            _ => self.printers.values().try_for_each(Printer::refusal),
+    let (selection, until) = match args.until {
+        Some(_) => {
+            let ends = ends(subscription, &topics).await?;
+            let Some(selection) = selection_of(&ends) else {
+                return Ok(Plan::NothingToRead);
+            };
+            (selection, Some(ends))
         }
-    }
-
-    fn outcome(&self, end: StopReason) -> Outcome {
-        let mut unavailable = self.unavailable.iter();
-        let missing =
-            unavailable.find_map(|(topic, it)| Some(format!("topic '{topic}': {}", it.missing()?)));
-        let missing = missing.or_else(|| self.retry.explanation());
-        match (end, self.subscription.output.quota.left(), missing) {
-            (StopReason::Timeout, ..) if !self.retry.has_reached() => Err(self.retry.timed_out()),
-            (StopReason::Timeout, Some(left), missing) => {
-                let cause = missing.or_else(|| self.survey.explanation());
-                let cause = cause.map_or_else(String::new, |it| format!("; {it}"));
-                let message = format!("{} did not come in time{cause}", counted(left, "message"));
-                Err(Failure::new(Exit::Timeout, message))
-            }
-            (StopReason::Timeout, None, Some(missing)) => Err(Failure::new(Exit::Busy, missing)),
-            _ => self.survey.outcome(),
-        }
-    }
-}
-
-fn printer_of<'a>(
-    printers: &'a mut BTreeMap<String, Printer>,
-    subscription: &Subscription,
-    topic: &str,
-) -> Outcome<&'a mut Printer> {
-    Ok(match printers.entry(topic.to_owned()) {
-        Entry::Occupied(entry) => entry.into_mut(),
-        Entry::Vacant(entry) => entry.insert(Printer::new(
-            &topic_name(topic)?,
-            Rc::clone(&subscription.output),
-        )),
+        None => (survey.selection.clone(), None),
+    };
+    Ok(match prepare_group(subscription, &topics).await {
+        true => Plan::Read(selection, until),
+        false => Plan::Unsupported,
     })
 }
 
-fn topic_name(text: &str) -> Outcome<TopicName> {
-    let invalid = |why| Failure::failed(format!("the server sent an invalid topic name: {why}"));
-    text.parse().map_err(invalid)
+async fn ends(subscription: &Subscription, topics: &BTreeSet<TopicName>) -> Outcome<EndsByTopic> {
+    let ask = async |topic| (topic, subscription.ends(topic).await);
+    let mut answers = stream::iter(topics).map(ask).buffered(CONCURRENT_DESCRIBES);
+    let mut all = EndsByTopic::default();
+    while let Some((topic, ends)) = answers.next().await {
+        match ends {
+            Ok(ends) => all.0.extend(ends.unwrap_or_default().0),
+            // The topic was deleted after it matched.
+            Err(failure) if failure.exit == Exit::NotFound && !subscription.args.names(topic) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(all)
+}
+
+/// Returns false if the group's coordinator runs an earlier release. Other errors are left to the first poll.
+async fn prepare_group(subscription: &Subscription, topics: &BTreeSet<TopicName>) -> bool {
+    let (args, client) = (&subscription.args, &subscription.client);
+    let Some(member) = args.group.as_deref().map(|it| args.membership(it)) else {
+        return true;
+    };
+    // A commit without positions changes nothing, but has to reach the coordinator.
+    let commit = Request::post(&["commit"]).json(&CommitRequest {
+        group: member.group.clone(),
+        consumer: Some(member.consumer.clone()),
+        cursor: MultiCursor::new(Origin::default(), StartAt::Earliest).encode(),
+    });
+    if let Err(error) = client.call_bytes(&commit).await
+        && error.code() == Some(ErrorCode::CoordinatorUnavailable)
+        && error.to_string().contains("does not know version")
+    {
+        return false;
+    }
+    // A poll only adds topics, so a member that restarts under its name would keep those of its last run.
+    if subscription.has_named_consumer && !topics.is_empty() {
+        let _ = member.join(client, topics).await;
+    }
+    true
+}
+
+/// Returns the result of a command that is stopped before its first poll.
+async fn stop_early(
+    subscription: &Subscription,
+    retry: &Retry,
+    is_interrupt: bool,
+    end: StopReason,
+) -> Outcome {
+    let args = &subscription.args;
+    if let (Some(group), true) = (&args.group, subscription.has_named_consumer) {
+        let _ = timeout(HURRY, args.membership(group).leave(&subscription.client)).await;
+    }
+    match end {
+        _ if is_interrupt => Err(Failure::new(Exit::Interrupted, "")),
+        StopReason::Timeout => Err(retry.timed_out()),
+        _ => Ok(()),
+    }
+}
+
+async fn follow(reader: &mut TopicReader) -> Outcome<StopReason> {
+    let mut cursor = None;
+    while !reader.is_done() {
+        // The first response pins the start position, and the first after an outage ends the retries.
+        let wait = match reader.until {
+            _ if cursor.is_none() || !reader.retry.is_connected() => Duration::ZERO,
+            Some(_) => POLL_WAIT_BRIEF,
+            None => POLL_WAIT,
+        };
+        let left = reader.printer.quota().left().unwrap_or(u64::MAX);
+        let request =
+            reader.standalone_poll(left.min(POLL_RECORDS_MAX as u64), wait, cursor.as_deref());
+        let answer = reader.context.client.ask(&request);
+        match reader.printer.quota().unless_used_up(answer).await {
+            Some(Ok(answer)) => cursor = Some(show(reader, answer).await?),
+            Some(Err(error)) => reader.recover(error).await?,
+            None => break,
+        }
+    }
+    reader.stdout.written().await?;
+    Ok(StopReason::Complete)
+}
+
+/// Prints a response, and returns its cursor.
+async fn show(reader: &mut TopicReader, mut answer: PollAnswer<'static>) -> Outcome<String> {
+    reader.reached().await;
+    reader.retry.succeeded();
+    reader.on_poll(&mut answer)?;
+    for record in answer.records {
+        if reader.context.out.kept().len() >= CHUNK_BYTES {
+            reader.queue_output().await?;
+            // Lets signal handlers and timers run.
+            yield_now().await;
+        }
+        if reader.printer.is_done() {
+            break;
+        }
+        reader.printer.record(&mut reader.context.out, &record)?;
+    }
+    reader.queue_output().await?;
+    Ok(answer.cursor)
 }

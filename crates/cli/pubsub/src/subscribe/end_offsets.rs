@@ -1,12 +1,16 @@
-//! `--until end`: the end offsets of a topic at the start of the command.
+//! `--until end`: the end offsets of topics at the start of the command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use hark_client::consumer::{Positions, Topics};
 use hark_client::{Backoff, Client, Request};
-use http_api::{GroupAnswer, TopicAnswer};
-use model::{PartitionIndex, TopicId, TopicName};
+use http_api::{GroupAnswer, TopicAnswer, UnavailableAnswer};
+use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use terminal::exit::{Exit, Failure, Outcome};
 use wire::cursor::Cursor;
+
+/// A group's committed offsets, by topic and partition.
+type Commits<'a> = BTreeMap<(&'a str, u32), u64>;
 
 #[derive(Debug)]
 pub struct Ends {
@@ -16,6 +20,10 @@ pub struct Ends {
     topic: Option<TopicId>,
     phase: Phase,
 }
+
+/// The ends of the topics of one reader, by name.
+#[derive(Debug, Default)]
+pub(super) struct EndsByTopic(pub BTreeMap<String, Ends>);
 
 /// The age of the topic id being read, relative to the id that the end offsets belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +79,7 @@ impl Ends {
     }
 
     /// Returns whether a message was published after the command started.
-    pub(super) fn is_beyond(&self, partition: u32, offset: u64) -> bool {
+    fn is_beyond(&self, partition: u32, offset: u64) -> bool {
         match self.phase {
             Phase::Before => false,
             Phase::Within => self.ends.get(&partition).is_none_or(|end| offset >= *end),
@@ -90,7 +98,7 @@ impl Ends {
     }
 
     /// Returns whether a cursor is at or after the end in its own partitions, which are a group member's assignment.
-    pub(super) fn is_assignment_reached(&mut self, at: &Cursor) -> bool {
+    fn is_assignment_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
         let mut share = at.positions().iter();
         match self.phase {
@@ -100,19 +108,27 @@ impl Ends {
         }
     }
 
-    /// Returns whether a group has committed up to the end in all partitions.
-    pub(super) fn is_finished(&self, topic: &TopicName, group: &GroupAnswer) -> bool {
-        let commits = group.commits.iter();
-        let commits = commits.filter(|commit| commit.topic == topic.as_str());
-        let mut committed: BTreeMap<u32, u64> = BTreeMap::new();
-        for commit in commits {
-            // The group may also list a lower commit for this partition, from an older id of the topic. Take the
-            // highest.
-            let furthest = committed.entry(commit.partition).or_default();
-            *furthest = commit.offset.max(*furthest);
-        }
+    /// Returns whether a member's positions are at or after the end in its partitions of this topic.
+    fn is_reached_by_member(&mut self, name: &str, topics: &Topics, at: &Positions) -> bool {
+        let Some(topic) = topics.cursor(name).map(Cursor::topic) else {
+            return false;
+        };
+        // The first response in a successor may have no positions yet.
+        let lacks_position = |index: &u32| {
+            let index = PartitionIndex(*index);
+            let id = PartitionId { topic, index };
+            topics.is_assigned(id) && at.get(id).is_none()
+        };
+        self.is_assignment_reached(&at.of_topic(topic))
+            && (self.phase == Phase::After || !self.ends.keys().any(lacks_position))
+    }
+
+    /// Returns whether a group has committed this topic up to the end.
+    fn is_finished(&self, name: &str, commits: &Commits<'_>) -> bool {
+        // A group reads a newer id only after it has finished this one, or this one was deleted.
         let mut ends = self.ends.iter();
-        ends.all(|(index, end)| committed.get(index).is_some_and(|at| at >= end))
+        self.phase == Phase::After
+            || ends.all(|(index, end)| commits.get(&(name, *index)) >= Some(end))
     }
 
     fn is_read(&self, index: u32, at: &Cursor) -> bool {
@@ -120,6 +136,71 @@ impl Ends {
         let end = self.ends.get(&index);
         end.is_none_or(|end| next.is_some_and(|next| next.get() >= *end))
     }
+}
+
+impl EndsByTopic {
+    pub(super) fn of(topic: &TopicName, ends: Ends) -> Self {
+        Self([(topic.to_string(), ends)].into())
+    }
+
+    /// Records the topic ids of a poll response, and drops the topics that were deleted.
+    pub(super) fn enter(&mut self, response: &Topics, unavailable: &[UnavailableAnswer]) {
+        let unavailable = unavailable.iter().filter_map(|it| it.topic.as_deref());
+        let unavailable: BTreeSet<_> = unavailable.collect();
+        self.0.retain(|topic, ends| {
+            let cursor = response.cursor(topic).inspect(|it| ends.enter(it.topic()));
+            cursor.is_some() || unavailable.contains(topic.as_str())
+        });
+    }
+
+    /// Returns whether a message was published after the command started.
+    pub(super) fn is_beyond(&self, topic: &str, partition: u32, offset: u64) -> bool {
+        let ends = self.0.get(topic);
+        ends.is_none_or(|ends| ends.is_beyond(partition, offset))
+    }
+
+    /// Returns whether a response is at or after the end in all partitions.
+    pub(super) fn is_reached(&mut self, response: &Topics) -> bool {
+        let mut all = self.0.iter_mut();
+        all.all(|(topic, ends)| response.cursor(topic).is_some_and(|at| ends.is_reached(at)))
+    }
+
+    /// Returns whether a group member has fetched its own partitions up to the end.
+    pub(super) fn is_assignment_reached(&mut self, topics: &Topics, fetched: &Positions) -> bool {
+        let mut all = self.0.iter_mut();
+        all.all(|(topic, ends)| ends.is_reached_by_member(topic, topics, fetched))
+    }
+
+    /// Returns whether a group has committed up to the end in all partitions.
+    pub(super) fn is_finished(&self, group: &GroupAnswer) -> bool {
+        let commits = commits_of(group);
+        let mut all = self.0.iter();
+        all.all(|(topic, ends)| ends.is_finished(topic, &commits))
+    }
+
+    /// Drops the topics that this member and its group have committed up to the end, except the last topic.
+    pub(super) fn drop_finished(&mut self, topics: &Topics, own: &Positions, group: &GroupAnswer) {
+        let (commits, mut left) = (commits_of(group), self.0.len());
+        self.0.retain(|topic, ends| {
+            let is_dropped = left > 1
+                && ends.is_reached_by_member(topic, topics, own)
+                && ends.is_finished(topic, &commits);
+            left -= usize::from(is_dropped);
+            !is_dropped
+        });
+    }
+}
+
+fn commits_of(group: &GroupAnswer) -> Commits<'_> {
+    let mut commits = Commits::new();
+    for commit in &group.commits {
+        // The group may also list a lower commit for this partition, from an older id of the topic. Take the highest.
+        let furthest = commits
+            .entry((&commit.topic, commit.partition))
+            .or_default();
+        *furthest = commit.offset.max(*furthest);
+    }
+    commits
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hark_client::CallError;
-use hark_client::consumer::{Membership, Revocations};
+use hark_client::consumer::{Membership, Positions, Revocations, Topics};
 use http_api::PollAnswer;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::note;
@@ -23,7 +23,6 @@ use terminal::text::counted;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
-use wire::cursor::Cursor;
 
 use self::command::CommandHandler;
 pub(super) use self::command::{Invocation, Phase, place};
@@ -38,7 +37,7 @@ use crate::sealing::OpenResult;
 
 const RETRIES_DEFAULT: u32 = 3;
 
-/// The event loop of `--exec` for one topic.
+/// The event loop of `--exec` for one reader.
 #[derive(Debug)]
 struct Runner {
     reader: TopicReader,
@@ -48,10 +47,13 @@ struct Runner {
     phase: watch::Sender<Phase>,
     jobs: usize,
     queue: Queue,
-    /// The cursor of the last poll response.
-    fetched: Option<Cursor>,
+    /// Without a group: the cursor of the last poll response.
+    cursor: Option<String>,
+    /// In a group: the topics of the last poll response, and its positions in the member's partitions.
+    topics: Topics,
+    fetched: Option<Positions>,
     /// The `after` cursor that the poll in flight has sent: the position from which it reads.
-    after: Option<Cursor>,
+    after: Option<Positions>,
     revocations: Revocations,
     /// Whether the server is of an earlier release that always reads from the group's commits.
     reads_at_commits: bool,
@@ -70,7 +72,7 @@ struct Runner {
 #[derive(Debug)]
 enum Event {
     Polled(Box<Result<PollAnswer<'static>, CallError>>),
-    Committed(Cursor, Result<(), CallError>),
+    Committed(Positions, Result<(), CallError>),
     Ran(Box<Job>, Outcome<JobEnd>),
 }
 
@@ -124,7 +126,9 @@ impl Runner {
             phase,
             jobs: args.jobs.map_or(1, usize::from),
             queue: Queue::default(),
-            fetched: reader.bookmark.get().and_then(|it| it.parse().ok()),
+            cursor: reader.bookmark.get(),
+            topics: Topics::new(reader.topic.clone()),
+            fetched: None,
             after: None,
             revocations: Revocations::new(args.no_commit),
             reads_at_commits: false,
@@ -154,7 +158,11 @@ impl Runner {
             if let Some(member) = &self.member {
                 let client = &self.reader.context.client;
                 self.idle
-                    .warn_if_due(client, &member.group, &self.reader.topic)
+                    .warn_if_due(client, &member.group, self.reader.topic.as_str())
+                    .await;
+                let committed = || self.queue.commits();
+                self.reader
+                    .drop_finished_topics(&member.group, &mut self.topics, committed)
                     .await;
             }
             self.start_poll();
@@ -243,13 +251,13 @@ impl Runner {
             return Ok(false);
         }
         self.denied.take().map_or(Ok(()), Err)?;
+        let Some(member) = &self.member else {
+            return Ok(self.reader.is_at_end);
+        };
         let (Some(ends), Some(fetched)) = (&mut self.reader.until, &self.fetched) else {
             return Ok(false);
         };
-        let Some(member) = &self.member else {
-            return Ok(ends.is_reached(fetched));
-        };
-        if !ends.is_assignment_reached(fetched)
+        if !ends.is_assignment_reached(&self.topics, fetched)
             || self.queue.uncommitted().is_some()
             || self.is_polling
         {
@@ -276,9 +284,9 @@ impl Runner {
         let (Some(member), true) = (&self.member, self.reader.retry.has_reached()) else {
             return;
         };
-        let (client, topic) = (&self.reader.context.client, &self.reader.topic);
+        let client = &self.reader.context.client;
         if let Some(place) = self.queue.uncommitted()
-            && let Err(error) = member.commit_last(client, topic, &place).await
+            && let Err(error) = member.commit_last(client, &self.topics, &place).await
         {
             note(&format!(
                 "hark: the last messages were not committed, and will be delivered again: {error}"

@@ -7,6 +7,7 @@ use hark_client::consumer::Position;
 use hark_client::sse::{Event, Parser};
 use hark_client::{CallError, ErrorCode, Request};
 use http_api::{RecordAnswer, SocketFrame};
+use model::TopicName;
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
 use tokio::time::Instant;
@@ -18,11 +19,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
 /// A stream that lasted this long resets the backoff, because a proxy with a short timeout closes every idle stream.
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(mut reader: TopicReader, mut stop_events: StopEvents) -> Outcome {
+pub(super) async fn run(
+    mut reader: TopicReader,
+    topic: &TopicName,
+    mut stop_events: StopEvents,
+) -> Outcome {
     let from = reader.from.clone().unwrap_or_else(|| "latest".to_owned());
     let resumed = reader.bookmark.get();
     let mut position = resumed.map_or(Position::From(from), Position::After);
-    let end = stop_events.of(follow(&mut reader, &mut position)).await;
+    let end = stop_events
+        .of(follow(&mut reader, topic, &mut position))
+        .await;
     if let Position::After(cursor) = position {
         reader.bookmark.set(Some(cursor));
     }
@@ -30,12 +37,16 @@ pub(super) async fn run(mut reader: TopicReader, mut stop_events: StopEvents) ->
 }
 
 /// Reads until done, reconnecting as often as necessary.
-async fn follow(reader: &mut TopicReader, position: &mut Position) -> Outcome<StopReason> {
+async fn follow(
+    reader: &mut TopicReader,
+    topic: &TopicName,
+    position: &mut Position,
+) -> Outcome<StopReason> {
     // `--prefer-replica` and `--order hlc` need the event stream, and so do servers without the batch endpoint.
     let mut has_batches = reader.prefer.is_none() && !reader.is_by_time;
     while !reader.is_done() {
         let read = match has_batches {
-            true => batches::read(reader, position).await?,
+            true => batches::read(reader, topic, position).await?,
             false => read_once(reader, position).await?,
         };
         match read {

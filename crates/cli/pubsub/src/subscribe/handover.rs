@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use hark_client::Request;
 use http_api::TopicAnswer;
+use model::TopicId;
 use terminal::output::note;
 use tokio::time::Instant;
-use wire::cursor::Cursor;
 
 use super::leave::WORKER_GRACE_PERIOD;
 use super::member::Member;
@@ -62,13 +62,19 @@ impl Member {
         }
     }
 
-    /// Returns whether the topic being read has changed its mode or its number of partitions.
+    /// Returns whether the worker's messages hold back a topic that has changed its mode or its number of partitions.
     async fn has_successor(&self) -> bool {
-        let request = Request::get(&["admin", "topics", self.reader.topic.as_str()]);
-        let request = request.with_timeout(self.group.membership.session() / 2);
-        let described = self.reader.context.client.ask::<TopicAnswer>(&request);
-        let current = described.await.ok().and_then(|it| it.id.parse().ok());
-        let read = self.group.progress.fetched.as_ref().map(Cursor::topic);
-        current.is_some() && current != read
+        let (group, client) = (&self.group, &self.reader.context.client);
+        let unassigned = group.topics.unassigned();
+        for (topic, read) in unassigned.filter(|(_, id)| group.progress.is_held_back(*id)) {
+            let request = Request::get(&["admin", "topics", topic]);
+            let request = request.with_timeout(group.membership.session() / 2);
+            let described = client.ask::<TopicAnswer>(&request).await;
+            let current = described.ok().and_then(|it| it.id.parse::<TopicId>().ok());
+            if current.is_some_and(|current| current != read) {
+                return true;
+            }
+        }
+        false
     }
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use hark_client::{Client, Request};
 use http_api::{GroupAnswer, PollAnswer};
-use model::TopicName;
 use terminal::advice;
 use terminal::output::note;
 use terminal::text::counted;
@@ -53,7 +52,7 @@ impl Idle {
     }
 
     /// Prints the warning if it is due and the topic has too few partitions.
-    pub(super) async fn warn_if_due(&mut self, client: &Client, group: &str, topic: &TopicName) {
+    pub(super) async fn warn_if_due(&mut self, client: &Client, group: &str, topic: &str) {
         if self.due_in() != Some(Duration::ZERO) {
             return;
         }
@@ -64,7 +63,7 @@ impl Idle {
         };
         let request = request.with_timeout(WARNING_DELAY);
         let described = client.ask::<GroupAnswer>(&request).await;
-        if let Some(crowd) = described.ok().and_then(|it| Crowd::of(&it, topic.as_str())) {
+        if let Some(crowd) = described.ok().and_then(|it| Crowd::of(&it, topic)) {
             note(&format!(
                 "hark: this member has nothing to read: {crowd}\nhark: this helps: {}",
                 crowd.remedy()
@@ -190,6 +189,7 @@ mod tests {
             gaps: Vec::new(),
             unavailable: Vec::new(),
             cursor: String::new(),
+            topic_ids: None,
             generation: Some(generation),
             assignment: Some(BTreeMap::from_iter(
                 held.iter().map(|(t, p)| ((*t).to_owned(), p.to_vec())),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hark_client::CallError;
+use hark_client::consumer::Selection;
 use http_api::PollAnswer;
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -32,17 +33,21 @@ impl Member {
             if self.has_reader_finished(*end, close_watcher).await {
                 self.group.progress.finish();
             }
-            let (client, topic) = (&self.reader.context.client, &self.reader.topic);
+            let (client, topics) = (&self.reader.context.client, &self.group.topics);
             if let Some(place) = self.group.progress.uncommitted()
                 && let Err(error) = self
                     .group
                     .membership
-                    .commit_last(client, topic, place)
+                    .commit_last(client, topics, place)
                     .await
                 && !error.is_stale_cursor()
             {
+                let of = match &self.reader.topic {
+                    Selection::One(topic) => format!(" of '{topic}'"),
+                    Selection::Several(_) => String::new(),
+                };
                 note(&format!(
-                    "hark: the last messages of '{topic}' were not committed, and will be delivered again: {error}"
+                    "hark: the last messages{of} were not committed, and will be delivered again: {error}"
                 ));
             }
         }
@@ -130,7 +135,8 @@ impl Member {
             return Ok(());
         };
         let client = &self.reader.context.client;
-        self.group.membership.commit(client, &uncommitted).await?;
+        let cursor = self.group.topics.commit_cursor(&uncommitted);
+        self.group.membership.commit(client, cursor).await?;
         self.group.progress.committed(Some(uncommitted));
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Prints a topic as a member of a consumer group, at the pace of the program that reads the output.
+//! Prints topics as a member of a consumer group, at the pace of the program that reads the output.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -80,7 +80,11 @@ impl Member {
             self.end_overdue_handover().await;
             let client = &self.reader.context.client;
             let (group, topic) = (&self.group.membership.group, &self.reader.topic);
-            self.idle.warn_if_due(client, group, topic).await;
+            self.idle.warn_if_due(client, group, topic.as_str()).await;
+            let committed = || self.group.progress.committed.clone();
+            self.reader
+                .drop_finished_topics(group, &mut self.group.topics, committed)
+                .await;
             let (request, sent) = self.poll();
             self.has_polled = true;
             let output = Rc::clone(&self.reader.printer.output);
@@ -136,15 +140,14 @@ impl Member {
     async fn show(&mut self, sent: PollCursors, mut answer: PollAnswer<'static>) -> Outcome {
         self.reader.retry.succeeded();
         self.heartbeat.renew();
-        let has_only_duplicates = self.group.on_records(sent, &mut answer)?;
         if answer.generation == Some(0) {
+            self.group.on_records(sent, &mut answer)?;
             return Ok(());
         }
-        self.reader.printer.gaps(&answer.gaps);
-        self.reader.check_topic_exists(&answer.cursor);
+        self.reader.on_poll(&mut answer)?;
+        let has_only_duplicates = self.group.on_records(sent, &mut answer)?;
         self.idle
             .update(&answer, self.reader.missing_topic.is_missing());
-        self.reader.unavailable.update(answer.unavailable);
         if has_only_duplicates {
             sleep(POLL_WAIT_BRIEF).await;
         }
@@ -224,10 +227,11 @@ impl Member {
     }
 
     async fn recover(&mut self, sent: &PollCursors, error: CallError) -> Outcome {
-        match self.group.recover(sent, &error) {
-            true => Ok(()),
-            false => self.reader.retry.pause(error).await,
+        if !self.group.recover(sent, &error) {
+            self.reader.recover(error).await?;
+            self.group.topics.selection.clone_from(&self.reader.topic);
         }
+        Ok(())
     }
 
     /// Returns whether the group has committed everything up to `--until end`.
@@ -236,7 +240,7 @@ impl Member {
         else {
             return Ok(false);
         };
-        if !ends.is_assignment_reached(fetched) {
+        if !ends.is_assignment_reached(&self.group.topics, fetched) {
             return Ok(false);
         }
         if let Some(since) = self.group.progress.processing_since() {
@@ -249,8 +253,8 @@ impl Member {
             }
         }
         if let Err(error) = self.commit().await {
-            // The next poll commits what it can, or reports the lost membership.
-            if !error.is_membership_lost() {
+            // The next poll commits what it can, or reports the lost membership or right.
+            if !error.is_membership_lost() && !error.is_about_login() {
                 self.recover(&PollCursors::default(), error).await?;
             }
             return Ok(false);

@@ -1,6 +1,5 @@
 //! Warns when a topic does not exist. The node silently waits for it, which would hide a mistyped name.
 
-use model::TopicName;
 use wire::cursor::Cursor;
 
 #[derive(Debug)]
@@ -28,12 +27,12 @@ impl Default for MissingTopic {
 
 impl MissingTopic {
     /// Updates the state from a response's cursor. Returns a warning when the topic is first found missing.
-    pub(super) fn update(&mut self, cursor: &str, topic: &TopicName) -> Option<String> {
+    pub(super) fn update(&mut self, cursor: &str, topic: &str) -> Option<String> {
         self.set(cursor == self.text, topic)
     }
 
     /// Records whether the topic is missing. Returns a warning when it is first found missing.
-    pub(super) fn set(&mut self, is_missing: bool, topic: &TopicName) -> Option<String> {
+    pub(super) fn set(&mut self, is_missing: bool, topic: &str) -> Option<String> {
         let state = match is_missing {
             true => State::Missing,
             false => State::Exists,
@@ -53,7 +52,7 @@ impl MissingTopic {
         self.state == State::Missing
     }
 
-    pub(super) fn explanation(&self, topic: &TopicName) -> Option<String> {
+    pub(super) fn explanation(&self, topic: &str) -> Option<String> {
         self.is_missing()
             .then(|| format!("topic '{topic}' does not exist"))
     }

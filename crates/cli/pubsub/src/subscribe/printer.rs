@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
+use std::fmt::Display;
 use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hark_client::consumer::decode_field;
 use http_api::{Encoding, GapAnswer, RecordAnswer, record_answer};
-use model::{Delivered, TopicName};
+use model::Delivered;
 use serde::Serialize;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
@@ -35,7 +36,8 @@ pub(crate) struct Output {
 
 #[derive(Debug)]
 pub(crate) struct Printer {
-    topic: TopicName,
+    /// The topic of records and gaps that do not name one.
+    topic: String,
     pub(super) output: Rc<Output>,
     /// The decryption error that stopped the output.
     refusal: Option<Failure>,
@@ -60,9 +62,9 @@ impl Output {
 }
 
 impl Printer {
-    pub(crate) fn new(topic: &TopicName, output: Rc<Output>) -> Self {
+    pub(crate) fn new(topic: &impl Display, output: Rc<Output>) -> Self {
         Self {
-            topic: topic.clone(),
+            topic: topic.to_string(),
             output,
             refusal: None,
         }
@@ -92,7 +94,7 @@ impl Printer {
     }
 
     pub(super) fn delivered(&mut self, out: &mut Out, mut delivered: Delivered) -> Outcome {
-        let place = (delivered.partition.0, delivered.offset.get());
+        let place = (None, delivered.partition.0, delivered.offset.get());
         let record = &mut delivered.record;
         match self.open_bytes(record.key.as_deref(), record.value.as_deref(), place) {
             Some(OpenResult::Unchanged) => {}
@@ -101,7 +103,12 @@ impl Printer {
         }
         match self.output.style.json {
             true => self.write(out, &record_answer(&delivered)),
-            false => self.text(out, record.key.as_deref(), record.value.as_deref()),
+            false => self.text(
+                out,
+                &self.topic,
+                record.key.as_deref(),
+                record.value.as_deref(),
+            ),
         }
     }
 
@@ -111,7 +118,7 @@ impl Printer {
             return Ok(Some(OpenResult::Unchanged));
         }
         let (key, message) = contents(record)?;
-        let place = (record.partition, record.offset);
+        let place = (record.topic.as_deref(), record.partition, record.offset);
         Ok(self.open_bytes(key.as_deref(), message.as_deref(), place))
     }
 
@@ -120,7 +127,7 @@ impl Printer {
         for gap in gaps {
             note(&format!(
                 "hark: {}: offsets {} to {} cannot be read: {}",
-                self.partition(gap.partition),
+                self.partition(gap.topic.as_deref(), gap.partition),
                 gap.from,
                 gap.to.saturating_sub(1),
                 gap.reason
@@ -128,9 +135,10 @@ impl Printer {
         }
     }
 
-    pub(super) fn partition(&self, index: u32) -> String {
+    pub(super) fn partition(&self, topic: Option<&str>, index: u32) -> String {
+        let topic = topic.unwrap_or(&self.topic);
         match self.output.style.names_topic {
-            true => format!("partition {index} of '{}'", self.topic),
+            true => format!("partition {index} of '{topic}'"),
             false => format!("partition {index}"),
         }
     }
@@ -139,7 +147,7 @@ impl Printer {
         &mut self,
         key: Option<&[u8]>,
         message: Option<&[u8]>,
-        (partition, offset): (u32, u64),
+        (topic, partition, offset): (Option<&str>, u32, u64),
     ) -> Option<OpenResult> {
         let (Some(opening), Some(message)) = (&self.output.opening, message) else {
             if message.is_some_and(envelope::is_sealed)
@@ -147,12 +155,12 @@ impl Printer {
             {
                 note(&format!(
                     "hark: '{}' has sealed messages; --open KEY opens them",
-                    self.topic
+                    topic.unwrap_or(&self.topic)
                 ));
             }
             return Some(OpenResult::Unchanged);
         };
-        let place = || format!("offset {offset} of {}", self.partition(partition));
+        let place = || format!("offset {offset} of {}", self.partition(topic, partition));
         let opened = opening.borrow_mut().open(key, message, place);
         opened
             .map_err(|refusal| {
@@ -163,13 +171,16 @@ impl Printer {
     }
 
     fn write(&self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
-        let (style, topic) = (&self.output.style, self.topic.as_str());
-        match (style.json, style.names_topic) {
+        let (style, topic) = (
+            &self.output.style,
+            record.topic.as_deref().unwrap_or(&self.topic),
+        );
+        match (style.json, style.names_topic && record.topic.is_none()) {
             (true, true) => out.json(&RecordWithTopic { topic, record })?,
             (true, false) => out.json(record)?,
             (false, _) => {
                 let (key, message) = contents(record)?;
-                return self.text(out, key.as_deref(), message.as_deref());
+                return self.text(out, topic, key.as_deref(), message.as_deref());
             }
         }
         self.quota().count_one();
@@ -177,10 +188,16 @@ impl Printer {
     }
 
     /// Prints a message as text. A tombstone has an empty payload.
-    fn text(&self, out: &mut Out, key: Option<&[u8]>, message: Option<&[u8]>) -> Outcome {
+    fn text(
+        &self,
+        out: &mut Out,
+        topic: &str,
+        key: Option<&[u8]>,
+        message: Option<&[u8]>,
+    ) -> Outcome {
         let style = &self.output.style;
         if let Some(separator) = &style.topic_separator {
-            out.bytes(self.topic.as_str().as_bytes())?;
+            out.bytes(topic.as_bytes())?;
             out.bytes(separator.as_bytes())?;
         }
         if let Some(separator) = &style.key_separator {

@@ -1,38 +1,42 @@
-//! The per-topic state of `hark sub`, and its exit status.
+//! The state of a reader of `hark sub`, and its exit status.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::Request;
-use hark_client::consumer::Membership;
-use http_api::NodeRef;
-use model::TopicName;
+use hark_client::consumer::{Membership, Positions, Selection, Topics};
+use hark_client::{CallError, Request};
+use http_api::{NodeRef, PollAnswer, RecordAnswer};
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::text::counted;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
 
 use super::SubscribeArgs;
-use super::denied::Bookmark;
-use super::end_offsets::Ends;
+use super::combined::{is_unsupported, selection_of};
+use super::denied::{Bookmark, left_out};
+use super::end_offsets::{Ends, EndsByTopic};
 use super::missing_topic::MissingTopic;
 use super::printer::Printer;
 use super::retry::Retry;
 use super::stdout::{StdoutWriter, is_reader_gone};
 use super::stop::{StopEvents, StopReason};
+use super::survey::Survey;
 use crate::group_request;
-use crate::unavailable::UnavailablePartitions;
+use crate::unavailable::UnavailableTopics;
 
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+/// The shortest interval between two checks for the topics that a group has finished.
+const OVERRUN_DELAY: Duration = Duration::from_secs(1);
 
-/// The state for reading one topic, common to the standalone, group and `--exec` modes.
+/// The state for reading one topic or a combined poll, common to the standalone, group and `--exec` modes.
 #[derive(Debug)]
 pub(super) struct TopicReader {
     pub context: Context,
-    pub topic: TopicName,
+    pub topic: Selection,
     pub origin: TopicSource,
     /// The start position, or `None` for the mode's default.
     pub from: Option<String>,
@@ -46,19 +50,25 @@ pub(super) struct TopicReader {
     pub is_by_time: bool,
     pub printer: Printer,
     pub stdout: StdoutWriter,
-    pub until: Option<Ends>,
+    pub until: Option<EndsByTopic>,
     pub is_at_end: bool,
+    /// The time at which a member with several topics received a record beyond the end, until it has reacted.
+    pub overrun: Option<Instant>,
     pub retry: Retry,
-    pub unavailable: UnavailablePartitions,
+    pub unavailable: UnavailableTopics,
     pub missing_topic: MissingTopic,
     /// Limits the number of large responses that all topics hold in memory.
     pub backlogs: Arc<Semaphore>,
+    /// `None` unless the reader has several topics.
+    pub survey: Option<Rc<Survey>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopicSource {
     /// The only topic argument.
     Alone,
+    /// All topic arguments, in one poll.
+    Combined,
     /// One of several topic arguments.
     Named,
     /// Matched by a pattern at the start.
@@ -87,7 +97,7 @@ impl TopicReader {
         Membership {
             from: self.from.clone().unwrap_or(member.from),
             prefer: self.prefer.clone(),
-            is_shared: self.origin != TopicSource::Alone,
+            is_shared: !matches!(self.origin, TopicSource::Alone | TopicSource::Combined),
             ..member
         }
     }
@@ -106,23 +116,101 @@ impl TopicReader {
         self.origin.is_matched() && self.missing_topic.is_missing()
     }
 
-    /// Records the topic id of the messages that follow, from their response's cursor.
+    /// Records the topic id of the messages that follow, from the cursor of one topic.
     pub(super) fn enter(&mut self, cursor: &str) {
-        if let (Some(ends), Ok(cursor)) = (&mut self.until, cursor.parse::<Cursor>()) {
+        if let (Some(ends), Ok(cursor)) = (self.ends(), cursor.parse::<Cursor>()) {
             ends.enter(cursor.topic());
         }
     }
 
-    /// Records that all messages before this cursor were printed.
+    /// Records that all messages before the cursor of one topic were printed.
     pub(super) fn advance_to(&mut self, cursor: &str) {
         self.check_topic_exists(cursor);
-        if let (Some(ends), Ok(cursor)) = (&mut self.until, cursor.parse::<Cursor>()) {
+        if let (Some(ends), Ok(cursor)) = (self.ends(), cursor.parse::<Cursor>()) {
             self.is_at_end = ends.is_reached(&cursor);
         }
     }
 
-    pub(super) fn check_topic_exists(&mut self, cursor: &str) {
-        let warning = self.missing_topic.update(cursor, &self.topic);
+    fn ends(&mut self) -> Option<&mut Ends> {
+        self.until.as_mut()?.0.get_mut(self.topic.as_str())
+    }
+
+    /// Builds a poll without a group.
+    pub(super) fn standalone_poll(
+        &self,
+        max: u64,
+        wait: Duration,
+        cursor: Option<&str>,
+    ) -> Request {
+        let wait = self.context.client.poll_wait(wait);
+        let request = match self.until {
+            Some(_) => self.topic.poll(max, wait),
+            None => Request::poll(&self.topic, max, wait),
+        };
+        let request = request
+            .query_opt("partition", self.partition_list())
+            .query_opt("prefer", self.prefer.as_ref())
+            .query_opt("order", self.is_by_time.then_some("hlc"));
+        match cursor {
+            Some(cursor) => request.query("cursor", cursor),
+            None => request.query_opt("from", self.from.as_ref()),
+        }
+    }
+
+    /// Prints the warnings about a poll response. Without a group, also drops its records beyond `--until end`.
+    pub(super) fn on_poll(&mut self, answer: &mut PollAnswer<'_>) -> Outcome {
+        if let Some(ends) = &mut self.until {
+            let topics = Topics::parse(&self.topic, answer)?;
+            ends.enter(&topics, &answer.unavailable);
+            let is_beyond = |it: &RecordAnswer<'_>| {
+                ends.is_beyond(self.topic.topic_of(it), it.partition, it.offset)
+            };
+            if answer.generation.is_none() {
+                answer.records.retain(|it| !is_beyond(it));
+                self.is_at_end = ends.is_reached(&topics);
+            } else if answer.records.iter().any(is_beyond) {
+                self.overrun.get_or_insert_with(Instant::now);
+            }
+        }
+        match &self.survey {
+            Some(survey) => {
+                survey.note_readable(answer.records.iter().filter_map(|it| it.topic.as_deref()));
+            }
+            None => self.check_topic_exists(&answer.cursor),
+        }
+        self.printer.gaps(&answer.gaps);
+        self.unavailable
+            .update(std::mem::take(&mut answer.unavailable));
+        Ok(())
+    }
+
+    /// Prepares the retry of a failed poll, or fails. May remove topics from the selection.
+    pub(super) async fn recover(&mut self, error: CallError) -> Outcome {
+        let Some(survey) = &self.survey else {
+            return self.retry.pause(error).await;
+        };
+        if is_unsupported(&error) {
+            let why = "this server runs an earlier release, which cannot continue a read of several topics";
+            self.context.client.prefer_another_server();
+            return self.retry.pause(CallError::Lost(why.to_owned())).await;
+        }
+        // With `--until end` the poll names the matching topics, so it fails when the right to one is revoked.
+        if let Some(ends) = self.until.as_mut().filter(|_| error.is_about_login()) {
+            if let Err(error) = survey.run_to_end().await {
+                return self.retry.pause(error).await;
+            }
+            let before = ends.0.len();
+            ends.0.retain(|topic, _| !survey.is_denied(topic));
+            if ends.0.len() < before {
+                self.topic = selection_of(ends).ok_or_else(left_out)?;
+                return Ok(());
+            }
+        }
+        self.retry.pause(error).await
+    }
+
+    fn check_topic_exists(&mut self, cursor: &str) {
+        let warning = self.missing_topic.update(cursor, self.topic.as_str());
         if let Some(warning) = warning.filter(|_| !self.origin.is_matched()) {
             note(&warning);
         }
@@ -136,19 +224,44 @@ impl TopicReader {
         let request = group_request(&member.group, Request::get, &[])?;
         let group = self.context.client.call(&request).await?;
         let ends = self.until.as_ref();
-        Ok(ends.is_some_and(|ends| ends.is_finished(&self.topic, &group)))
+        Ok(ends.is_some_and(|ends| ends.is_finished(&group)))
+    }
+
+    /// Stops reading the topics that the group has committed up to `--until end`. A member ends only when it is idle,
+    /// which the new messages of many topics together could prevent forever.
+    pub(super) async fn drop_finished_topics(
+        &mut self,
+        group: &str,
+        topics: &mut Topics,
+        committed: impl FnOnce() -> Option<Positions>,
+    ) {
+        let is_due = self
+            .overrun
+            .take_if(|it| it.elapsed() >= OVERRUN_DELAY)
+            .is_some();
+        let Some(ends) = self.until.as_mut().filter(|it| is_due && it.0.len() > 1) else {
+            return;
+        };
+        let request = Request::group(group, Request::get, &[]).with_timeout(OVERRUN_DELAY * 3);
+        if let (Ok(group), Some(own)) = (self.context.client.ask(&request).await, committed()) {
+            ends.drop_finished(topics, &own, &group);
+            if let Some(selection) = selection_of(ends) {
+                topics.selection.clone_from(&selection);
+                self.topic = selection;
+            }
+        }
     }
 
     pub(super) fn is_beyond_end(&self, partition: u32, offset: u64) -> bool {
         let ends = self.until.as_ref();
-        ends.is_some_and(|ends| ends.is_beyond(partition, offset))
+        ends.is_some_and(|ends| ends.is_beyond(self.topic.as_str(), partition, offset))
     }
 
     pub(super) async fn queue_output(&mut self) -> Outcome {
         self.stdout.queue_output(&mut self.context.out).await
     }
 
-    /// Flushes the output, and returns the command's result for this topic.
+    /// Flushes the output, and returns the reader's result.
     pub(super) async fn finish(mut self, end: StopReason, stop_events: &mut StopEvents) -> Outcome {
         let last_lines = async {
             self.queue_output().await?;
@@ -168,7 +281,10 @@ impl TopicReader {
             .unavailable
             .missing()
             .or_else(|| self.retry.explanation());
-        let to_come = self.missing_topic.explanation(&self.topic);
+        let to_come = match &self.survey {
+            Some(survey) => survey.explanation(),
+            None => self.missing_topic.explanation(self.topic.as_str()),
+        };
         match (end, self.printer.quota().left()) {
             (StopReason::Timeout, _) if !self.retry.has_reached() => Err(self.retry.timed_out()),
             (StopReason::Timeout, Some(left)) => {

@@ -84,7 +84,7 @@ impl Source {
             if self.describe.is_some() {
                 return Err(missing.into());
             }
-            if let Some(warning) = reader.missing_topic.set(true, &reader.topic) {
+            if let Some(warning) = reader.missing_topic.set(true, reader.topic.as_str()) {
                 note(&warning);
             }
         }
@@ -125,7 +125,7 @@ impl Source {
         reader.printer.gaps(&taken.gaps);
         reader.unavailable.update(taken.unavailable);
         if !taken.records.is_empty() {
-            reader.missing_topic.set(false, &reader.topic);
+            reader.missing_topic.set(false, reader.topic.as_str());
         } else if let Some(request) = &self.describe {
             let queue: GroupAnswer = reader.context.client.ask(request).await?;
             if queue.lag == Some(0) {

@@ -12,8 +12,8 @@ use tokio::time::{sleep, timeout};
 
 use super::membership::parse_cursor;
 use super::{
-    ConsumerBuilder, GroupMember, Membership, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors, Start,
-    record_gaps,
+    ConsumerBuilder, GroupMember, Membership, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors, Selection,
+    Start, record_gaps,
 };
 use crate::error::topic_name;
 use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage};
@@ -74,7 +74,7 @@ impl ConsumerBuilder {
             )
         };
         let state = State {
-            member: GroupMember::new(topic_name(&self.topic)?, membership.clone()),
+            member: GroupMember::new(Selection::One(topic_name(&self.topic)?), membership.clone()),
             gaps: Vec::new(),
             error: None,
             lost: None,
@@ -257,21 +257,23 @@ impl Driver {
     }
 
     async fn commit(&self) -> Result<(), CallError> {
-        let (poll, sent) = {
+        let (poll, positions, cursor) = {
             let mut state = self.state.lock();
             state.lost.take().map_or(Ok(()), Err)?;
-            state.member.poll(1, Duration::ZERO)
+            let (poll, sent) = state.member.poll(1, Duration::ZERO);
+            let Some(positions) = sent.commit else {
+                return Ok(());
+            };
+            let cursor = state.member.topics.commit_cursor(&positions);
+            (poll, positions, cursor)
         };
-        let Some(cursor) = sent.commit else {
-            return Ok(());
-        };
-        match self.membership.commit(&self.client, &cursor).await {
+        match self.membership.commit(&self.client, cursor).await {
             // The server rejects a commit request that names a revoked partition. A poll can still carry that commit.
             Err(error) if error.is_membership_lost() => drop(self.client.call_bytes(&poll).await?),
             Err(error) if error.is_stale_cursor() => {}
             result => result?,
         }
-        self.state.lock().member.progress.committed(Some(cursor));
+        self.state.lock().member.progress.committed(Some(positions));
         Ok(())
     }
 
@@ -281,13 +283,16 @@ impl Driver {
             task.abort();
             let _ = task.await;
         }
-        let (topic, cursor) = {
+        let (topics, positions) = {
             let member = &self.state.lock().member;
-            (member.topic.clone(), member.progress.uncommitted().cloned())
+            (
+                member.topics.clone(),
+                member.progress.uncommitted().cloned(),
+            )
         };
         let (client, membership) = (&self.client, &self.membership);
-        let committed = match &cursor {
-            Some(cursor) => membership.commit_last(client, &topic, cursor).await,
+        let committed = match &positions {
+            Some(positions) => membership.commit_last(client, &topics, positions).await,
             None => Ok(()),
         };
         // The offsets of a deleted topic need no commit.

@@ -1,16 +1,14 @@
-//! The state machine of a group member that reads one topic. It builds polls and applies their responses, without I/O.
+//! The state machine of a group member. It builds polls and applies their responses, without I/O.
 //!
 //! A poll also commits the finished records and serves as a heartbeat. While records are buffered, the member sends polls
 //! for a single record and discards that record.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use http_api::{PollAnswer, RecordAnswer};
-use model::{PartitionIndex, TopicName};
-use wire::cursor::Cursor;
 
-use super::{Membership, Progress, Revocations, keep_alive};
+use super::{Membership, Positions, Progress, Revocations, Selection, Topics};
 use crate::{CallError, ErrorCode, Request};
 
 /// A group member's buffered records, positions and revoked partitions.
@@ -20,7 +18,8 @@ pub struct GroupMember {
     pub membership: Membership,
     /// The fetched, delivered and committed positions.
     pub progress: Progress,
-    pub(super) topic: TopicName,
+    /// The topics of the last fetch. A heartbeat does not update them, because the buffered records belong to them.
+    pub topics: Topics,
     buffered: VecDeque<RecordAnswer<'static>>,
     revocations: Revocations,
     /// Whether the server is of an earlier release that rejects `after` and always reads from the group's commits.
@@ -30,18 +29,18 @@ pub struct GroupMember {
 /// The cursors that a poll has sent, which are needed to apply its response.
 #[derive(Debug, Default)]
 pub struct PollCursors {
-    pub(super) commit: Option<Cursor>,
-    after: Option<Cursor>,
+    pub(super) commit: Option<Positions>,
+    after: Option<Positions>,
 }
 
 impl GroupMember {
     /// Creates a member that joins the group with its first poll.
-    pub fn new(topic: TopicName, membership: Membership) -> Self {
+    pub fn new(selection: Selection, membership: Membership) -> Self {
         Self {
             revocations: Revocations::new(membership.never_commits),
             membership,
             progress: Progress::new(),
-            topic,
+            topics: Topics::new(selection),
             buffered: VecDeque::new(),
             reads_at_commits: false,
         }
@@ -58,12 +57,13 @@ impl GroupMember {
     }
 
     /// Removes the next buffered record, and advances the delivery position `up_to` past it.
-    pub fn pop(&mut self, up_to: &mut Cursor) -> Option<RecordAnswer<'static>> {
+    pub fn pop(&mut self, up_to: &mut Positions) -> Option<RecordAnswer<'static>> {
         let record = self.buffered.pop_front()?;
-        self.progress
-            .advance_past(up_to, record.partition, record.offset);
+        if let Some(partition) = self.topics.partition_of(&record) {
+            self.progress.advance_past(up_to, partition, record.offset);
+        }
         if self.buffered.is_empty() {
-            *up_to = self.progress.with_fetched(up_to.clone());
+            *up_to = self.progress.with_fetched(up_to);
         }
         Some(record)
     }
@@ -82,15 +82,13 @@ impl GroupMember {
             .or_else(fetched)
             .filter(|_| !self.reads_at_commits);
         let commit = self.progress.uncommitted().cloned();
-        let request = self
-            .membership
-            .identify(Request::poll(&self.topic, max, wait))
-            .query_opt(
-                "cursor",
-                commit.clone().or_else(|| after.as_ref().map(keep_alive)),
-            )
-            .query_opt("after", after.as_ref());
-        (request, PollCursors { commit, after })
+        let keep_alive = after.as_ref().map(|_| Positions::default());
+        let done = commit.as_ref().or(keep_alive.as_ref());
+        let request = self.topics.member_poll((max, wait), done, after.as_ref());
+        (
+            self.membership.identify(request),
+            PollCursors { commit, after },
+        )
     }
 
     /// Buffers the records of a poll response. Returns true if all were duplicates: the caller should then pause.
@@ -104,19 +102,20 @@ impl GroupMember {
             // Generation 0 means that the group's rebalance is still waiting for other members.
             return Ok(false);
         }
-        let fetched = self
-            .revocations
-            .owned(&self.topic, response, sent.after.as_ref())?;
-        self.progress.keep(&self.partitions_of(&fetched));
-        // Positions in a deleted topic do not apply to a new topic with the same name.
-        let after = sent.after.filter(|after| after.topic() == fetched.topic());
-        self.progress.fetch(fetched, after.as_ref());
+        let topics = Topics::parse(&self.topics.selection, response)?;
+        let after = sent.after.as_ref();
+        let fetched = self.revocations.owned(&topics, response.generation, after);
+        let obsolete = self.topics.update(topics);
+        self.progress.fetch(fetched, after, &obsolete);
         let has_records = !response.records.is_empty();
         self.buffered = std::mem::take(&mut response.records).into();
         if let Some(after) = after {
             // A coordinator of an earlier release ignores `after` and repeats records. Drop those already fetched.
             self.buffered.retain(|record| {
-                let next = after.position(PartitionIndex(record.partition));
+                let next = self
+                    .topics
+                    .partition_of(record)
+                    .and_then(|id| after.get(id));
                 next.is_none_or(|next| record.offset >= next.get())
             });
         }
@@ -136,13 +135,15 @@ impl GroupMember {
             Ok(response) => {
                 self.progress.committed(sent.commit);
                 if response.generation != Some(0)
-                    && let Ok(cursor) =
-                        self.revocations
-                            .owned(&self.topic, response, sent.after.as_ref())
+                    && let Ok(topics) = Topics::parse(&self.topics.selection, response)
                 {
-                    let owned = self.partitions_of(&cursor);
-                    self.buffered
-                        .retain(|record| owned.contains(&PartitionIndex(record.partition)));
+                    let after = sent.after.as_ref();
+                    let owned = self.revocations.owned(&topics, response.generation, after);
+                    let owned = owned.partitions();
+                    self.buffered.retain(|record| {
+                        let partition = self.topics.partition_of(record);
+                        partition.is_some_and(|id| owned.contains(&id))
+                    });
                     self.progress.keep(&owned);
                 }
             }
@@ -160,7 +161,9 @@ impl GroupMember {
             self.rewind();
             return true;
         }
-        let rejects_after = sent.after.is_some() && error.code() == Some(ErrorCode::InvalidQuery);
+        let rejects_after = sent.after.is_some()
+            && !self.topics.selection.is_several()
+            && error.code() == Some(ErrorCode::InvalidQuery);
         self.reads_at_commits |= rejects_after;
         rejects_after
     }
@@ -169,12 +172,5 @@ impl GroupMember {
     pub(super) fn rewind(&mut self) {
         self.buffered.clear();
         self.progress.reset();
-    }
-
-    /// Returns the partitions in `cursor`, or none if it belongs to another topic id than the one being read.
-    fn partitions_of(&self, cursor: &Cursor) -> BTreeSet<PartitionIndex> {
-        let is_same = self.progress.fetched.as_ref().map(Cursor::topic) == Some(cursor.topic());
-        let positions = cursor.positions().iter().filter(|_| is_same);
-        positions.map(|(index, _)| *index).collect()
     }
 }

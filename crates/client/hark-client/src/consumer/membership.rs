@@ -1,6 +1,7 @@
 //! The requests of a consumer group member: join, poll, commit and leave.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use model::TopicName;
 use model::limits::SESSION_TIMEOUT_DEFAULT;
 use wire::cursor::Cursor;
 
+use super::{Positions, Topics};
 use crate::{CallError, Client, Request};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,14 +101,14 @@ impl Membership {
     }
 
     /// Commits all records before `cursor`, without retries.
-    pub async fn commit(&self, client: &Client, cursor: &Cursor) -> Result<(), CallError> {
+    pub async fn commit(&self, client: &Client, cursor: String) -> Result<(), CallError> {
         if self.never_commits {
             return Ok(());
         }
         let request = Request::post(&["commit"]).json(&CommitRequest {
             group: self.group.clone(),
             consumer: Some(self.consumer.clone()),
-            cursor: cursor.encode(),
+            cursor,
         });
         send(client, request).await
     }
@@ -115,14 +117,14 @@ impl Membership {
     pub async fn commit_last(
         &self,
         client: &Client,
-        topic: &TopicName,
-        cursor: &Cursor,
+        topics: &Topics,
+        positions: &Positions,
     ) -> Result<(), CallError> {
-        match self.commit(client, cursor).await {
+        match self.commit(client, topics.commit_cursor(positions)).await {
             Err(error) if error.is_membership_lost() => {}
             result => return result,
         }
-        let poll = Request::poll(topic, 1, Duration::ZERO).query("cursor", cursor);
+        let poll = topics.member_poll((1, Duration::ZERO), Some(positions), None);
         let poll = self.identify(poll).with_timeout(REQUEST_TIMEOUT);
         client.call_bytes(&poll).await.map(drop)
     }
@@ -146,13 +148,10 @@ async fn send(client: &Client, request: Request) -> Result<(), CallError> {
     client.ask::<CommitAnswer>(&request).await.map(drop)
 }
 
-/// Returns an empty commit. It shows the coordinator that the member is still processing the records before `after`, so the
-/// new owners of revoked partitions keep waiting.
-pub fn keep_alive(after: &Cursor) -> Cursor {
-    Cursor::new(after.topic(), [])
+pub(super) fn parse_cursor(text: &str) -> Result<Cursor, CallError> {
+    text.parse().map_err(broken_cursor)
 }
 
-pub(super) fn parse_cursor(text: &str) -> Result<Cursor, CallError> {
-    text.parse()
-        .map_err(|error| CallError::InvalidResponse(format!("broken cursor: {error}")))
+pub(super) fn broken_cursor(why: impl Display) -> CallError {
+    CallError::InvalidResponse(format!("broken cursor: {why}"))
 }

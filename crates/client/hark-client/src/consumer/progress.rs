@@ -10,29 +10,31 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::{Offset, PartitionIndex};
+use model::{Offset, PartitionId, TopicId};
 use tokio::time::Instant;
-use wire::cursor::Cursor;
+
+use super::Positions;
 
 /// The latency below which the burst size doubles. A slower reader gets one message at a time.
 const FAST_READ: Duration = Duration::from_millis(10);
 const BURST_MAX: usize = 4096;
 
-/// A member's cursors, from newest to oldest.
+/// A member's positions, from newest to oldest.
 #[derive(Debug)]
 pub struct Progress {
-    /// The cursor after the last fetched record.
-    pub fetched: Option<Cursor>,
+    /// The position after the last fetched record.
+    pub fetched: Option<Positions>,
     /// The end of the burst that was written but not yet read, and the time of writing.
-    offered: Option<(Cursor, Instant)>,
+    offered: Option<(Positions, Instant)>,
     /// The end of the records being processed, and the time of their delivery.
-    processing: Option<(Cursor, Instant)>,
+    processing: Option<(Positions, Instant)>,
     /// The end of the processed records.
-    finished: Option<Cursor>,
-    committed: Option<Cursor>,
+    finished: Option<Positions>,
+    /// The positions of the last commit.
+    pub committed: Option<Positions>,
     /// The offset after the last offered record of each partition, until it is committed. A revoked partition is held
     /// that long.
-    pending: BTreeMap<PartitionIndex, Offset>,
+    pending: BTreeMap<PartitionId, Offset>,
     burst: usize,
     /// The time at which the reader last took a burst.
     last_taken: Option<Instant>,
@@ -63,26 +65,27 @@ impl Progress {
         self.burst.min(count.saturating_sub(1)).max(1)
     }
 
-    /// Returns the cursor after all records offered so far, or `None` before the first fetch.
-    pub fn last_offered(&self) -> Option<Cursor> {
-        let topic = self.fetched.as_ref()?.topic();
+    /// Returns the position after all records offered so far, or `None` before the first fetch.
+    pub fn last_offered(&self) -> Option<Positions> {
+        self.fetched.as_ref()?;
         let known = self.offered.as_ref().or(self.processing.as_ref());
         let known = known.map(|(place, _)| place).or(self.finished.as_ref());
-        let known = known.filter(|known| known.topic() == topic);
-        Some(known.map_or_else(|| Cursor::new(topic, []), Cursor::clone))
+        Some(known.cloned().unwrap_or_default())
     }
 
-    /// Records a fetch that started at `after` and ended at `up_to`.
-    pub(super) fn fetch(&mut self, mut up_to: Cursor, after: Option<&Cursor>) {
-        if self.fetched.as_ref().map(Cursor::topic) != Some(up_to.topic()) {
-            // The topic has a new id. The old id is fully committed or was deleted, so its positions are obsolete.
-            self.pending.clear();
-        }
+    /// Records a fetch that started at `after` and ended at `up_to`, and drops the positions in `obsolete` topics.
+    pub(super) fn fetch(
+        &mut self,
+        mut up_to: Positions,
+        after: Option<&Positions>,
+        obsolete: &BTreeSet<TopicId>,
+    ) {
+        self.pending.retain(|id, _| !obsolete.contains(&id.topic));
+        self.keep(&up_to.partitions());
         // A coordinator of an earlier release may respond from before the requested position.
-        let after = after.filter(|after| after.topic() == up_to.topic());
-        for (index, next) in after.into_iter().flat_map(Cursor::positions) {
-            if up_to.position(*index).is_some_and(|at| at < *next) {
-                up_to.set(*index, *next);
+        for (id, next) in after.into_iter().flat_map(Positions::iter) {
+            if up_to.get(id).is_some_and(|at| at < next) {
+                up_to.set(id, next);
             }
         }
         self.fetched = Some(up_to);
@@ -90,7 +93,7 @@ impl Progress {
 
     /// Advances past fetched positions that contained no records to deliver.
     pub(super) fn skip_fetched(&mut self) {
-        let up_to = self.last_offered().map(|it| self.with_fetched(it));
+        let up_to = self.last_offered().map(|it| self.with_fetched(&it));
         match (&mut self.processing, up_to) {
             (Some((taken, _)), Some(up_to)) => *taken = up_to,
             (_, up_to) => self.finished = up_to,
@@ -98,23 +101,21 @@ impl Progress {
     }
 
     /// Returns `place` with the fetched position of every partition that the member still owns.
-    pub(super) fn with_fetched(&self, mut place: Cursor) -> Cursor {
-        for (index, next) in self.fetched.iter().flat_map(Cursor::positions) {
-            place.set(*index, *next);
-        }
-        place
+    pub(super) fn with_fetched(&self, place: &Positions) -> Positions {
+        let fetched = self.fetched.iter().flat_map(Positions::iter);
+        fetched.chain(place.iter()).collect()
     }
 
     /// Advances `place` past a record that is about to be offered.
-    pub(super) fn advance_past(&mut self, place: &mut Cursor, partition: u32, offset: u64) {
+    pub(super) fn advance_past(&mut self, place: &mut Positions, id: PartitionId, offset: u64) {
         if let Some(next) = Offset::new(offset.saturating_add(1)) {
-            place.set(PartitionIndex(partition), next);
-            self.pending.insert(PartitionIndex(partition), next);
+            place.set(id, next);
+            self.pending.insert(id, next);
         }
     }
 
     /// Records that all records before `up_to` were written to the reader.
-    pub fn offer(&mut self, up_to: Cursor, now: Instant) {
+    pub fn offer(&mut self, up_to: Positions, now: Instant) {
         self.offered = Some((up_to, now));
     }
 
@@ -142,13 +143,21 @@ impl Progress {
     }
 
     /// Records a delivery to an application that reports completion itself, by calling [`finish`](Self::finish).
-    pub(super) fn deliver(&mut self, up_to: Cursor) {
+    pub(super) fn deliver(&mut self, up_to: Positions) {
         self.processing = Some((up_to, Instant::now()));
     }
 
     /// Returns when the records now being processed were delivered, if there are any.
     pub fn processing_since(&self) -> Option<Instant> {
         self.processing.as_ref().map(|(_, since)| *since)
+    }
+
+    /// Returns whether a commit in this topic waits for the records now being processed.
+    pub fn is_held_back(&self, topic: TopicId) -> bool {
+        let in_topic = |positions: &Positions| positions.of_topic(topic);
+        let processing = self.processing.as_ref();
+        processing
+            .is_some_and(|(it, _)| Some(in_topic(it)) != self.committed.as_ref().map(in_topic))
     }
 
     /// Marks all delivered records as processed.
@@ -158,41 +167,35 @@ impl Progress {
         }
     }
 
-    /// Returns the cursor to commit, unless it is committed already.
-    pub fn uncommitted(&self) -> Option<&Cursor> {
+    /// Returns the positions to commit, unless they are committed already.
+    pub fn uncommitted(&self) -> Option<&Positions> {
         let finished = self.finished.as_ref();
         finished.filter(|_| self.finished != self.committed)
     }
 
     /// Records a commit, and drops the revoked partitions that it completes.
-    pub fn committed(&mut self, what: Option<Cursor>) {
+    pub fn committed(&mut self, what: Option<Positions>) {
         let Some(what) = what else {
             return;
         };
-        if self.fetched.as_ref().map(Cursor::topic) == Some(what.topic()) {
-            let is_pending = |index, next| what.position(index).is_none_or(|at| at < next);
-            self.pending.retain(|index, next| is_pending(*index, *next));
-        }
+        self.pending
+            .retain(|id, next| what.get(*id).is_none_or(|at| at < *next));
         self.committed = Some(what);
         self.keep(&self.owned());
     }
 
     /// Returns the next poll's `after`. It includes revoked partitions, so that their new owners wait.
-    pub(super) fn after(&self) -> Option<Cursor> {
-        let after = self.last_offered().map(|it| self.with_fetched(it));
+    pub(super) fn after(&self) -> Option<Positions> {
+        let after = self.last_offered().map(|it| self.with_fetched(&it));
         let is_busy = self.offered.is_some() || self.processing.is_some();
         // An idle member omits `after`. The poll then reads from the group's commits, and so sees an offset reset.
         after.filter(|after| is_busy || Some(after) != self.finished.as_ref())
     }
 
     /// Drops all partitions except the `owned` ones and those with uncommitted offered records.
-    pub(super) fn keep(&mut self, owned: &BTreeSet<PartitionIndex>) {
-        let retain = |place: &mut Cursor, is_kept: &dyn Fn(&PartitionIndex) -> bool| {
-            let kept = place.positions().iter().copied();
-            *place = Cursor::new(place.topic(), kept.filter(|(index, _)| is_kept(index)));
-        };
+    pub(super) fn keep(&mut self, owned: &BTreeSet<PartitionId>) {
         if let Some(fetched) = &mut self.fetched {
-            retain(fetched, &|index| owned.contains(index));
+            fetched.retain(|id| owned.contains(&id));
         }
         let given = [&mut self.offered, &mut self.processing]
             .into_iter()
@@ -202,28 +205,28 @@ impl Progress {
             .map(|(place, _)| place)
             .chain(done.into_iter().flatten())
         {
-            retain(place, &|index| {
-                owned.contains(index) || self.pending.contains_key(index)
-            });
+            place.retain(|id| owned.contains(&id) || self.pending.contains_key(&id));
         }
     }
 
     /// Returns whether a revoked partition has offered records that are not committed yet.
     pub fn has_revoked(&self) -> bool {
         let owned = self.owned();
-        self.pending.keys().any(|index| !owned.contains(index))
+        self.pending.keys().any(|id| !owned.contains(id))
     }
 
     /// Releases the revoked partitions, so that their new owners receive the unfinished records.
     pub fn abandon_revoked(&mut self) {
         let owned = self.owned();
-        self.pending.retain(|index, _| owned.contains(index));
+        self.pending.retain(|id, _| owned.contains(id));
         self.keep(&owned);
     }
 
-    fn owned(&self) -> BTreeSet<PartitionIndex> {
-        let positions = self.fetched.iter().flat_map(Cursor::positions);
-        positions.map(|(index, _)| *index).collect()
+    fn owned(&self) -> BTreeSet<PartitionId> {
+        self.fetched
+            .as_ref()
+            .map(Positions::partitions)
+            .unwrap_or_default()
     }
 
     /// Drops all positions, so that the next poll starts at the group's commits.

@@ -6,13 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use http_api::PollAnswer;
-use model::{PartitionIndex, TopicName};
+use model::PartitionId;
 
-use wire::cursor::Cursor;
-
-use super::membership::parse_cursor;
-use crate::CallError;
+use super::{Positions, Topics};
 
 /// The revoked partitions that still appear in poll responses.
 #[derive(Debug, Default)]
@@ -20,7 +16,7 @@ pub struct Revocations {
     /// Whether the member never commits. The coordinator then holds no revoked partitions for it.
     never_commits: bool,
     generation: Option<u32>,
-    revoked: BTreeSet<PartitionIndex>,
+    revoked: BTreeSet<PartitionId>,
 }
 
 impl Revocations {
@@ -32,55 +28,56 @@ impl Revocations {
         }
     }
 
-    /// Returns the response's cursor without the revoked partitions. `after` is the cursor that the poll has sent.
+    /// Returns a response's positions without the revoked partitions. `after` is the position that the poll has sent.
     pub fn owned(
         &mut self,
-        topic: &TopicName,
-        answer: &PollAnswer<'_>,
-        after: Option<&Cursor>,
-    ) -> Result<Cursor, CallError> {
-        let places = parse_cursor(&answer.cursor)?;
+        response: &Topics,
+        generation: Option<u32>,
+        after: Option<&Positions>,
+    ) -> Positions {
+        let mut positions = response.positions();
         if self.never_commits {
-            return Ok(places);
+            return positions;
         }
-        let positions = || places.positions().iter().copied();
-        if std::mem::replace(&mut self.generation, answer.generation) != answer.generation {
-            self.revoked = positions().map(|(index, _)| index).collect();
-            let assignment = answer.assignment.as_ref();
-            let assigned = assignment.and_then(|it| it.get(topic.as_str()));
-            for index in assigned.into_iter().flatten() {
-                self.revoked.remove(&PartitionIndex(*index));
-            }
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            self.revoked = positions.partitions();
+            self.revoked.retain(|id| !response.is_assigned(*id));
         }
         // For a revoked partition, the coordinator only echoes the requested position.
-        let after = after.filter(|after| after.topic() == places.topic());
-        self.revoked.retain(|index| {
-            let asked = after.and_then(|after| after.position(*index));
-            asked.is_some() && asked == places.position(*index)
+        self.revoked.retain(|id| {
+            let asked = after.and_then(|after| after.get(*id));
+            asked.is_some() && asked == positions.get(*id)
         });
-        let owned = positions().filter(|(index, _)| !self.revoked.contains(index));
-        Ok(Cursor::new(places.topic(), owned))
+        positions.retain(|id| !self.revoked.contains(&id));
+        positions
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use model::{Offset, TopicId};
+    use http_api::PollAnswer;
+    use model::{Offset, PartitionIndex, TopicId};
 
     use super::*;
+    use crate::consumer::Selection;
 
-    type Positions = &'static [(u32, u64)];
+    const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
-    fn at(positions: Positions) -> Cursor {
-        let place = |&(index, next)| (PartitionIndex(index), Offset::new(next).unwrap());
-        Cursor::new(TopicId::from_bytes([7; 16]), positions.iter().map(place))
+    type Offsets = &'static [(u32, u64)];
+
+    fn at(offsets: Offsets) -> Positions {
+        let position = |&(index, next)| {
+            let (topic, index) = (TOPIC, PartitionIndex(index));
+            (PartitionId { topic, index }, Offset::new(next).unwrap())
+        };
+        offsets.iter().map(position).collect()
     }
 
     #[test]
     fn a_partition_is_revoked_while_answers_only_echo_its_position() {
         // Columns: the generation, the poll's `after`, the response's cursor, the result. Partition 0 is always
         // assigned.
-        let steps: [(u32, Positions, Positions, Positions); 6] = [
+        let steps: [(u32, Offsets, Offsets, Offsets); 6] = [
             (1, &[], &[(0, 5), (1, 5)], &[(0, 5), (1, 5)]),
             (1, &[(0, 5), (1, 5)], &[(0, 5), (1, 5)], &[(0, 5), (1, 5)]),
             (2, &[(0, 5), (1, 5)], &[(0, 5), (1, 5)], &[(0, 5)]),
@@ -88,18 +85,21 @@ mod tests {
             (2, &[(0, 6), (1, 2)], &[(0, 6), (1, 5)], &[(0, 6), (1, 5)]),
             (3, &[(0, 6), (1, 5)], &[(0, 6)], &[(0, 6)]),
         ];
-        let (mut revocations, topic) = (Revocations::default(), "t".parse().unwrap());
+        let mut revocations = Revocations::default();
+        let topic = Selection::One("t".parse().unwrap());
         for (generation, after, cursor, expected) in steps {
             let answer = PollAnswer {
                 records: Vec::new(),
                 gaps: Vec::new(),
                 unavailable: Vec::new(),
-                cursor: at(cursor).encode(),
+                cursor: at(cursor).of_topic(TOPIC).encode(),
+                topic_ids: None,
                 generation: Some(generation),
                 assignment: Some([("t".to_owned(), vec![0])].into()),
             };
-            let owned = revocations.owned(&topic, &answer, Some(&at(after)));
-            assert_eq!(owned, Ok(at(expected)), "{generation} {after:?}");
+            let topics = Topics::parse(&topic, &answer).unwrap();
+            let owned = revocations.owned(&topics, answer.generation, Some(&at(after)));
+            assert_eq!(owned, at(expected), "{generation} {after:?}");
         }
     }
 }

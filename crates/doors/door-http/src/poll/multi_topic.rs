@@ -24,6 +24,7 @@ pub(super) async fn poll(
 ) -> Reply {
     let client = door.client();
     refuse_partitions(query.partition.as_deref())?;
+    let has_ids = query.topic_ids == Some(true);
     let polled = if query.group.is_some() {
         reader.refuse_link("a browser reads for a group with POST /poll")?;
         let poll = group_poll(door, topics, query)?;
@@ -40,7 +41,7 @@ pub(super) async fn poll(
         client.poll_topics(poll)
     };
     reader.connection.allow_parking();
-    respond(door, door.wait_for_records(polled).await??)
+    respond(door, door.wait_for_records(polled).await??, has_ids)
 }
 
 pub(crate) async fn head(door: &Door, topics: &TopicSet, media_type: &'static str) -> Reply {
@@ -84,7 +85,11 @@ fn plain_poll(door: &Door, topics: TopicSet, query: PollQuery) -> Result<MultiPo
         query.from.as_deref(),
     )?;
     Ok(MultiPoll {
-        max_records: max_records(query.max)?,
+        max_records: match (query.max, query.topic_ids) {
+            // Lists the topics without reading.
+            (Some(0), Some(true)) => 0,
+            (max, _) => max_records(max)?,
+        },
         wait: wait_time(query.timeout_ms),
         ..options.multi_poll(door, topics, start)
     })
@@ -121,13 +126,16 @@ fn group_poll(
     })
 }
 
-fn respond(door: &Door, polled: MultiPolled) -> Reply {
+fn respond(door: &Door, polled: MultiPolled, has_ids: bool) -> Reply {
+    let ids = polled.ids.iter();
+    let ids = ids.map(|(name, id)| (name.to_string(), id.to_string()));
     let given = polled.assignment.as_ref();
     let mut answer = PollAnswer {
         records: Vec::new(),
         gaps: polled.topics.iter().flat_map(gaps).collect(),
         unavailable: unavailable_in(&polled.unavailable),
         cursor: polled.cursor.encode(),
+        topic_ids: has_ids.then(|| ids.collect()),
         generation: given.map(|given| given.generation),
         assignment: given.map(assignment),
     };

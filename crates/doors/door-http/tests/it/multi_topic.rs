@@ -52,6 +52,27 @@ async fn records_name_their_topic_unless_the_request_has_only_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_ids_list_the_topics_that_are_not_excluded() {
+    let node = node().await;
+    let mut expected = json!({});
+    for topic in ["t.a", "t.b", "t.old.1", "t.old.2"] {
+        node.publish(topic, "1").await;
+        if ["t.a", "t.old.2"].contains(&topic) {
+            expected[topic] = node.get_ok(&format!("/admin/topics/{topic}")).await["id"].clone();
+        }
+    }
+    let path = "/poll?topic=t.*,!t.b,!t.old.*,t.old.2&from=earliest";
+    let read = node.get_ok(path).await;
+    assert_eq!(lines(&read), ["t.a:1", "t.old.2:1"]);
+    assert_eq!(read.get("topic_ids"), None);
+    for (rest, records) in [("max=0", 0), ("max=9", 2), ("group=g&consumer=c", 2)] {
+        let read = node.get_ok(&format!("{path}&topic_ids=true&{rest}")).await;
+        assert_eq!(read["topic_ids"], expected, "{rest}");
+        assert_eq!(lines(&read).len(), records, "{rest}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_selections_starts_and_cursors_are_refused() {
     let node = node().await;
     node.publish("audit", "1").await;
@@ -65,6 +86,9 @@ async fn invalid_selections_starts_and_cursors_are_refused() {
             "invalid_topic_name",
         ),
         (json!({"topic": "a*>"}), "invalid_topic_name"),
+        (json!({"topic": "a,!b"}), "invalid_topic_name"),
+        (json!({"topic": "a*", "max": 0}), "invalid_query"),
+        (json!({"topic": "a", "topic_ids": true}), "invalid_query"),
         (json!({"topics": []}), "invalid_topic_name"),
         (json!({"topic": "a", "topics": ["b"]}), "invalid_query"),
         (json!({"topic": "a*", "partition": "0"}), "invalid_query"),

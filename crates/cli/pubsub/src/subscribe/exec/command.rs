@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hark_client::Backoff;
+use hark_client::consumer::Selection;
 use http_api::RecordAnswer;
-use model::TopicName;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::note;
 use tokio::sync::watch;
@@ -30,7 +30,7 @@ const VARIABLE_BYTES_MAX: usize = 100 * 1024;
 #[derive(Debug)]
 pub(super) struct CommandHandler {
     pub(super) command: String,
-    pub(super) topic: TopicName,
+    pub(super) topic: Selection,
     pub(super) retries: u32,
     pub(super) failed_topic: Option<FailedTopic>,
     pub(super) slots: Arc<JobSlots>,
@@ -41,7 +41,7 @@ pub(super) struct CommandHandler {
 #[derive(Debug)]
 pub(in crate::subscribe) struct Invocation<'a> {
     pub command: &'a str,
-    pub topic: &'a TopicName,
+    pub topic: &'a str,
     pub message: &'a RecordAnswer<'a>,
     /// The payload, decrypted if it was sealed.
     pub input: &'a [u8],
@@ -91,7 +91,7 @@ impl CommandHandler {
             runs += 1;
             let invocation = Invocation {
                 command: &self.command,
-                topic: &self.topic,
+                topic: self.topic.topic_of(message),
                 message,
                 input: bytes,
                 attempt: runs,
@@ -157,7 +157,7 @@ impl Invocation<'_> {
                 .arg("-c")
                 .arg(self.command)
                 .stdin(system::os::pipe::standard_input(self.input)?)
-                .env("HARK_TOPIC", self.topic.as_str())
+                .env("HARK_TOPIC", self.topic)
                 .env("HARK_PARTITION", of.partition.to_string())
                 .env("HARK_OFFSET", of.offset.to_string())
                 .env("HARK_TIMESTAMP", of.timestamp.to_string())
@@ -207,8 +207,9 @@ fn variable(command: &mut Command, name: &str, value: Option<&[u8]>) {
 }
 
 pub(in crate::subscribe) fn place(message: &RecordAnswer<'_>) -> String {
-    format!(
-        "offset {} of partition {}",
-        message.offset, message.partition
-    )
+    let (offset, partition) = (message.offset, message.partition);
+    match &message.topic {
+        Some(topic) => format!("offset {offset} of partition {partition} of '{topic}'"),
+        None => format!("offset {offset} of partition {partition}"),
+    }
 }

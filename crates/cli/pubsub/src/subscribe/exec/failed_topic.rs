@@ -8,6 +8,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use envelope::OpenError;
+use hark_client::consumer::Selection;
 use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
 use http_api::{
     ConfigRequest, Encoding, HeaderValue, Headers, PublishRequest, Receipt, RecordAnswer,
@@ -37,7 +38,7 @@ const PAUSE_AFTER_RAISE: Duration = Duration::from_millis(300);
 #[derive(Debug)]
 pub(super) struct FailedTopic {
     pub(super) name: TopicName,
-    pub(super) source: TopicName,
+    pub(super) source: Selection,
     pub(super) group: Option<String>,
     pub(super) client: Client,
     pub(super) phase: watch::Receiver<Phase>,
@@ -104,7 +105,7 @@ impl FailedTopic {
             Some(refusal) => format!(
                 "hark: {what}: the message is in '{topic}' now, without its {}: {refusal}; the original is in '{}'",
                 form.omitted().replace(',', ", "),
-                self.source
+                self.source.topic_of(message)
             ),
         });
         Ok(JobEnd::Done)
@@ -159,7 +160,7 @@ impl FailedTopic {
             ..PublishRequest::default()
         };
         if form == Form::Reference {
-            record.message = Some(reference(&self.source, of));
+            record.message = Some(reference(self.source.topic_of(of), of));
             return Ok(record);
         }
         // Send key and payload as base64: JSON escapes can be six times as long, and exceed the request size limit.
@@ -197,7 +198,7 @@ impl FailedTopic {
         form: Form,
     ) -> impl Iterator<Item = (String, Vec<HeaderValue>)> {
         let mut headers = vec![
-            ("topic", self.source.to_string()),
+            ("topic", self.source.topic_of(of).to_owned()),
             ("partition", of.partition.to_string()),
             ("offset", of.offset.to_string()),
             ("timestamp", of.timestamp.to_string()),
@@ -272,9 +273,9 @@ fn is_about_record(error: &CallError) -> bool {
 }
 
 /// Returns `TOPIC/PARTITION/OFFSET`. A name that is too long becomes a pattern: its beginning and `*`.
-fn reference(topic: &TopicName, message: &RecordAnswer<'_>) -> String {
+fn reference(name: &str, message: &RecordAnswer<'_>) -> String {
     let place = format!("/{}/{}", message.partition, message.offset);
-    let (name, room) = (topic.as_str(), REFERENCE_BYTES_MAX - place.len());
+    let room = REFERENCE_BYTES_MAX - place.len();
     match name.get(..room - 1).filter(|_| name.len() > room) {
         Some(beginning) => format!("{beginning}*{place}"),
         None => format!("{name}{place}"),

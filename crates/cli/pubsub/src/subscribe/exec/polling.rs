@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::consumer::{POLL_WAIT, POLL_WAIT_BRIEF, keep_alive};
+use hark_client::consumer::{POLL_WAIT, POLL_WAIT_BRIEF, Positions, Topics};
 use hark_client::{CallError, ErrorCode, Request};
-use http_api::{PollAnswer, RecordAnswer};
+use http_api::PollAnswer;
 use terminal::exit::Outcome;
 use tokio::time::sleep;
-use wire::cursor::Cursor;
 
 use super::{Event, Runner};
 
@@ -23,7 +22,7 @@ pub(super) enum Committing {
     /// distinguishes the two.
     Refused,
     /// The commit is sent as a poll's `cursor`, which never rewinds offsets and is accepted for a revoked partition.
-    ByPoll(Cursor),
+    ByPoll(Positions),
 }
 
 impl Runner {
@@ -39,13 +38,14 @@ impl Runner {
         }
         self.committing = Committing::ByRequest;
         let (client, member) = (self.reader.context.client.clone(), Arc::clone(member));
+        let cursor = self.topics.commit_cursor(&place);
         self.tasks.spawn(async move {
-            let result = member.commit(&client, &place).await;
+            let result = member.commit(&client, cursor).await;
             Event::Committed(place, result)
         });
     }
 
-    pub(super) fn on_committed(&mut self, place: &Cursor, result: Result<(), CallError>) {
+    pub(super) fn on_committed(&mut self, place: &Positions, result: Result<(), CallError>) {
         self.committing = Committing::Idle;
         match result {
             Ok(()) => {
@@ -85,9 +85,8 @@ impl Runner {
             .after()
             .or_else(fetched)
             .filter(|_| !self.reads_at_commits);
-        let busy_after = self.after.as_ref().filter(|_| self.running > 0);
-        let commit = commit.or_else(|| busy_after.map(keep_alive));
-        let request = self.poll(most, wait).query_opt("cursor", commit);
+        let keep_alive = (self.after.is_some() && self.running > 0).then(Positions::default);
+        let request = self.poll(most, wait, commit.or(keep_alive).as_ref());
         let client = self.reader.context.client.clone();
         self.is_polling = true;
         self.tasks.spawn(async move {
@@ -97,7 +96,7 @@ impl Runner {
     }
 
     /// Returns the positions that the next poll is to commit.
-    fn commit_for_poll(&mut self) -> Option<Cursor> {
+    fn commit_for_poll(&mut self) -> Option<Positions> {
         let is_due = match self.committing {
             Committing::Refused => true,
             Committing::Idle => self.queue.has_handover_commit(),
@@ -111,22 +110,13 @@ impl Runner {
         place
     }
 
-    fn poll(&self, most: usize, wait: Duration) -> Request {
-        let wait = self.reader.context.client.poll_wait(wait);
-        let request = Request::poll(&self.reader.topic, most as u64, wait);
-        if let Some(member) = &self.member {
-            return member
-                .identify(request)
-                .query_opt("after", self.after.as_ref());
-        }
-        let request = request
-            .query_opt("partition", self.reader.partition_list())
-            .query_opt("prefer", self.reader.prefer.as_ref())
-            .query_opt("order", self.reader.is_by_time.then_some("hlc"));
-        match &self.fetched {
-            Some(fetched) => request.query("cursor", fetched),
-            None => request.query_opt("from", self.reader.from.as_ref()),
-        }
+    fn poll(&self, most: usize, wait: Duration, commit: Option<&Positions>) -> Request {
+        let Some(member) = &self.member else {
+            let cursor = self.cursor.as_deref();
+            return self.reader.standalone_poll(most as u64, wait, cursor);
+        };
+        let limits = (most as u64, self.reader.context.client.poll_wait(wait));
+        member.identify(self.topics.member_poll(limits, commit, self.after.as_ref()))
     }
 
     pub(super) async fn on_polled(
@@ -155,28 +145,28 @@ impl Runner {
             // Generation 0 means that the group's rebalance is still waiting for other members.
             return Ok(());
         }
-        let (topic, after) = (&self.reader.topic, self.after.as_ref());
-        let up_to = self.revocations.owned(topic, &answer, after)?;
-        self.reader.enter(&answer.cursor);
-        self.reader.check_topic_exists(&answer.cursor);
+        self.reader.on_poll(&mut answer)?;
+        if self.member.is_none() {
+            self.queue.extend(answer.records);
+            self.cursor = Some(answer.cursor);
+            return Ok(());
+        }
         self.idle
             .update(&answer, self.reader.missing_topic.is_missing());
-        self.reader.unavailable.update(answer.unavailable);
-        self.reader.printer.gaps(&answer.gaps);
-        if self.member.is_some() {
-            let came = answer.records.len();
-            // A server of an earlier release redelivers uncommitted messages at once, so the next poll must wait.
-            let has_repeats = self.queue.fetch(answer.records, &up_to) < came;
-            self.pause = match has_repeats {
-                true => POLL_WAIT_BRIEF,
-                false => Duration::ZERO,
-            };
-        } else {
-            let reader = &self.reader;
-            let is_asked = |it: &RecordAnswer<'_>| !reader.is_beyond_end(it.partition, it.offset);
-            answer.records.retain(is_asked);
-            self.queue.extend(answer.records);
-        }
+        let topics = Topics::parse(&self.topics.selection, &answer)?;
+        let after = self.after.as_ref();
+        let up_to = self.revocations.owned(&topics, answer.generation, after);
+        let obsolete = self.topics.update(topics);
+        self.queue.drop_topics(&obsolete);
+        let came = answer.records.len();
+        let records = answer.records.into_iter();
+        let messages = records.filter_map(|it| Some((self.topics.partition_of(&it)?, it)));
+        // A server of an earlier release redelivers uncommitted messages at once, so the next poll must wait.
+        let has_repeats = self.queue.fetch(messages.collect(), &up_to) < came;
+        self.pause = match has_repeats {
+            true => POLL_WAIT_BRIEF,
+            false => Duration::ZERO,
+        };
         self.fetched = Some(up_to);
         Ok(())
     }
@@ -186,17 +176,27 @@ impl Runner {
             (Some(_), Some(_)) if error.is_membership_lost() => self.queue.rewind(),
             (Some(_), Some(_)) if error.is_stale_cursor() => self.queue.clear(),
             (Some(_), _)
-                if error.code() == Some(ErrorCode::InvalidQuery) && self.after.is_some() =>
+                if error.code() == Some(ErrorCode::InvalidQuery)
+                    && self.after.is_some()
+                    && !self.reader.topic.is_several() =>
             {
                 self.reads_at_commits = true;
                 return Ok(());
             }
-            (None, Some(fetched)) if error.is_about_login() && self.reader.origin.is_matched() => {
-                self.reader.bookmark.set(Some(fetched.encode()));
+            (None, _)
+                if self.cursor.is_some()
+                    && error.is_about_login()
+                    && self.reader.origin.is_matched() =>
+            {
+                self.reader.bookmark.set(self.cursor.clone());
                 self.denied = Some(error.into());
                 return Ok(());
             }
-            _ => return self.reader.retry.pause(error).await,
+            _ => {
+                self.reader.recover(error).await?;
+                self.topics.selection.clone_from(&self.reader.topic);
+                return Ok(());
+            }
         }
         self.fetched = None;
         Ok(())

@@ -8,29 +8,28 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use hark_client::consumer::Positions;
 use http_api::{Encoding, RecordAnswer};
-use model::{Offset, PartitionIndex, TopicId};
-use wire::cursor::Cursor;
+use model::{Offset, PartitionId, TopicId};
 
 type Message = RecordAnswer<'static>;
-/// Whether the key is UTF-8 rather than base64, and its text.
-type Key = (bool, String);
+/// The topic if several are read, whether the key is UTF-8 rather than base64, and its text.
+type Key = (Option<String>, bool, String);
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    waiting: VecDeque<Message>,
+    waiting: VecDeque<Job>,
     /// Keys of running messages. The next message with the same key waits.
     busy: BTreeSet<Key>,
-    topic: Option<TopicId>,
     /// Empty without a group.
-    partitions: BTreeMap<u32, Partition>,
+    partitions: BTreeMap<PartitionId, Partition>,
 }
 
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) message: Message,
-    /// The id of the message's topic, which may be replaced by another of the same name while the job runs.
-    topic: Option<TopicId>,
+    /// `None` without a group. The topic may be replaced by another of the same name while the job runs.
+    partition: Option<PartitionId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,46 +63,57 @@ enum State {
 
 impl Queue {
     pub(super) fn extend(&mut self, messages: Vec<Message>) {
-        self.waiting.extend(messages);
+        let partition = None;
+        let jobs = messages
+            .into_iter()
+            .map(|message| Job { message, partition });
+        self.waiting.extend(jobs);
     }
 
-    /// Adds a group poll's response, whose cursor lists the member's partitions. Returns the number of new messages.
-    pub(super) fn fetch(&mut self, messages: Vec<Message>, up_to: &Cursor) -> usize {
-        if self.topic.replace(up_to.topic()) != Some(up_to.topic()) {
-            // The topic has a new id. The old id is fully committed or was deleted, so its positions are obsolete.
-            self.clear();
-        }
-        let places = up_to.positions().iter().filter(|(_, at)| is_known(*at));
-        let places: BTreeMap<u32, u64> = places.map(|(index, at)| (index.0, at.get())).collect();
+    /// Adds a group poll's response, whose positions list the member's partitions. Returns the number of new messages.
+    pub(super) fn fetch(
+        &mut self,
+        messages: Vec<(PartitionId, Message)>,
+        up_to: &Positions,
+    ) -> usize {
+        let places = up_to.iter().filter(|(_, at)| is_known(*at));
+        let places: BTreeMap<_, _> = places.map(|(id, at)| (id, at.get())).collect();
         self.partitions
-            .retain(|index, partition| places.contains_key(index) || partition.revoke());
+            .retain(|id, partition| places.contains_key(id) || partition.revoke());
         let mut firsts = BTreeMap::new();
-        for message in &messages {
-            firsts.entry(message.partition).or_insert(message.offset);
+        for (id, message) in &messages {
+            firsts.entry(*id).or_insert(message.offset);
         }
-        for (index, next) in places {
-            let partition = self.partitions.entry(index).or_insert_with(Partition::new);
-            partition.advance(firsts.get(&index).copied(), next);
+        for (id, next) in places {
+            let partition = self.partitions.entry(id).or_insert_with(Partition::new);
+            partition.advance(firsts.get(&id).copied(), next);
         }
         self.drop_closed();
         let before = self.waiting.len();
-        for message in messages {
-            if let Some(partition) = self.partitions.get_mut(&message.partition)
+        for (id, message) in messages {
+            if let Some(partition) = self.partitions.get_mut(&id)
                 && message.offset >= partition.committed
                 && !partition.open.contains_key(&message.offset)
             {
                 partition.open.insert(message.offset, State::Waiting);
-                self.waiting.push_back(message);
+                let partition = Some(id);
+                self.waiting.push_back(Job { message, partition });
             }
         }
         self.waiting.len() - before
     }
 
+    /// Drops the positions and waiting messages of topics that are fully committed or were deleted.
+    pub(super) fn drop_topics(&mut self, topics: &BTreeSet<TopicId>) {
+        self.partitions.retain(|id, _| !topics.contains(&id.topic));
+        self.drop_closed();
+    }
+
     /// Removes the waiting messages that their partition no longer tracks.
     fn drop_closed(&mut self) {
-        self.waiting.retain(|message| {
-            let partition = self.partitions.get(&message.partition);
-            partition.is_some_and(|it| it.open.contains_key(&message.offset))
+        self.waiting.retain(|job| {
+            let partition = job.partition.and_then(|id| self.partitions.get(&id));
+            partition.is_some_and(|it| it.open.contains_key(&job.message.offset))
         });
     }
 
@@ -125,44 +135,43 @@ impl Queue {
     /// Starts the next message whose key is free, among the first `window` waiting ones.
     pub(super) fn start(&mut self, window: usize) -> Option<Job> {
         let mut candidates = self.waiting.iter().take(window);
-        self.start_at(candidates.position(|message| self.is_free(message))?)
+        self.start_at(candidates.position(|job| self.is_free(job))?)
     }
 
     /// Starts the next message whose key is free and that a later message of its partition has overtaken.
     pub(super) fn start_overtaken(&mut self) -> Option<Job> {
         let partitions = self.partitions.iter();
-        let ends: BTreeMap<u32, u64> = partitions
+        let ends: BTreeMap<PartitionId, u64> = partitions
             .filter(|(_, it)| !it.open.values().any(|state| *state == State::Unfinished))
-            .filter_map(|(index, it)| Some((*index, it.started_end()?)))
+            .filter_map(|(id, it)| Some((*id, it.started_end()?)))
             .collect();
-        let is_overtaken =
-            |it: &Message| ends.get(&it.partition).is_some_and(|end| it.offset < *end);
+        let is_overtaken = |job: &Job| {
+            let end = job.partition.and_then(|id| ends.get(&id));
+            end.is_some_and(|end| job.message.offset < *end)
+        };
         let mut waiting = self.waiting.iter();
         self.start_at(waiting.position(|it| is_overtaken(it) && self.is_free(it))?)
     }
 
-    fn is_free(&self, message: &Message) -> bool {
-        key(message).is_none_or(|key| !self.busy.contains(&key))
+    fn is_free(&self, job: &Job) -> bool {
+        key(&job.message).is_none_or(|key| !self.busy.contains(&key))
     }
 
     fn start_at(&mut self, index: usize) -> Option<Job> {
-        let message = self.waiting.remove(index)?;
-        self.busy.extend(key(&message));
-        if let Some(state) = self.state_of(&message) {
+        let job = self.waiting.remove(index)?;
+        self.busy.extend(key(&job.message));
+        if let Some(state) = self.state_of(&job) {
             *state = State::Running;
         }
-        let topic = self.topic;
-        Some(Job { message, topic })
+        Some(job)
     }
 
     /// Records the end of a job. The key of an unfinished one stays blocked, so that no later message passes it.
-    pub(super) fn end(&mut self, Job { message, topic }: Job, end: JobEnd) {
-        if let Some(key) = key(&message).filter(|_| end != JobEnd::Unfinished) {
+    pub(super) fn end(&mut self, job: Job, end: JobEnd) {
+        if let Some(key) = key(&job.message).filter(|_| end != JobEnd::Unfinished) {
             self.busy.remove(&key);
         }
-        let is_current = topic == self.topic;
-        let state = self.state_of(&message);
-        let Some(state) = state.filter(|state| is_current && **state == State::Running) else {
+        let Some(state) = self.state_of(&job).filter(|it| **it == State::Running) else {
             return;
         };
         *state = match end {
@@ -171,13 +180,13 @@ impl Queue {
             JobEnd::Unfinished => State::Unfinished,
         };
         if end == JobEnd::NotStarted {
-            self.waiting.push_front(message);
+            self.waiting.push_front(job);
         }
     }
 
-    fn state_of(&mut self, message: &Message) -> Option<&mut State> {
-        let partition = self.partitions.get_mut(&message.partition)?;
-        partition.open.get_mut(&message.offset)
+    fn state_of(&mut self, job: &Job) -> Option<&mut State> {
+        let partition = self.partitions.get_mut(&job.partition?)?;
+        partition.open.get_mut(&job.message.offset)
     }
 
     pub(super) fn waiting(&self) -> usize {
@@ -186,13 +195,17 @@ impl Queue {
 
     /// Returns the position from which the next poll reads. It lists revoked partitions too, so that their new owners
     /// wait.
-    pub(super) fn after(&self) -> Option<Cursor> {
-        self.cursor(|partition| partition.fetched)
+    pub(super) fn after(&self) -> Option<Positions> {
+        self.positions(|partition| partition.fetched)
+    }
+
+    pub(super) fn commits(&self) -> Option<Positions> {
+        self.positions(|partition| Some(partition.committed))
     }
 
     /// Returns the positions that are done and not committed yet.
-    pub(super) fn uncommitted(&self) -> Option<Cursor> {
-        self.cursor(Partition::uncommitted)
+    pub(super) fn uncommitted(&self) -> Option<Positions> {
+        self.positions(Partition::uncommitted)
     }
 
     /// Returns whether messages started before their partition was revoked are still uncommitted.
@@ -207,12 +220,9 @@ impl Queue {
     }
 
     /// Records a commit, and drops the revoked partitions that it completes.
-    pub(super) fn committed(&mut self, place: &Cursor) {
-        if self.topic != Some(place.topic()) {
-            return;
-        }
-        for (index, at) in place.positions() {
-            if let Some(partition) = self.partitions.get_mut(&index.0) {
+    pub(super) fn committed(&mut self, place: &Positions) {
+        for (id, at) in place.iter() {
+            if let Some(partition) = self.partitions.get_mut(&id) {
                 partition.skip_to(at.get());
             }
         }
@@ -220,12 +230,10 @@ impl Queue {
             .retain(|_, it| !it.is_revoked || it.is_handing_over());
     }
 
-    fn cursor(&self, position: impl Fn(&Partition) -> Option<u64>) -> Option<Cursor> {
-        let positions = self.partitions.iter().filter_map(|(index, partition)| {
-            Some((PartitionIndex(*index), Offset::new(position(partition)?)?))
-        });
-        let positions: Vec<_> = positions.collect();
-        (!positions.is_empty()).then_some(Cursor::new(self.topic?, positions))
+    fn positions(&self, position: impl Fn(&Partition) -> Option<u64>) -> Option<Positions> {
+        let partitions = self.partitions.iter();
+        let positions = partitions.filter_map(|(id, it)| Some((*id, Offset::new(position(it)?)?)));
+        Some(positions.collect::<Positions>()).filter(|it| !it.is_empty())
     }
 }
 
@@ -291,6 +299,7 @@ impl Partition {
 fn key(message: &Message) -> Option<Key> {
     let key = message.key.as_ref()?;
     Some((
+        message.topic.as_deref().map(str::to_owned),
         message.key_encoding == Encoding::Utf8,
         key.as_ref().to_owned(),
     ))

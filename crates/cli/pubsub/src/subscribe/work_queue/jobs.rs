@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use hark_client::{CallError, Lease, Verdict, Worker};
 use http_api::LeasedRecordAnswer;
-use model::TopicName;
 use terminal::exit::{Outcome, While as _};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -42,7 +41,7 @@ struct Runner {
 struct Handler {
     worker: Worker,
     command: String,
-    topic: TopicName,
+    topic: String,
     phase: watch::Receiver<Phase>,
 }
 
@@ -63,7 +62,7 @@ pub(super) async fn run(
     let handler = Handler {
         worker: source.worker.clone(),
         command: command.to_owned(),
-        topic: source.reader.topic.clone(),
+        topic: source.reader.topic.to_string(),
         phase: phase.subscribe(),
     };
     let mut runner = Runner {

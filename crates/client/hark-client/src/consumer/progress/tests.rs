@@ -1,16 +1,20 @@
-use model::TopicId;
+use model::PartitionIndex;
 
 use super::*;
 
-fn place(next: u64) -> Cursor {
-    let next = Offset::new(next).unwrap();
-    Cursor::new(TopicId::from_bytes([7; 16]), [(PartitionIndex(0), next)])
+const PARTITION: PartitionId = PartitionId {
+    topic: TopicId::from_bytes([7; 16]),
+    index: PartitionIndex(0),
+};
+
+fn place(next: u64) -> Positions {
+    Positions::from_iter([(PARTITION, Offset::new(next).unwrap())])
 }
 
 /// Simulates a reader that takes each burst after the given milliseconds, and returns the resulting burst sizes.
 fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
     let (mut progress, mut now) = (Progress::new(), Instant::now());
-    progress.fetch(place(100), None);
+    progress.fetch(place(100), None, &BTreeSet::new());
     let mut at = 0;
     let sizes = times.iter().map(|time| {
         at += 1;
@@ -68,9 +72,9 @@ fn the_last_burst_is_not_committed_until_it_is_finished() {
 /// Returns the state after one of five fetched records was taken and its partition was revoked.
 fn revoked() -> Progress {
     let mut progress = Progress::new();
-    progress.fetch(place(5), None);
+    progress.fetch(place(5), None, &BTreeSet::new());
     let mut up_to = progress.last_offered().unwrap();
-    progress.advance_past(&mut up_to, 0, 0);
+    progress.advance_past(&mut up_to, PARTITION, 0);
     progress.offer(up_to, Instant::now());
     assert_eq!(progress.after(), Some(place(5)));
     progress.taken(Instant::now());
@@ -90,7 +94,7 @@ fn a_revoked_partition_is_kept_until_its_offered_messages_are_committed() {
     assert_eq!(progress.uncommitted(), Some(&place(1)));
     assert!(progress.has_revoked());
     progress.committed(Some(place(1)));
-    assert!(!progress.has_revoked() && progress.after().is_none_or(|it| it.positions().is_empty()));
+    assert!(!progress.has_revoked() && progress.after().is_none_or(|it| it.is_empty()));
     assert_eq!(progress.uncommitted(), None);
 }
 
@@ -98,11 +102,16 @@ fn a_revoked_partition_is_kept_until_its_offered_messages_are_committed() {
 fn an_abandoned_partition_is_released_without_a_commit() {
     let mut progress = revoked();
     progress.abandon_revoked();
-    assert!(progress.after().is_none_or(|it| it.positions().is_empty()));
+    assert!(progress.after().is_none_or(|it| it.is_empty()));
     progress.finish();
-    assert!(
-        progress
-            .uncommitted()
-            .is_none_or(|it| it.positions().is_empty())
-    );
+    assert!(progress.uncommitted().is_none_or(|it| it.is_empty()));
+}
+
+#[test]
+fn an_obsolete_topic_is_neither_held_nor_committed() {
+    let mut progress = revoked();
+    progress.fetch(Positions::default(), None, &[PARTITION.topic].into());
+    progress.finish();
+    assert!(!progress.has_revoked());
+    assert!(progress.uncommitted().is_none_or(Positions::is_empty));
 }

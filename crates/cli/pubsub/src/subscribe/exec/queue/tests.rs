@@ -1,6 +1,11 @@
+use model::PartitionIndex;
+
 use super::*;
 
-const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
+const PARTITION: PartitionId = PartitionId {
+    topic: TopicId::from_bytes([7; 16]),
+    index: PartitionIndex(0),
+};
 
 /// A queue, and its running jobs by offset.
 #[derive(Default)]
@@ -49,11 +54,11 @@ impl Worker {
     fn commit(&mut self) -> Option<u64> {
         let place = self.queue.uncommitted()?;
         self.queue.committed(&place);
-        place.position(PartitionIndex(0)).map(Offset::get)
+        place.get(PARTITION).map(Offset::get)
     }
 }
 
-fn messages(first: u64, keys: &str) -> Vec<Message> {
+fn messages(first: u64, keys: &str) -> Vec<(PartitionId, Message)> {
     let message = |(offset, key): (u64, char)| RecordAnswer {
         topic: None,
         partition: 0,
@@ -65,12 +70,45 @@ fn messages(first: u64, keys: &str) -> Vec<Message> {
         key_encoding: Encoding::Utf8,
         message_encoding: Encoding::Utf8,
     };
-    (first..).zip(keys.chars()).map(message).collect()
+    let messages = (first..).zip(keys.chars()).map(message);
+    messages.map(|it| (PARTITION, it)).collect()
 }
 
-fn at(positions: &[(u32, u64)]) -> Cursor {
-    let place = |&(index, next)| (PartitionIndex(index), Offset::new(next).unwrap());
-    Cursor::new(TOPIC, positions.iter().map(place))
+fn at(positions: &[(u32, u64)]) -> Positions {
+    let place = |&(index, next)| {
+        let index = PartitionIndex(index);
+        (
+            PartitionId { index, ..PARTITION },
+            Offset::new(next).unwrap(),
+        )
+    };
+    positions.iter().map(place).collect()
+}
+
+/// Returns a message with the key `a` at offset 0 of another topic, and the position after it.
+fn in_other_topic(name: Option<&'static str>) -> (Vec<(PartitionId, Message)>, Positions) {
+    let topic = TopicId::from_bytes([8; 16]);
+    let (id, mut message) = (
+        PartitionId { topic, ..PARTITION },
+        messages(0, "a").remove(0).1,
+    );
+    message.topic = name.map(Into::into);
+    (
+        vec![(id, message)],
+        Positions::from_iter([(id, Offset::new(1).unwrap())]),
+    )
+}
+
+#[test]
+fn topics_share_neither_keys_nor_commits() {
+    let mut worker = Worker::with("a");
+    let (messages, other) = in_other_topic(Some("other"));
+    let both = at(&[(0, 1)]).iter().chain(other.iter()).collect();
+    worker.queue.fetch(messages, &both);
+    assert_eq!(worker.start(1), [0]);
+    let second = worker.queue.start(1).unwrap();
+    worker.queue.end(second, JobEnd::Done);
+    assert_eq!(worker.queue.uncommitted(), Some(other));
 }
 
 #[test]
@@ -178,12 +216,12 @@ fn a_lost_membership_neither_repeats_nor_skips_messages() {
 fn a_job_of_a_deleted_topic_finishes_nothing_in_the_new_one() {
     let mut worker = Worker::with("-");
     let old = worker.queue.start(1).unwrap();
-    let positions = at(&[(0, 1)]).positions().to_vec();
-    let replaced = Cursor::new(TopicId::from_bytes([8; 16]), positions);
-    worker.queue.fetch(messages(0, "-"), &replaced);
-    worker.start(1);
+    let (messages, replaced) = in_other_topic(None);
+    worker.queue.drop_topics(&[PARTITION.topic].into());
+    worker.queue.fetch(messages, &replaced);
+    assert_eq!(worker.start(1), [0]);
     worker.queue.end(old, JobEnd::Done);
-    assert_eq!(worker.commit(), None);
+    assert_eq!(worker.queue.uncommitted(), None);
 }
 
 #[test]
@@ -196,7 +234,7 @@ fn the_position_after_deleted_records_is_committed() {
 #[test]
 fn an_unresolved_position_is_not_committed() {
     let mut worker = Worker::default();
-    let unknown = Cursor::new(TOPIC, [(PartitionIndex(0), Offset::MAX)]);
+    let unknown = Positions::from_iter([(PARTITION, Offset::MAX)]);
     worker.queue.fetch(Vec::new(), &unknown);
     assert_eq!(worker.commit(), None);
     assert_eq!((worker.fetch(8, "-"), worker.commit()), (1, None));

@@ -1,5 +1,5 @@
-//! Reads several topics at once, each with its own reader, and polls the topic list for new matches. Used with
-//! `--group`, `--exec` and `--until`, and with servers that cannot follow several topics in one request.
+//! Reads several topics from a server of an earlier release, which cannot follow them in one request. Each topic has its
+//! own reader and connection, and the topic list is polled for new matches.
 //!
 //! In a group the command is a single member that subscribes to all its topics, so that single-partition topics are
 //! also spread over the members.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use hark_client::consumer::Membership;
+use hark_client::consumer::{Membership, Selection};
 use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
 use http_api::{GroupAnswer, TopicAnswer, TopicNamesAnswer, TopicsAnswer};
 use model::TopicName;
@@ -25,7 +25,7 @@ use wire::TopicSelector;
 use super::denied::{Bookmark, DeniedTopics, left_out, readable};
 use super::retry::initial_backoff;
 use super::stop::{StopEvents, StopReason};
-use super::{Ends, Subscription, TopicSource, time_of_cluster};
+use super::{EndsByTopic, Subscription, TopicSource, time_of_cluster};
 use crate::group_request;
 
 /// The maximum number of topics, the same as for a group member. Each topic uses one connection.
@@ -37,7 +37,7 @@ const LIST_INTERVAL_FACTOR: u32 = 20;
 const YOUNG_MILLIS: i64 = 30_000;
 const CONCURRENT_DESCRIBES: usize = 16;
 
-struct MultiTopicReader<'a> {
+struct PerTopicReaders<'a> {
     subscription: &'a Subscription,
     member: Option<&'a Membership>,
     stop_events: StopEvents,
@@ -67,10 +67,10 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome {
         });
     }
     let ends = stream::iter(&topics).map(|topic| subscription.ends(topic));
-    let ends: Vec<Option<Ends>> = ends.buffered(CONCURRENT_DESCRIBES).try_collect().await?;
+    let ends: Vec<Option<EndsByTopic>> = ends.buffered(CONCURRENT_DESCRIBES).try_collect().await?;
     let young = young_topics(subscription, &topics).await;
     let member = args.group.as_deref().map(|it| args.membership(it));
-    let mut several = MultiTopicReader {
+    let mut several = PerTopicReaders {
         subscription,
         member: member.as_ref(),
         stop_events: subscription.stop_events()?,
@@ -83,11 +83,11 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome {
     several.finish(end).await
 }
 
-impl<'a> MultiTopicReader<'a> {
+impl<'a> PerTopicReaders<'a> {
     async fn follow(
         &mut self,
         topics: BTreeSet<TopicName>,
-        ends: Vec<Option<Ends>>,
+        ends: Vec<Option<EndsByTopic>>,
         young: &BTreeSet<TopicName>,
     ) -> Outcome<StopReason> {
         let subscription = self.subscription;
@@ -143,9 +143,14 @@ impl<'a> MultiTopicReader<'a> {
         Ok(StopReason::Complete)
     }
 
-    fn begin(&mut self, topic: TopicName, origin: TopicSource, until: Option<Ends>) -> Outcome {
+    fn begin(
+        &mut self,
+        topic: TopicName,
+        origin: TopicSource,
+        until: Option<EndsByTopic>,
+    ) -> Outcome {
         let subscription = self.subscription;
-        let mut reader = subscription.reader(&topic, origin, until)?;
+        let mut reader = subscription.reader(Selection::One(topic.clone()), origin, until)?;
         if let Some(bookmark) = self.denied.remove(&topic) {
             note(&format!("hark: '{topic}' may be read now"));
             reader.bookmark = bookmark;
@@ -234,7 +239,7 @@ impl<'a> MultiTopicReader<'a> {
     }
 }
 
-fn check_count(topics: usize) -> Outcome {
+pub(super) fn check_count(topics: usize) -> Outcome {
     if topics <= TOPICS_MAX {
         return Ok(());
     }

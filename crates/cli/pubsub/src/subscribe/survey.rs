@@ -1,0 +1,174 @@
+//! Warns about the topics that a combined poll silently leaves out: named ones that do not exist, and matching ones
+//! that the user may see but not read.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hark_client::consumer::Selection;
+use hark_client::{CallError, Client, Request};
+use http_api::PollAnswer;
+use model::TopicName;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+use tokio::time::sleep;
+use wire::TopicSelector;
+
+use super::SubscribeArgs;
+use super::denied::left_out;
+use super::missing_topic::MissingTopic;
+use super::per_topic::{check_count, names_once};
+
+const INTERVAL: Duration = Duration::from_secs(3);
+/// The most probes in one turn, so that many denied topics do not delay the first messages.
+const PROBES_PER_TURN: usize = 32;
+
+#[derive(Debug)]
+pub(super) struct Survey {
+    client: Client,
+    /// The names, the patterns and the exclusion of the failed topic.
+    pub(super) selection: Selection,
+    patterns: Vec<TopicSelector>,
+    failed_topic: Option<TopicName>,
+    has_group: bool,
+    /// False with `--until end`, which does not wait for missing topics.
+    waits_for_topics: bool,
+    named: RefCell<BTreeMap<String, MissingTopic>>,
+    denied: RefCell<BTreeSet<String>>,
+    /// Whether the last turn has probed all topics that the server left out.
+    is_complete: Cell<bool>,
+}
+
+impl Survey {
+    pub(super) fn new(client: &Client, args: &SubscribeArgs) -> Self {
+        let (names, patterns): (Vec<_>, Vec<_>) = args
+            .topics
+            .iter()
+            .cloned()
+            .partition(|it| it.name().is_some());
+        let failed_topic = args.failed_topic.clone().filter(|_| !patterns.is_empty());
+        let texts = args.topics.iter().map(TopicSelector::to_string);
+        let texts = texts.chain(failed_topic.iter().map(|it| format!("!{it}")));
+        let named = names
+            .iter()
+            .map(|it| (it.to_string(), MissingTopic::default()));
+        Self {
+            client: client.clone(),
+            selection: Selection::Several(Vec::from_iter(texts).join(",")),
+            patterns,
+            failed_topic,
+            has_group: args.group.is_some(),
+            waits_for_topics: args.until.is_none(),
+            named: RefCell::new(named.collect()),
+            denied: RefCell::default(),
+            is_complete: Cell::new(false),
+        }
+    }
+
+    /// Runs one turn, and returns the topics that exist and may be read. Fails if a named topic may not be read.
+    pub(super) async fn run(&self) -> Result<BTreeSet<String>, CallError> {
+        let request = self.selection.poll(0, Duration::ZERO);
+        let answer: PollAnswer<'_> = self.client.ask(&request.query("from", "earliest")).await?;
+        let readable = BTreeSet::from_iter(answer.topic_ids.unwrap_or_default().into_keys());
+        self.note_readable(readable.iter().map(String::as_str));
+        for (topic, state) in self.named.borrow_mut().iter_mut() {
+            let is_missing = self.waits_for_topics && !readable.contains(topic);
+            if let Some(warning) = state.set(is_missing, topic) {
+                note(&warning);
+            }
+        }
+        let mut omitted = self.matching().await?;
+        omitted.retain(|topic| !readable.contains(topic));
+        self.denied.borrow_mut().retain(|it| omitted.contains(it));
+        omitted.retain(|topic| !self.is_denied(topic));
+        let mut has_denied = false;
+        for topic in omitted.iter().take(PROBES_PER_TURN) {
+            has_denied |= self.probe(topic).await;
+        }
+        self.is_complete
+            .set(omitted.len() <= PROBES_PER_TURN || !has_denied);
+        Ok(readable)
+    }
+
+    /// Runs turns until all denied topics are known.
+    pub(super) async fn run_to_end(&self) -> Result<BTreeSet<String>, CallError> {
+        loop {
+            let readable = self.run().await?;
+            if self.is_complete.get() {
+                return Ok(readable);
+            }
+        }
+    }
+
+    /// Repeats the survey until [`check`](Self::check) fails. Other errors are left to the reader's polls.
+    pub(super) async fn watch(&self) -> Failure {
+        loop {
+            if self.is_complete.replace(true) {
+                sleep(INTERVAL).await;
+            }
+            if let Ok(Err(failure)) = self.run().await.map(|readable| self.check(&readable)) {
+                return failure;
+            }
+        }
+    }
+
+    /// Fails if more topics match than a group member may read, or if topics match and none may be read.
+    pub(super) fn check(&self, readable: &BTreeSet<String>) -> Outcome {
+        let named = self.named.borrow();
+        let missing = named.keys().filter(|it| !readable.contains(*it));
+        match readable.len() + missing.count() {
+            0 if self.is_complete.get() => self.outcome(),
+            count if self.has_group => check_count(count),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn is_denied(&self, topic: &str) -> bool {
+        self.denied.borrow().contains(topic)
+    }
+
+    pub(super) fn note_readable<'a>(&self, topics: impl Iterator<Item = &'a str>) {
+        let mut denied = self.denied.borrow_mut();
+        for topic in topics.filter(|topic| denied.remove(*topic)) {
+            note(&format!("hark: '{topic}' may be read now"));
+        }
+    }
+
+    pub(super) fn explanation(&self) -> Option<String> {
+        let named = self.named.borrow();
+        named.iter().find_map(|(topic, it)| it.explanation(topic))
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
+        match self.denied.borrow().is_empty() {
+            true => Ok(()),
+            false => Err(left_out()),
+        }
+    }
+
+    /// Lists the topics that the user may see and that match a pattern.
+    async fn matching(&self) -> Result<BTreeSet<String>, CallError> {
+        if self.patterns.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let failed = self.failed_topic.as_ref().map(TopicName::as_str);
+        let mut names = names_once(&self.client).await?;
+        names.retain(|name| {
+            Some(name.as_str()) != failed && self.patterns.iter().any(|it| it.matches(name))
+        });
+        Ok(names.into_iter().collect())
+    }
+
+    /// Polls a topic that the server left out, which may also have just been created. Returns whether it is denied.
+    async fn probe(&self, topic: &str) -> bool {
+        let request = Request::poll(&topic, 1, Duration::ZERO);
+        let answer = self.client.call_bytes(&request).await;
+        let Some(error) = answer.err().filter(CallError::is_about_login) else {
+            return false;
+        };
+        self.denied.borrow_mut().insert(topic.to_owned());
+        let why = Failure::from(error);
+        note(&format!("hark: '{topic}' is left out: {why}"));
+        true
+    }
+}

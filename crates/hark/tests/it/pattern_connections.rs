@@ -1,0 +1,142 @@
+//! The connections of `hark sub` with several topics, to this release and to an earlier one.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use test_support::eventually;
+
+use crate::patterns::{CONSUMER_MODES, publish, sub};
+use crate::support::{Node, Running, TIMEOUT, node, run, signal};
+
+const TOPICS: usize = 64;
+const CONNECTIONS_MAX: usize = 16;
+
+/// A TCP proxy that counts connections.
+struct Proxy {
+    url: String,
+    connections: Arc<AtomicUsize>,
+}
+
+impl Proxy {
+    /// With `is_earlier_release`, the node rejects the parameter `topic_ids`, as an earlier release does.
+    fn to(node: &Node, is_earlier_release: bool) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let address = node.url.trim_start_matches("http://").to_owned();
+        let connections = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&connections);
+        thread::spawn(move || {
+            for client in listener.incoming() {
+                count.fetch_add(1, Ordering::SeqCst);
+                let (client, node) = (client.unwrap(), TcpStream::connect(&address).unwrap());
+                let (from, to) = (node.try_clone().unwrap(), client.try_clone().unwrap());
+                thread::spawn(move || copy(&from, &to, false));
+                thread::spawn(move || copy(&client, &node, is_earlier_release));
+            }
+        });
+        Self { url, connections }
+    }
+
+    fn take_count(&self) -> usize {
+        self.connections.swap(0, Ordering::SeqCst)
+    }
+}
+
+fn copy(mut from: &TcpStream, mut to: &TcpStream, breaks_topic_ids: bool) {
+    let mut piece = vec![0; 1 << 16];
+    while let Ok(length @ 1..) = from.read(&mut piece) {
+        let piece = &mut piece[..length];
+        let found = piece.windows(10).position(|it| it == b"topic_ids=");
+        if let Some(at) = found.filter(|_| breaks_topic_ids) {
+            piece[at + 8] = b'z';
+        }
+        if to.write_all(piece).is_err() {
+            break;
+        }
+    }
+    drop((from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both)));
+}
+
+/// Publishes one message to each of many topics, and returns their names, sorted. The names are so long
+/// that their list does not fit into a URL.
+fn publish_to_many(node: &Node) -> Vec<String> {
+    let topics = Vec::from_iter((0..TOPICS).map(|number| format!("t.{number:0245}")));
+    let mut curl = Command::new("curl");
+    curl.args(["-fsS", "--data-binary", "m"]);
+    curl.args(["-H", "content-type: text/plain"]);
+    curl.args(
+        topics
+            .iter()
+            .map(|it| format!("{}/topics/{it}/records", node.url)),
+    );
+    run(&mut curl).exits(0);
+    topics
+}
+
+#[test]
+fn many_topics_need_few_connections() {
+    let (_directory, node) = node();
+    let (expected, proxy) = (publish_to_many(&node), Proxy::to(&node, false));
+    let (count, exec) = (format!("-n {TOPICS}"), "--exec printenv${IFS}HARK_TOPIC");
+    for options in [
+        format!("{count} --group a"),
+        format!("{count} {exec}"),
+        format!("{count} {exec} --group b"),
+        "--until end".to_owned(),
+        "--until end --group c --no-commit".to_owned(),
+        "--until end --group c".to_owned(),
+        format!("--until end {exec}"),
+        format!("--until end {exec} --group d"),
+    ] {
+        let mut command = sub(&node, &format!("t.* -f earliest {options}"), &[]);
+        if !options.contains(exec) {
+            command.args(["--topic-separator", ":"]);
+        }
+        let printed = run(command.env("HARK_SERVER", &proxy.url)).exits(0).stdout;
+        let mut topics = Vec::from_iter(printed.lines().map(|it| it.trim_end_matches(":m")));
+        topics.sort_unstable();
+        assert!(topics == expected, "{options}\n{printed}");
+        let connections = proxy.take_count();
+        assert!(connections <= CONNECTIONS_MAX, "{options}: {connections}");
+    }
+    for group in ["a", "b", "c", "d"] {
+        assert_eq!(
+            node.json(&["group", "describe", group])["lag"],
+            0,
+            "{group}"
+        );
+    }
+}
+
+#[test]
+fn an_earlier_release_is_read_with_a_connection_for_each_topic() {
+    let (_directory, node) = node();
+    let topics = ["t.a", "t.b", "t.c", "t.d", "t.e", "t.new"];
+    for topic in &topics[..5] {
+        publish(&node, topic, "m");
+    }
+    let readers = CONSUMER_MODES.map(|way| {
+        let (mut command, proxy) = (sub(&node, "t.* -f earliest", way), Proxy::to(&node, true));
+        (
+            Running::start(command.env("HARK_SERVER", &proxy.url)),
+            proxy,
+        )
+    });
+    readers.iter().for_each(|(it, _)| it.until_printed("t.a:m"));
+    publish(&node, "t.new", "m");
+    for ((mut reader, proxy), way) in readers.into_iter().zip(CONSUMER_MODES) {
+        for topic in topics {
+            reader.until_printed(&format!("{topic}:m"));
+        }
+        eventually("each topic has a connection", TIMEOUT, || {
+            proxy.connections.load(Ordering::SeqCst) >= topics.len()
+        });
+        signal(&reader.process.0, "TERM");
+        assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
+        assert_eq!(reader.lines().len(), topics.len(), "{way:?}");
+    }
+}
