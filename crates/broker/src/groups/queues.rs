@@ -126,7 +126,10 @@ impl Queues {
             tokio::select! {
                 biased;
                 Some(Ok(ended)) = tasks.join_next() => self.remove(&ended),
-                Some(host) = added.recv() => drop(tasks.spawn(host.drive())),
+                Some(host) = added.recv() => {
+                    tasks.spawn(Arc::clone(&host).drive());
+                    tasks.spawn(host.drive_reader());
+                }
             }
         }
     }

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use model::Record;
 use queue::MessageNumber;
 
-use crate::read::detached;
-
 const BYTES_MAX: usize = 4 << 20;
 /// The approximate memory of a cached record, apart from its contents.
 const OVERHEAD_BYTES: usize = 256;
@@ -22,13 +20,14 @@ impl RecordCache {
         self.bytes
     }
 
-    /// Stores a copy, which pins no read buffer. Evicts the oldest records: if a queue reads further, those are blocked.
-    pub(super) fn insert(&mut self, number: MessageNumber, record: &Record) {
-        if cost(record) > BYTES_MAX {
+    /// Stores a record, which must pin no read buffer. Evicts the oldest records: if a queue reads further, those
+    /// are blocked.
+    pub(super) fn insert(&mut self, number: MessageNumber, record: Record) {
+        if cost(&record) > BYTES_MAX {
             return;
         }
-        self.bytes += cost(record);
-        self.records.insert(number, detached(record));
+        self.bytes += cost(&record);
+        self.records.insert(number, record);
         while self.bytes > BYTES_MAX
             && let Some((_, evicted)) = self.records.pop_first()
         {

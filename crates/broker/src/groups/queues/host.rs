@@ -39,7 +39,7 @@ pub(in crate::groups) struct QueueHost {
     pub(super) failed_lock: tokio::sync::Mutex<()>,
 }
 
-/// The events that wake the queue's task.
+/// The events that wake the queue's tasks.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     pub(super) write_submitted: Notify,

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::{Instant, PartitionId, TopicId, TopicName};
+use model::{Instant, PartitionId, Record, TopicId, TopicName};
 use queue::{Input, KeyHash, Message};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -15,6 +15,7 @@ use super::QueueHost;
 use super::host::HostState;
 use crate::api::{Delivered, Gap, Polled, Unavailable};
 use crate::error::FetchError;
+use crate::read::detached;
 use crate::revision::Revision;
 
 const POLL_WAIT: Duration = Duration::from_secs(30);
@@ -54,6 +55,16 @@ struct PlannedRead {
     max_records: usize,
     /// The catch-up requests that this read serves, if any.
     catch_up: Option<u64>,
+}
+
+/// The result of a read. It is prepared outside the queue's lock, which all takes and answers need.
+struct Found {
+    messages: Vec<Message>,
+    /// Copies of the messages' records for the cache, or none if memory is short.
+    records: Vec<Record>,
+    gaps: Vec<Gap>,
+    unavailable: Vec<Unavailable>,
+    cursor: Cursor,
 }
 
 impl ReaderState {
@@ -96,7 +107,8 @@ impl QueueHost {
             let must_pause = polled.is_err()
                 || read.catch_up.is_none()
                     && polled.as_ref().is_ok_and(|it| it.cursor == read.cursor);
-            self.update(|state| self.on_read(state, read, polled));
+            let found = polled.map(|it| self.prepare(it));
+            self.update(|state| self.on_read(state, read, found));
             match must_pause {
                 true => drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await),
                 false => tokio::task::yield_now().await,
@@ -163,19 +175,29 @@ impl QueueHost {
         })
     }
 
-    fn on_read(
-        &self,
-        state: &mut HostState,
-        read: PlannedRead,
-        polled: Result<Polled, FetchError>,
-    ) {
-        let Polled {
+    fn prepare(&self, polled: Polled) -> Found {
+        let (topic, records) = (polled.cursor.topic(), polled.records.iter());
+        Found {
+            messages: records.clone().map(|it| message(topic, it)).collect(),
+            records: match self.free_bytes() > CACHE_HEADROOM_BYTES {
+                true => records.map(|it| detached(&it.record)).collect(),
+                false => Vec::new(),
+            },
+            gaps: polled.gaps,
+            unavailable: polled.unavailable,
+            cursor: polled.cursor,
+        }
+    }
+
+    fn on_read(&self, state: &mut HostState, read: PlannedRead, found: Result<Found, FetchError>) {
+        let Found {
+            messages,
             records,
             gaps,
             unavailable,
             cursor,
-        } = match polled {
-            Ok(polled) => polled,
+        } = match found {
+            Ok(found) => found,
             Err(error) => {
                 tracing::debug!(queue = %self.name, %error, "a queue could not read its topic; retrying");
                 state.reader.unavailable = Err(error);
@@ -187,16 +209,10 @@ impl QueueHost {
             return;
         }
         state.reader.add_gaps(gaps);
-        if self.free_bytes() > CACHE_HEADROOM_BYTES {
-            for (number, it) in state.queue.next_numbers().zip(&records) {
-                state.cache.insert(number, &it.record);
-            }
+        for (number, record) in state.queue.next_numbers().zip(records) {
+            state.cache.insert(number, record);
         }
         let is_at_end = cursor == read.cursor;
-        let messages = records
-            .iter()
-            .map(|it| message(cursor.topic(), it))
-            .collect();
         self.handle(
             state,
             Input::Found {

@@ -1,4 +1,5 @@
-//! A queue's background task: reports write outcomes, runs timers, reads the topic, and copies failed messages.
+//! A queue's background tasks. One reports write outcomes, runs timers and copies failed messages. The other reads the
+//! topic, so that decoding records does not delay the replies that wait for a write.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -22,9 +23,18 @@ impl QueueHost {
             _ = self.signals.stopped.wait() => {}
             () = self.report_writes() => {}
             () = self.run_timers() => {}
-            () = self.read_ahead() => {}
             () = self.copy_failed_messages() => {}
             () = self.keep_up() => {}
+        }
+        self
+    }
+
+    /// Runs until the queue stops, and returns it.
+    pub(super) async fn drive_reader(self: Arc<Self>) -> Arc<Self> {
+        tokio::select! {
+            biased;
+            _ = self.signals.stopped.wait() => {}
+            () = self.read_ahead() => {}
         }
         self
     }
