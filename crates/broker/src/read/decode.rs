@@ -3,16 +3,15 @@
 use std::borrow::Borrow;
 use std::time::Duration;
 
-use bytes::Bytes;
 use model::limits::{FETCH_BYTES_MAX, POLL_RECORDS_MAX};
-use model::{Header, Offset, PartitionIndex, Record, Timestamp};
+use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::Compression;
 use wire::cursor::Cursor;
 
 use super::output::{Output, Source};
 use super::scan::{Scan, Span};
 use super::{Read, by_time};
-use crate::api::{Delivered, Gap, GapReason, Order, Polled};
+use crate::api::{Delivered, Gap, GapReason, Order, Polled, truncated_copy};
 use crate::error::FetchError;
 use crate::remote::FetchSize;
 use crate::replica::Replica;
@@ -270,15 +269,5 @@ impl Decoder {
 
 /// Returns a copy that pins no read buffer.
 pub(crate) fn detached(record: &Record) -> Record {
-    let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
-    let header = |header: &Header| Header {
-        name: copy(&header.name),
-        value: header.value.as_ref().map(copy),
-    };
-    Record {
-        key: record.key.as_ref().map(copy),
-        value: record.value.as_ref().map(copy),
-        headers: record.headers.iter().map(header).collect(),
-        timestamp: record.timestamp,
-    }
+    truncated_copy(record, usize::MAX)
 }

@@ -260,7 +260,7 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "subscribe" => "true",
         "mode" => "gossip",
         "contains" => "r",
-        "degraded" => "true",
+        "degraded" | "failed" | "topic_ids" => "true",
         "sort" => "lag",
         // These would commit offsets.
         "group" => return format!("group={GROUP}&consumer=c&cursor={cursor}"),
