@@ -140,8 +140,6 @@ async fn a_poll_outlasts_a_short_outage() {
 #[tokio::test]
 async fn a_topic_just_created_through_another_node_is_served() {
     let (hub, nodes) = Hub::of(3).await;
-    // Allocating producer ids refreshes a node's catalog, so let that finish before making one stale.
-    hub.until_ids_allocated(&nodes).await;
     for node in &nodes[1..] {
         hub.set_stale(node.id, true);
     }

@@ -69,7 +69,10 @@ impl Cluster for Member {
                 return Err(ProposeError::Unavailable("cut off".to_owned()));
             }
             let outcome = self.hub.agree(&command)?;
-            self.hub.state.lock().push_catalog(self.me);
+            // Nodes reserve producer ids on a timer, which must not refresh a stale node in the middle of a test.
+            if !matches!(command, Command::TakeProducerIds { .. }) {
+                self.hub.state.lock().push_catalog(self.me);
+            }
             Ok(outcome)
         })
     }
