@@ -35,8 +35,10 @@ const SCENARIOS: [(&str, &[Mutant]); 8] = [
     ("queues", queues::MUTANTS),
     ("scheduled", scheduled::MUTANTS),
 ];
-/// A mutant that hangs the simulator counts as not caught.
-const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+/// The processor time of a run. A mutant that hangs the simulator counts as not caught.
+const CPU_SECONDS_MAX: u32 = 600;
+/// Ends a deadlock. It is long because a run may get little of the processor while the tests run.
+const RUN_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The most seeds to try for one mutant. A run ends at the first violation.
 const SEEDS_MAX: u64 = 400;
 
@@ -195,7 +197,12 @@ impl Mutant {
 
 /// Runs the simulator with mutant `number` switched on, or with none if it is 0.
 fn simulate(binary: &Path, arguments: &str, number: u32) -> Result<Output> {
-    let mut child = Command::new(binary)
+    let mut child = Command::new("sh")
+        .args([
+            "-c",
+            &format!(r#"ulimit -t {CPU_SECONDS_MAX}; exec "$0" "$@""#),
+        ])
+        .arg(binary)
         .args(arguments.split(' '))
         .env(plant::SWITCH, number.to_string())
         .stdout(Stdio::piped())
@@ -209,7 +216,14 @@ fn simulate(binary: &Path, arguments: &str, number: u32) -> Result<Output> {
         }
         thread::sleep(Duration::from_millis(20));
     }
-    Ok(child.wait_with_output()?)
+    let output = child.wait_with_output()?;
+    ensure!(
+        output.status.code().is_some(),
+        "`sim {arguments}` crashed or used up its processor time with mutant {number} ({}):\n{}",
+        output.status,
+        text(&output)
+    );
+    Ok(output)
 }
 
 fn text(output: &Output) -> String {
