@@ -27,8 +27,12 @@ impl Groups {
             .topics
             .expected
             .expect(name, || self.topics.shared.waiters());
-        loop {
+        let epoch = slot.subscription_epoch();
+        let membership = loop {
             let nudge = slot.changed.notified();
+            if slot.subscription_epoch() != epoch {
+                break None;
+            }
             if self.topics.by_name(name).is_some() {
                 return Ok(None);
             }
@@ -39,11 +43,7 @@ impl Groups {
             slot.mark_subscribed_early(name);
             let now = Instant::now();
             if now >= until || self.node.is_closed() {
-                let assignment = membership.map(|membership| self.assignment(&membership));
-                return Ok(Some(GroupPolled {
-                    polled: Polled::before_topic(),
-                    assignment: assignment.unwrap_or_default(),
-                }));
+                break membership;
             }
             let next_beat = now + heartbeat_interval(poll.session_timeout);
             tokio::select! {
@@ -52,6 +52,11 @@ impl Groups {
                 () = nudge => {}
                 () = sleep_until(until.min(next_beat)) => {}
             }
-        }
+        };
+        let assignment = membership.map(|membership| self.assignment(&membership));
+        Ok(Some(GroupPolled {
+            polled: Polled::before_topic(),
+            assignment: assignment.unwrap_or_default(),
+        }))
     }
 }

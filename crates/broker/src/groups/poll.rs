@@ -131,10 +131,11 @@ impl Groups {
         }
         let name = topic.agreed().name.clone();
         let mut wait_until = Some(deadline);
-        loop {
+        let epoch = slot.subscription_epoch();
+        while slot.subscription_epoch() == epoch {
             let joined = coordinator.join_before(slot, poll, name.clone(), deadline);
             let Some(membership) = joined.await? else {
-                return Ok(ControlFlow::Break(empty_response(topic, options)));
+                break;
             };
             let assigned = membership
                 .partitions
@@ -172,6 +173,7 @@ impl Groups {
                 return Ok(ControlFlow::Break(GroupPolled { polled, assignment }));
             }
         }
+        Ok(ControlFlow::Break(empty_response(topic, options)))
     }
 
     /// Sets the session timeout, waits for the topic to exist, and commits the `done` cursor. Returns an empty response

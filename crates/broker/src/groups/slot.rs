@@ -57,10 +57,16 @@ struct State {
     membership: Option<Arc<Membership>>,
     /// True once the consumer has left, so that a poll that is still waiting does not rejoin.
     has_left: bool,
+    subscription_epoch: SubscriptionEpoch,
     last_active: Instant,
     /// Topics that did not exist yet when the consumer subscribed to them.
     subscribed_early: BTreeSet<TopicName>,
 }
+
+/// Changes when a consumer gives up topics by subscribing to others. A poll from an older epoch must not rejoin: it may
+/// belong to a crashed process, and would restore topics that the new process never reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SubscriptionEpoch(u32);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Membership {
@@ -183,6 +189,7 @@ impl ConsumerSlot {
             state: Mutex::new(State {
                 membership: None,
                 has_left: false,
+                subscription_epoch: SubscriptionEpoch(0),
                 last_active: now,
                 subscribed_early: BTreeSet::new(),
             }),
@@ -191,6 +198,19 @@ impl ConsumerSlot {
 
     pub(super) fn membership(&self) -> Option<Arc<Membership>> {
         self.state.lock().membership.clone()
+    }
+
+    pub(super) fn subscription_epoch(&self) -> SubscriptionEpoch {
+        self.state.lock().subscription_epoch
+    }
+
+    /// Starts a new subscription epoch if the consumer has a topic that is not in `topics`.
+    pub(super) fn begin_subscribe(&self, topics: &BTreeSet<TopicName>) {
+        let mut state = self.state.lock();
+        let known = state.membership.as_ref();
+        if known.is_some_and(|known| !known.topics.is_subset(topics)) {
+            state.subscription_epoch.0 = state.subscription_epoch.0.wrapping_add(1);
+        }
     }
 
     /// Records that the consumer subscribed before the topic existed. The subscription limit bounds this set.

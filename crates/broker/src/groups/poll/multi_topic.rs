@@ -98,12 +98,13 @@ impl Groups {
         };
         // After a rebalance, the poll returns at once with the new assignment.
         let (mut may_wait, mut is_current) = (!request.is_repeated, request.is_repeated);
-        loop {
+        let epoch = poll.slot.subscription_epoch();
+        while poll.slot.subscription_epoch() == epoch {
             let is_current = std::mem::take(&mut is_current);
             let reading = match Box::pin(self.join_and_plan(&poll, is_current)).await? {
                 Joined::Member(reading) => reading,
                 Joined::Outdated(revision) => return Ok(TopicsPolled::Outdated(revision)),
-                Joined::Pending => return Ok(TopicsPolled::Read(self.nothing_read(&poll))),
+                Joined::Pending => break,
                 Joined::Changed => continue,
             };
             let read = self.read_topics(&poll, reading, std::mem::take(&mut may_wait), memory);
@@ -111,6 +112,7 @@ impl Groups {
                 return Ok(TopicsPolled::Read(read));
             }
         }
+        Ok(TopicsPolled::Read(self.nothing_read(&poll)))
     }
 
     /// Waits for records. Returns `None` if the member's readable partitions have changed or it must rejoin.

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use broker::{Assignment, Client, MultiCommit, MultiGroupPoll, MultiPolled, Start};
+use broker::{
+    Assignment, Client, GroupPoll, GroupSubscribe, MultiCommit, MultiGroupPoll, MultiPolled, Start,
+};
+use futures_util::future::join;
 use model::{ErrorCode, Mode, NodeId};
 use tokio::time::timeout;
 
@@ -11,6 +14,7 @@ use crate::access::{ann, rule};
 use crate::any_node::groups::{choose_coordinators, coordinator};
 use crate::any_node::{led_by, send, spread};
 use crate::cluster::{Hub, until_applied};
+use crate::groups::group_poll;
 use crate::node::{options, topic, until_waiting};
 
 /// A member that commits each response with its next poll.
@@ -280,6 +284,43 @@ async fn a_partition_whose_end_is_unknown_is_reported_as_unavailable() {
     );
 }
 
+/// The poll of a crashed process stays open until its node notices the crash.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_poll_does_not_restore_the_topics_that_its_consumer_gave_up() {
+    for old in ["old", "old*", "missing"] {
+        let (_hub, nodes) = Hub::of(1).await;
+        let broker = &nodes[0].broker;
+        let new = spread(&nodes, "new", 1).await;
+        spread(&nodes, "old", 1).await;
+        let orphan = async {
+            if old.contains('*') {
+                let mut member = Member::new(broker, "one", old);
+                member.join().await;
+                member.next(LONG).await;
+            } else {
+                let poll = GroupPoll {
+                    wait: LONG,
+                    ..group_poll(&topic(old), "one")
+                };
+                broker.group_poll(poll, None).await.unwrap();
+            }
+        };
+        let restart = async {
+            until_waiting(broker, 1).await;
+            let subscribe = GroupSubscribe {
+                group: "g".to_owned(),
+                consumer: "one".to_owned(),
+                topics: vec![new.clone()],
+                session_timeout: Duration::from_secs(300),
+            };
+            broker.group_subscribe(subscribe).await.unwrap()
+        };
+        let ((), subscribed) = timeout(TIMEOUT, join(orphan, restart)).await.unwrap();
+        let group = broker.group("g").await.unwrap();
+        assert_eq!(group.generation, subscribed.generation, "{old}");
+    }
+}
+
 fn group_at(hub: &Hub, node: NodeId) -> String {
     let mut groups = (0..1_000).map(|number| format!("g{number}"));
     groups.find(|it| coordinator(hub, it) == node).unwrap()
@@ -308,9 +349,11 @@ async fn nodes_of_an_earlier_release_get_no_new_requests() {
         group: group_at(&hub, older),
         ..Member::new(broker, "one", "t.*").poll
     };
-    let refused = broker.group_poll_topics(member).await;
-    assert_eq!(
-        refused.unwrap_err().code(),
-        ErrorCode::CoordinatorUnavailable
+    let refused = broker.group_poll_topics(member).await.unwrap_err();
+    assert_eq!(refused.code(), ErrorCode::CoordinatorUnavailable);
+    // `hark sub` looks for these words, and then polls each topic separately.
+    assert!(
+        refused.to_string().contains("does not know version"),
+        "{refused}"
     );
 }
