@@ -3,18 +3,17 @@
 //! A stream works in rounds: all messages received so far are published together, while the next ones arrive. So
 //! messages share batches and disk syncs, and stay in order.
 
-mod round;
-
 use std::pin::pin;
 use std::time::Duration;
 
 use broker::{Acks, Due, Publish};
 use bytes::{Bytes, BytesMut};
 use door::Door;
+use door::round::{self, Message, MessageReceipt, no_receipt};
 use grpc_api::publish_response::Outcome;
 use grpc_api::{PublishRequest, PublishResponse};
 use listener::LimitError;
-use model::{ErrorCode, Header, PartitionIndex, Record, Timestamp, TopicName};
+use model::{Header, PartitionIndex, Record, Timestamp, TopicName};
 
 use crate::error::{GrpcError, Status};
 use crate::fields::{non_empty, topic_name};
@@ -26,23 +25,18 @@ use crate::outgoing::{HEARTBEAT, Outgoing};
 const ROUND_MESSAGES_MAX: usize = 4096;
 const ROUND_BYTES: usize = 1 << 20;
 
-#[derive(Debug)]
-pub(crate) struct Message {
-    topic: TopicName,
-    partition: Option<PartitionIndex>,
-    acks: Acks,
-    due: Option<Due>,
-    record: Record,
-}
-
 pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError> {
     let (request, _memory) = payload
         .one::<PublishRequest>(door.budget(), door.limits().body_bytes_max)
         .await?;
-    let message = Message::try_from(request)?;
+    let message = message_of(request)?;
     if message.due.is_some() {
-        let outcome = round::publish(door.client(), vec![Ok(message)]).await.pop();
-        return Ok(frames::encode(&outcome.ok_or_else(no_receipt)??));
+        let outcome = round::publish::<GrpcError>(door.client(), vec![Ok(message)])
+            .await
+            .pop();
+        return Ok(frames::encode(&any_receipt(
+            outcome.ok_or_else(no_receipt)??,
+        )));
     }
     let publish = Publish {
         topic: message.topic.clone(),
@@ -109,7 +103,7 @@ async fn publish(
     door: &Door,
     Messages { all, mut memory }: Messages,
 ) -> (Bytes, Option<GrpcError>) {
-    let parse = |bytes| Message::try_from(frames::decode::<PublishRequest>(bytes)?);
+    let parse = |bytes| message_of(frames::decode::<PublishRequest>(bytes)?);
     let mut messages: Vec<_> = all.into_iter().map(parse).collect();
     let size = messages.iter().flatten().map(Message::size).sum();
     if let Err(full) = door.budget().grow(&mut memory, size).await {
@@ -118,7 +112,7 @@ async fn publish(
     let (mut responses, mut denied) = (BytesMut::new(), None);
     for outcome in round::publish(door.client(), messages).await {
         let outcome = Some(match outcome {
-            Ok(receipt) => Outcome::Receipt(receipt),
+            Ok(receipt) => Outcome::Receipt(any_receipt(receipt)),
             Err(refusal) => {
                 if matches!(
                     refusal.status,
@@ -134,62 +128,65 @@ async fn publish(
     (responses.freeze(), denied)
 }
 
-impl Message {
-    fn size(&self) -> usize {
-        size_of::<Self>() + self.record.size() + self.record.headers.len() * size_of::<Header>()
+fn message_of(request: PublishRequest) -> Result<Message, GrpcError> {
+    let topic = topic_name(&request.topic)?;
+    if request.message.is_none() && request.key.is_none() {
+        return Err(GrpcError::request(
+            "'message' is not set, and there is no key to delete",
+        ));
     }
-}
-
-impl TryFrom<PublishRequest> for Message {
-    type Error = GrpcError;
-
-    fn try_from(request: PublishRequest) -> Result<Self, GrpcError> {
-        let topic = topic_name(&request.topic)?;
-        if request.message.is_none() && request.key.is_none() {
+    let acks = match non_empty(&request.acks).map(str::parse) {
+        None => Acks::Usual,
+        Some(Ok(acks)) if acks != Acks::None => acks,
+        Some(_) => return Err(GrpcError::request("'acks' is 'all', 'local' or 'copies=N'")),
+    };
+    let negative = || GrpcError::request("a timestamp is not negative: milliseconds since 1970");
+    let timestamp = request
+        .timestamp
+        .map(|it| Timestamp::from_millis(it).ok_or_else(negative));
+    let due = match (request.delay_ms, request.deliver_at) {
+        (None, None) => None,
+        (Some(millis), None) => Some(Due::After(Duration::from_millis(millis))),
+        (None, Some(time)) => Some(Due::At(Timestamp::from_millis(time).ok_or_else(negative)?)),
+        _ => {
             return Err(GrpcError::request(
-                "'message' is not set, and there is no key to delete",
+                "give 'delay_ms' or 'deliver_at', not both",
             ));
         }
-        let acks = match non_empty(&request.acks).map(str::parse) {
-            None => Acks::Usual,
-            Some(Ok(acks)) if acks != Acks::None => acks,
-            Some(_) => return Err(GrpcError::request("'acks' is 'all', 'local' or 'copies=N'")),
-        };
-        let negative =
-            || GrpcError::request("a timestamp is not negative: milliseconds since 1970");
-        let timestamp = request
-            .timestamp
-            .map(|it| Timestamp::from_millis(it).ok_or_else(negative));
-        let due = match (request.delay_ms, request.deliver_at) {
-            (None, None) => None,
-            (Some(millis), None) => Some(Due::After(Duration::from_millis(millis))),
-            (None, Some(time)) => Some(Due::At(Timestamp::from_millis(time).ok_or_else(negative)?)),
-            _ => {
-                return Err(GrpcError::request(
-                    "give 'delay_ms' or 'deliver_at', not both",
-                ));
-            }
-        };
-        let headers = request.headers.into_iter().map(|header| Header {
-            name: header.name.into(),
-            value: header.value,
-        });
-        let mut record = Record {
-            key: request.key,
-            value: request.message,
-            headers: headers.collect(),
-            timestamp: timestamp.transpose()?,
-        };
-        let id = (!request.id.is_empty()).then(|| request.id.into());
-        broker::set_id(&mut record, id)?;
-        let partition = request.partition.map(PartitionIndex);
-        Ok(Self {
-            topic,
-            partition,
-            acks,
-            due,
-            record,
-        })
+    };
+    let headers = request.headers.into_iter().map(|header| Header {
+        name: header.name.into(),
+        value: header.value,
+    });
+    let mut record = Record {
+        key: request.key,
+        value: request.message,
+        headers: headers.collect(),
+        timestamp: timestamp.transpose()?,
+    };
+    let id = (!request.id.is_empty()).then(|| request.id.into());
+    broker::set_id(&mut record, id)?;
+    let partition = request.partition.map(PartitionIndex);
+    Ok(Message {
+        topic,
+        partition,
+        acks,
+        due,
+        record,
+    })
+}
+
+fn any_receipt(any: MessageReceipt) -> grpc_api::Receipt {
+    match any {
+        MessageReceipt::Published(topic, it) => receipt(&topic, &it),
+        MessageReceipt::Scheduled(topic, it) => grpc_api::Receipt {
+            topic: topic.to_string(),
+            copies: it.copies.into(),
+            duplicate: it.duplicate,
+            deliver_at: Some(it.deliver_at.as_millis()),
+            id: it.id,
+            ..grpc_api::Receipt::default()
+        },
     }
 }
 
@@ -207,8 +204,4 @@ fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
         deliver_at: None,
         id: String::new(),
     }
-}
-
-fn no_receipt() -> GrpcError {
-    GrpcError::new(ErrorCode::InternalError, "there is no receipt")
 }

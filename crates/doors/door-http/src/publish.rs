@@ -16,6 +16,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use broker::{Acks, Delayed, Due, Publish, set_id};
+use door::round::MessageReceipt;
 use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
 use memory::Hold;
@@ -193,7 +194,7 @@ pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
 }
 
 /// Publishes one record, holding `memory` until it is acknowledged. With `acks=0`, only a delayed one has a receipt.
-pub(crate) async fn publish_one(
+async fn publish_one(
     door: &Door,
     topic: &TopicName,
     placement: Placement,
@@ -214,15 +215,7 @@ pub(crate) async fn publish_one(
             .schedule(topic, vec![message], acks)
             .await?
             .pop();
-        return Ok(first.map(|it| {
-            AnyReceipt::Scheduled(ScheduleReceipt {
-                topic: topic.to_string(),
-                id: it.id,
-                deliver_at: it.deliver_at.as_millis(),
-                copies: it.copies,
-                duplicate: it.duplicate,
-            })
-        }));
+        return Ok(first.map(|it| MessageReceipt::Scheduled(topic.clone(), it).into()));
     }
     let publish = Publish {
         topic: topic.clone(),
@@ -233,4 +226,19 @@ pub(crate) async fn publish_one(
     Ok(receipts
         .first()
         .map(|first| AnyReceipt::Published(receipt(topic, first))))
+}
+
+impl From<MessageReceipt> for AnyReceipt {
+    fn from(any: MessageReceipt) -> Self {
+        match any {
+            MessageReceipt::Published(topic, it) => Self::Published(receipt(&topic, &it)),
+            MessageReceipt::Scheduled(topic, it) => Self::Scheduled(ScheduleReceipt {
+                topic: topic.to_string(),
+                id: it.id,
+                deliver_at: it.deliver_at.as_millis(),
+                copies: it.copies,
+                duplicate: it.duplicate,
+            }),
+        }
+    }
 }

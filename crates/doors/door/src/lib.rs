@@ -9,6 +9,7 @@ mod forwarded;
 mod multi_subscription;
 mod read_options;
 mod refusal;
+pub mod round;
 mod subscription;
 mod visitor;
 

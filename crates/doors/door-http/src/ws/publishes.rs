@@ -1,50 +1,43 @@
-//! Publishes a WebSocket client's messages, and returns their outcomes in order.
+//! Publishes a WebSocket client's messages in [rounds](round), and returns their outcomes in order.
 
-use std::future::ready;
-use std::sync::Arc;
+use std::collections::VecDeque;
 
 use broker::Acks;
 use bytes::Bytes;
-use futures_util::StreamExt as _;
-use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesOrdered;
+use door::round::{self, Message, MessageReceipt};
+use futures_util::future::{BoxFuture, OptionFuture};
 use memory::Hold;
 use model::{ErrorCode, TopicName};
 
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::json_text;
-use crate::publish::{AnyReceipt, parse_line, publish_one};
+use crate::publish::{AnyReceipt, parse_line};
 
 /// Maximum number of unacknowledged messages per client.
 const MESSAGES_MAX: usize = 64;
 /// Total size of unacknowledged messages at which the socket is no longer read.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The unacknowledged messages of one client, in order of arrival.
+type ParsedMessage = Result<(Message, Hold), HttpError>;
+type Outcomes = VecDeque<Result<MessageReceipt, HttpError>>;
+
+/// The unacknowledged messages of one client. Each moves from `waiting` through `next_round` and `round` to `outcomes`.
 pub(super) struct Publishes {
     door: Door,
     /// `None` if the socket follows several topics, and so cannot publish.
     topic: Option<TopicName>,
-    waiting: Option<WaitingMessage>,
-    in_flight: FuturesOrdered<BoxFuture<'static, Done>>,
-    bytes: usize,
-    /// Held while a delayed message is scheduled, so that messages due at the same time keep their order.
-    scheduling: Arc<tokio::sync::Mutex<()>>,
-}
-
-struct WaitingMessage {
-    text: Bytes,
-    memory: BoxFuture<'static, Result<Hold, HttpError>>,
-}
-
-struct Done {
-    outcome: Result<AnyReceipt, HttpError>,
-    bytes: usize,
+    /// The message that waits for memory.
+    waiting: Option<BoxFuture<'static, ParsedMessage>>,
+    next_round: Vec<ParsedMessage>,
+    round: Option<BoxFuture<'static, Outcomes>>,
+    outcomes: Outcomes,
+    /// The size of each message in bytes, oldest first.
+    sizes: VecDeque<usize>,
 }
 
 pub(super) enum Progress {
-    /// A message that waited for memory is now being published, so the socket can be read again.
+    /// A message has its memory, so the socket can be read again.
     Begun,
     /// The outcome of the oldest message.
     Done(Result<AnyReceipt, HttpError>),
@@ -56,78 +49,57 @@ impl Publishes {
             door,
             topic,
             waiting: None,
-            in_flight: FuturesOrdered::new(),
-            bytes: 0,
-            scheduling: Arc::default(),
+            next_round: Vec::new(),
+            round: None,
+            outcomes: Outcomes::new(),
+            sizes: VecDeque::new(),
         }
     }
 
     pub(super) fn has_capacity(&self) -> bool {
-        self.waiting.is_none() && self.in_flight.len() < MESSAGES_MAX && self.bytes < BYTES_MAX
+        self.waiting.is_none()
+            && self.sizes.len() < MESSAGES_MAX
+            && self.sizes.iter().sum::<usize>() < BYTES_MAX
     }
 
     /// Publishes a message once there is memory for it.
     pub(super) fn add(&mut self, text: Bytes) {
-        let (door, bytes) = (self.door.clone(), text.len());
-        let memory = Box::pin(async move { Ok(door.budget().reserve(bytes).await?) });
-        self.waiting = Some(WaitingMessage { text, memory });
+        self.sizes.push_back(text.len());
+        self.waiting = Some(Box::pin(parse(self.door.clone(), self.topic.clone(), text)));
     }
 
     /// Queues an error for a message, behind the outcomes of all earlier messages.
     pub(super) fn refuse(&mut self, refusal: HttpError) {
-        let outcome = Err(refusal);
-        let refused = Done { outcome, bytes: 0 };
-        self.in_flight.push_back(Box::pin(ready(refused)));
+        self.sizes.push_back(0);
+        self.next_round.push(Err(refusal));
     }
 
     /// Waits for the next change. Returns `None` if there are no messages. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Progress> {
-        tokio::select! {
-            (text, memory) = has_memory(&mut self.waiting), if self.waiting.is_some() => {
-                self.publish(text, memory);
-                Some(Progress::Begun)
+        loop {
+            if let Some(outcome) = self.outcomes.pop_front() {
+                self.sizes.pop_front();
+                return Some(Progress::Done(outcome.map(AnyReceipt::from)));
             }
-            Some(done) = self.in_flight.next() => {
-                self.bytes = self.bytes.saturating_sub(done.bytes);
-                Some(Progress::Done(done.outcome))
+            if self.round.is_none() && !self.next_round.is_empty() {
+                let messages = std::mem::take(&mut self.next_round);
+                self.round = Some(Box::pin(publish(self.door.clone(), messages)));
             }
-            else => None,
+            tokio::select! {
+                Some(parsed) = OptionFuture::from(self.waiting.as_mut()) => {
+                    self.waiting = None;
+                    self.next_round.push(parsed);
+                    return Some(Progress::Begun);
+                }
+                Some(outcomes) = OptionFuture::from(self.round.as_mut()) => (self.round, self.outcomes) = (None, outcomes),
+                else => return None,
+            }
         }
     }
 
     /// Publishes all remaining messages, and discards their receipts.
     pub(super) async fn finish(mut self) {
         while self.next().await.is_some() {}
-    }
-
-    fn publish(&mut self, text: Bytes, memory: Result<Hold, HttpError>) {
-        let Some(topic) = self.topic.clone() else {
-            return self.refuse(needs_one_topic());
-        };
-        let door = self.door.clone();
-        let (bytes, scheduling) = (text.len(), Arc::clone(&self.scheduling));
-        self.bytes += bytes;
-        let parsed = memory.and_then(|memory| {
-            let line = json_text(&text)?;
-            Ok((parse_line(line, &text, &topic)?, memory))
-        });
-        self.in_flight.push_back(Box::pin(async move {
-            let outcome = match parsed {
-                Ok(((placement, record), memory)) => {
-                    let _turn = match placement.due {
-                        Some(_) => Some(scheduling.lock().await),
-                        None => None,
-                    };
-                    let acks = Acks::Usual;
-                    let published = publish_one(&door, &topic, placement, record, memory, acks);
-                    let without =
-                        || HttpError::new(ErrorCode::InternalError, "there is no receipt");
-                    published.await.and_then(|it| it.ok_or_else(without))
-                }
-                Err(refusal) => Err(refusal),
-            };
-            Done { outcome, bytes }
-        }));
     }
 }
 
@@ -136,13 +108,26 @@ pub(super) fn needs_one_topic() -> HttpError {
     HttpError::new(ErrorCode::InvalidRequest, message)
 }
 
-/// Waits until the waiting message has its memory. Never completes if no message is waiting.
-async fn has_memory(waiting: &mut Option<WaitingMessage>) -> (Bytes, Result<Hold, HttpError>) {
-    let Some(next) = waiting else {
-        return std::future::pending().await;
+async fn parse(door: Door, topic: Option<TopicName>, text: Bytes) -> ParsedMessage {
+    let topic = topic.ok_or_else(needs_one_topic)?;
+    let mut memory = door.budget().reserve(text.len()).await?;
+    let (placement, record) = parse_line(json_text(&text)?, &text, &topic)?;
+    door.budget().grow(&mut memory, record.size()).await?;
+    let message = Message {
+        topic,
+        partition: placement.partition,
+        acks: Acks::Usual,
+        due: placement.due,
+        record,
     };
-    let memory = next.memory.as_mut().await;
-    let text = std::mem::take(&mut next.text);
-    *waiting = None;
-    (text, memory)
+    Ok((message, memory))
+}
+
+async fn publish(door: Door, parsed: Vec<ParsedMessage>) -> Outcomes {
+    let split = |parsed| match parsed {
+        Ok((message, memory)) => (Ok(message), Some(memory)),
+        Err(refusal) => (Err(refusal), None),
+    };
+    let (messages, _memory): (_, Vec<_>) = parsed.into_iter().map(split).unzip();
+    round::publish(door.client(), messages).await.into()
 }

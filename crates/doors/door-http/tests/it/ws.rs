@@ -62,6 +62,32 @@ async fn a_socket_resumes_from_a_cursor() {
     assert_eq!(next(&mut socket).await["record"]["message"], "live");
 }
 
+/// Creating the topic, and looking for an id in its predecessor, delay some publishes more than others.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pipelined_messages_keep_their_order_in_a_new_or_repartitioned_topic() {
+    let node = node().await;
+    let mut socket = open(&node, "/topics/t/ws?from=none").await;
+    for partitions in 2..4 {
+        for n in 0..100 {
+            let id = (n % 2 == 0).then(|| format!("{partitions}-{n}"));
+            send(&mut socket, json!({"key": "k", "message": n, "id": id})).await;
+        }
+        let mut offsets = Vec::new();
+        for _ in 0..100 {
+            offsets.push(
+                next(&mut socket).await["receipt"]["offset"]
+                    .as_u64()
+                    .unwrap(),
+            );
+        }
+        assert!(offsets.is_sorted(), "{offsets:?}");
+        node.broker
+            .repartition(&"t".parse().unwrap(), partitions)
+            .await
+            .unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_with_an_id_is_stored_once() {
     let node = node().await;

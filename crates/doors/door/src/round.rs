@@ -1,15 +1,31 @@
-//! Publishes the messages of one round in few broker calls, preserving their order within each partition.
+//! Publishes a *round*: the messages that a stream has received since its last one. They share few broker calls, and keep
+//! their order within each partition. Concurrent rounds would not, so a stream has one round in flight.
 
 use std::collections::BTreeMap;
 
-use broker::{Acks, Client, Delayed, Publish, Published};
+use broker::{Acks, Client, Delayed, Due, Publish, Published, Receipt, ScheduleReceipt};
 use futures_util::future::{join, join_all};
-use model::{ErrorCode, PartitionIndex, Record, TopicName};
+use model::{ErrorCode, Header, PartitionIndex, Record, TopicName};
 
-use super::{Message, no_receipt, receipt};
-use crate::error::GrpcError;
+use crate::Refusal;
 
-type Outcome = Result<grpc_api::Receipt, GrpcError>;
+#[derive(Debug)]
+pub struct Message {
+    pub topic: TopicName,
+    pub partition: Option<PartitionIndex>,
+    /// Never [`Acks::None`], because each message gets a receipt.
+    pub acks: Acks,
+    pub due: Option<Due>,
+    pub record: Record,
+}
+
+#[derive(Debug)]
+pub enum MessageReceipt {
+    Published(TopicName, Receipt),
+    Scheduled(TopicName, ScheduleReceipt),
+}
+
+type Outcome = Result<MessageReceipt, Refusal>;
 
 /// A set of messages whose broker calls can run concurrently, because no two calls write to the same partition.
 #[derive(Debug, Default)]
@@ -31,11 +47,11 @@ struct Lane {
     records: Vec<Record>,
 }
 
-/// Publishes a round, and returns one outcome per message, in order.
-pub(super) async fn publish(
+/// Publishes a round, and returns one outcome per message, in order. A message that is an error keeps its place.
+pub async fn publish<E: From<Refusal>>(
     client: &Client,
-    messages: Vec<Result<Message, GrpcError>>,
-) -> Vec<Outcome> {
+    messages: Vec<Result<Message, E>>,
+) -> Vec<Result<MessageReceipt, E>> {
     let mut outcomes = Vec::with_capacity(messages.len());
     let mut wave = Wave::default();
     for (position, message) in messages.into_iter().enumerate() {
@@ -54,6 +70,18 @@ pub(super) async fn publish(
     wave.publish(client, &mut outcomes).await;
     outcomes.sort_unstable_by_key(|(position, _)| *position);
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+}
+
+/// Returns the error for a publish that has neither a receipt nor a refusal.
+pub fn no_receipt() -> Refusal {
+    Refusal::new(ErrorCode::InternalError, "there is no receipt")
+}
+
+impl Message {
+    /// Returns the message's approximate memory in bytes.
+    pub fn size(&self) -> usize {
+        size_of::<Self>() + self.record.size() + self.record.headers.len() * size_of::<Header>()
+    }
 }
 
 impl Wave {
@@ -85,7 +113,11 @@ impl Wave {
         lane.records.push(message.record);
     }
 
-    async fn publish(self, client: &Client, to: &mut Vec<(usize, Outcome)>) {
+    async fn publish<E: From<Refusal>>(
+        self,
+        client: &Client,
+        to: &mut Vec<(usize, Result<MessageReceipt, E>)>,
+    ) {
         let (mut calls, mut schedules) = (Vec::new(), Vec::new());
         for (
             topic,
@@ -104,7 +136,8 @@ impl Wave {
             }
         }
         let (published, scheduled) = join(join_all(calls), join_all(schedules)).await;
-        to.extend(published.into_iter().chain(scheduled).flatten());
+        let outcomes = published.into_iter().chain(scheduled).flatten();
+        to.extend(outcomes.map(|(position, outcome)| (position, outcome.map_err(E::from))));
     }
 }
 
@@ -142,11 +175,14 @@ impl Lane {
                     refusal: Some(refusal),
                 },
             };
-            let refusal = refusal.map(GrpcError::from);
+            let refusal = refusal.map(Refusal::from);
             let refused = || refusal.clone().unwrap_or_else(no_receipt);
-            let outcome =
-                |it: &Option<_>| it.as_ref().map(|it| receipt(topic, it)).ok_or_else(refused);
-            outcomes.extend(receipts.iter().map(outcome));
+            let receipt = |it| MessageReceipt::Published(topic.clone(), it);
+            outcomes.extend(
+                receipts
+                    .into_iter()
+                    .map(|it| it.map(receipt).ok_or_else(refused)),
+            );
         }
         self.positions.iter().copied().zip(outcomes).collect()
     }
@@ -160,14 +196,7 @@ async fn schedule(
 ) -> Vec<(usize, Outcome)> {
     use ErrorCode::{IdReused, InvalidBatch, InvalidRequest, MessageTooLarge, UnknownPartition};
     let (mut outcomes, mut parts) = (Vec::with_capacity(messages.len()), vec![messages]);
-    let receipt = |it: broker::ScheduleReceipt| grpc_api::Receipt {
-        topic: topic.to_string(),
-        copies: it.copies.into(),
-        duplicate: it.duplicate,
-        deliver_at: Some(it.deliver_at.as_millis()),
-        id: it.id,
-        ..grpc_api::Receipt::default()
-    };
+    let receipt = |it| MessageReceipt::Scheduled(topic.clone(), it);
     while let Some(part) = parts.pop() {
         let positions = part.iter().map(|(position, _)| *position);
         let delayed = part.iter().map(|(_, it)| it.clone()).collect();
@@ -186,7 +215,7 @@ async fn schedule(
                 parts.extend([second, first]);
             }
             Err(error) => {
-                let refusal = GrpcError::from(error);
+                let refusal = Refusal::from(error);
                 outcomes.extend(positions.map(|position| (position, Err(refusal.clone()))));
             }
         }
