@@ -10,6 +10,7 @@ use http_api::{
     RejectRequest, TakeAnswer, TakeRequest, record_answer,
 };
 use model::{ErrorCode, Timestamp};
+use tokio::time::{Instant, sleep_until};
 
 use crate::convert::{gap_answer, millis, unavailable};
 use crate::door::Door;
@@ -18,6 +19,9 @@ use crate::input::{Json, NoQuery, Reader, parse_from, topic_name};
 use crate::poll::wait_time;
 use crate::reply::{self, Reply};
 
+/// The time in which a take can finish although its client has half-closed the connection.
+const CANCEL_DELAY: Duration = Duration::from_millis(50);
+
 /// `POST /take`: acknowledges leases, then waits for messages like a poll.
 pub(crate) async fn take(
     door: Door,
@@ -25,11 +29,22 @@ pub(crate) async fn take(
     _: NoQuery,
     Json(request, memory): Json<TakeRequest>,
 ) -> Reply {
-    let taken = door.client().take(take_of(request, door.client().now())?);
+    let take = take_of(request, door.client().now())?;
     // A take may wait for minutes, and keeps little of the body.
     drop(memory);
     reader.connection.allow_parking();
-    let taken = door.wait_for_records(taken).await??;
+    let earliest_cancel = Instant::now() + CANCEL_DELAY;
+    let closed = async {
+        reader.connection.half_closed().await;
+        sleep_until(earliest_cancel).await;
+    };
+    let taken = tokio::select! {
+        biased;
+        taken = door.wait_for_records(door.client().take(take.clone())) => taken??,
+        // The worker has probably exited, so a message leased to it would use an attempt. If it still reads, it gets the
+        // results of its acks and the messages that are ready.
+        () = closed, if !take.wait.is_zero() => door.client().take(Take { wait: Duration::ZERO, ..take }).await?,
+    };
     reply::ok(&TakeAnswer {
         records: taken.records.iter().map(leased_record).collect(),
         results: taken.acks.iter().map(lease_result).collect(),

@@ -92,3 +92,25 @@ async fn a_disconnected_client_frees_its_slot() {
         until(&node, |counters| counters.polls_waiting == 0).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_take_gets_ready_messages_but_does_not_wait() {
+    let node = node().await;
+    let body = r#"{"topic":"t","group":"q","timeout_ms":300000,"lease_ms":600000}"#;
+    let rest = format!("content-length: {}\r\n\r\n{body}", body.len());
+    for version in ["1.0", "1.1"] {
+        let line = format!("POST /take HTTP/{version}");
+        let mut idle = send_and_half_close(&node, &line, &rest).await;
+        read_until(&mut idle, r#""records":[]"#).await;
+        node.publish("t", "job").await;
+        // A slow disk can make the first take come back empty, but must not cost an attempt.
+        let started = Instant::now();
+        loop {
+            let mut take = send_and_half_close(&node, &line, &rest).await;
+            if read_until(&mut take, "]").await.contains(r#""attempt":1"#) {
+                break;
+            }
+            assert!(started.elapsed() < TIMEOUT);
+        }
+    }
+}
