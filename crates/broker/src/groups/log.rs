@@ -4,6 +4,7 @@
 //! deleted. A crash between the two steps leaves only harmless duplicates.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::groups::{CoordinatorLoader, StateRecord};
 use model::limits::BATCH_BYTES_DEFAULT;
@@ -96,6 +97,7 @@ pub(super) struct Log {
     pub(super) growth: LogGrowth,
     /// Wakes the coordinator's task when the writes of queues have made a rewrite due.
     pub(super) rewrite_due: Notify,
+    is_failing: AtomicBool,
 }
 
 /// An append that is in flight, or was rejected.
@@ -124,6 +126,7 @@ impl Log {
             replica: Some(replica),
             growth: LogGrowth::new(bytes),
             rewrite_due: Notify::new(),
+            is_failing: AtomicBool::new(false),
         }
     }
 
@@ -132,7 +135,18 @@ impl Log {
             replica: None,
             growth: LogGrowth::new(0),
             rewrite_due: Notify::new(),
+            is_failing: AtomicBool::new(false),
         }
+    }
+
+    /// Waits for a write, and returns whether it was committed. Logs only the first of consecutive failures.
+    pub(super) async fn is_committed(&self, batches: Vec<PendingBatch>) -> bool {
+        let outcome = committed(batches).await;
+        let was_failing = self.is_failing.swap(outcome.is_err(), Ordering::Relaxed);
+        if let (Err(why), false) = (&outcome, was_failing) {
+            tracing::warn!(why, "could not persist the state of a group or queue");
+        }
+        outcome.is_ok()
     }
 
     pub(crate) fn partition(&self) -> Option<PartitionId> {

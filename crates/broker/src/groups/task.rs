@@ -57,12 +57,9 @@ impl Coordinator {
 
     async fn report(&self, write: SubmittedWrite) {
         let ticket = write.ticket;
-        let input = match committed(write.batches).await {
-            Ok(()) => Input::Persisted { ticket },
-            Err(why) => {
-                tracing::warn!(why, "could not persist the state of a group");
-                Input::PersistFailed { ticket }
-            }
+        let input = match self.log.is_committed(write.batches).await {
+            true => Input::Persisted { ticket },
+            false => Input::PersistFailed { ticket },
         };
         let mut machine = self.machine.lock();
         machine.in_flight -= 1;

@@ -9,7 +9,6 @@ use queue::{Input, Output};
 use tokio::time::sleep;
 
 use super::QueueHost;
-use crate::groups::log::committed;
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval at which a queue shares its progress in a gossip topic.
@@ -45,13 +44,10 @@ impl QueueHost {
             let Some(write) = self.state.lock().write.take() else {
                 continue;
             };
-            match committed(write.batches).await {
-                Ok(()) if write.erases => return self.end_deletion(),
-                Ok(()) => self.feed(Input::Persisted),
-                Err(why) => {
-                    tracing::warn!(queue = %self.name, why, "could not persist the state of a queue");
-                    self.feed(Input::PersistFailed);
-                }
+            match self.log.is_committed(write.batches).await {
+                true if write.erases => return self.end_deletion(),
+                true => self.feed(Input::Persisted),
+                false => self.feed(Input::PersistFailed),
             }
             self.log.request_rewrite_if_due(self.services.node.now());
         }
