@@ -20,6 +20,10 @@ pub enum QueueError {
     #[error("failed_topic cannot be used: {0}")]
     FailedTopic(String),
     #[error(
+        "failed_topic cannot change while it has failed messages of this queue; redrive or discard them first"
+    )]
+    FailedTopicInUse,
+    #[error(
         "a request has at most {TAKE_RECORDS_MAX} leases (the limit is fixed); none was answered"
     )]
     TooManyLeases,
@@ -32,14 +36,14 @@ pub enum QueueError {
     #[error("the queue has workers; stop them, and wait until their leases have ended")]
     InUse,
     #[error(
-        "the queue could not write its state to disk, so the request may have taken effect or not; try again"
+        "the queue could not write its state to disk, so the request may have taken effect or not; try again, and check for a full disk or unreachable nodes"
     )]
     NotStored,
 }
 codes!(QueueError {
     Self::IsQueue | Self::NotQueue => WrongGroupKind;
     Self::WrongTopic => WrongTopic;
-    Self::Exists | Self::Setting(_) | Self::FailedTopic(_) => InvalidSetting;
+    Self::Exists | Self::Setting(_) | Self::FailedTopic(_) | Self::FailedTopicInUse => InvalidSetting;
     Self::TooManyLeases => InvalidRequest;
     Self::TooManyQueues => LimitReached;
     Self::InvalidPage => InvalidCursor;

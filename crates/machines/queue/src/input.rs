@@ -40,7 +40,7 @@ pub enum Input {
     TopicDeleted(TopicId),
     /// Failed messages whose copies are on disk in the failed topic.
     Copied(Vec<Lease>),
-    /// Another coordinator has finished all messages before these offsets.
+    /// Another coordinator has finished the messages before these offsets, except those that this queue has delivered.
     DoneBefore(Vec<(PartitionId, Offset)>),
     /// The latest write is on disk.
     Persisted,

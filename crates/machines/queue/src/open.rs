@@ -118,6 +118,17 @@ impl OpenMessages {
         offsets.flat_map(move |it| it.range(..(end, FIRST)).map(|(_, number)| *number))
     }
 
+    /// Returns the messages of a partition from `start` on, in the order of their offsets.
+    pub(crate) fn starting_at(
+        &self,
+        partition: PartitionId,
+        start: Offset,
+    ) -> impl Iterator<Item = &Entry> {
+        let offsets = self.positions.get(&partition).into_iter();
+        let offsets = offsets.flat_map(move |it| it.range((start, FIRST)..));
+        offsets.filter_map(|(_, number)| self.get(*number))
+    }
+
     /// Returns the lowest offset in each partition that has open messages.
     pub(crate) fn first_offsets(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
         let partitions = self.positions.iter();

@@ -226,11 +226,18 @@ impl Queue {
     /// Closes a partition's messages below `end`, and returns their number. Leased ones stay, because they must keep
     /// their keys.
     fn close_before(&mut self, partition: PartitionId, end: Offset) -> u64 {
-        let is_unleased = |number: &MessageNumber| {
-            let entry = self.open.get(*number);
-            entry.is_some_and(|it| it.status.state != State::Leased)
-        };
-        let numbers = Vec::from_iter(self.open.before(partition, end).filter(is_unleased));
+        self.close_before_if(partition, end, |status| status.state != State::Leased)
+    }
+
+    fn close_before_if(
+        &mut self,
+        partition: PartitionId,
+        end: Offset,
+        matches: fn(&Status) -> bool,
+    ) -> u64 {
+        let matches =
+            |number: &MessageNumber| self.open.get(*number).is_some_and(|it| matches(&it.status));
+        let numbers = Vec::from_iter(self.open.before(partition, end).filter(matches));
         numbers.iter().for_each(|it| self.close(*it, false));
         numbers.len() as u64
     }

@@ -220,6 +220,13 @@ impl QueueHost {
         let after = before.changed(&change, topic.as_ref())?;
         let mut requests = vec![Request::Configure(change)];
         if after.failed_topic != before.failed_topic {
+            // A redrive reads only the current failed topic.
+            let exists = |it| self.services.topics.by_name(&it).is_some();
+            if self.state.lock().queue.totals().in_failed_topic > 0
+                && before.failed_topic.is_some_and(exists)
+            {
+                return Err(QueueError::FailedTopicInUse.into());
+            }
             requests.push(skip_copies(
                 self.services.end_of(after.failed_topic.as_ref()).await?,
             ));

@@ -1,8 +1,8 @@
 //! Shares the definition and the progress of a queue on a gossip topic with all nodes, through `__progress`.
 //!
-//! The shared *mark* in each origin log is the offset of the oldest open message, so all messages before the highest
-//! mark are done. A fallback coordinator starts a queue of its own at the marks, and the regular one skips to them when
-//! the network heals. Messages after a mark may run on both sides.
+//! The shared *mark* in each origin log is an offset. All messages before the highest mark are done, or the regular
+//! coordinator has them on disk for a retry or as failed. A fallback coordinator starts a queue of its own at the marks, and
+//! the regular one skips to them when the network heals. Messages after a mark may run on both sides.
 
 use model::TopicName;
 use queue::{Input, Lease, Settings};
@@ -79,12 +79,16 @@ impl QueueHost {
         if self.is_stopped() {
             return false;
         }
+        let is_fallback = self.log.partition().is_none();
         // A fallback coordinator must not replace settings that were changed on the other side.
-        if self.log.partition().is_some() || progress.queue(&self.name).is_none() {
+        if !is_fallback || progress.queue(&self.name).is_none() {
             progress.define_queue(&self.name, Some((topic, state.queue.settings())));
         }
         self.adopt_marks(state);
-        let mut marks = Vec::from_iter(state.queue.done_before());
+        let mut marks = Vec::from_iter(match is_fallback {
+            true => state.queue.done_before(),
+            false => state.queue.attempted_before(&state.marks),
+        });
         marks.retain(|(id, at)| {
             let is_own = topics
                 .gossip_by_id(id.topic)

@@ -117,6 +117,7 @@ wire::coded! { Rpc:
         9 => InvalidPage,
         10 => InUse,
         11 => NotStored,
+        12 => FailedTopicInUse,
     }
     enum InvalidSetting { 1 => Lease, 2 => MaxAttempts, 3 => Delay, 4 => MaxOpen, 5 => FailedTopic }
 }

@@ -158,3 +158,38 @@ async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
     let done = work_until(coordinator, &["d1"]).await;
     assert!(!done.contains("a1") && !done.contains("b1"), "{done:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_and_waiting_messages_do_not_make_an_isolated_node_repeat_later_ones() {
+    let cluster = Cluster::new(Mode::Gossip).await;
+    let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
+    send(alone, &["a1", "b1", "c1"]).await;
+    let [failed, waiting, done] = take(coordinator, ["a1", "b1", "c1"]).await;
+    let retry_later = Verdict::Nack {
+        delay: Some(HOUR),
+        counts: true,
+        reason: None,
+    };
+    answer(coordinator, &failed, Verdict::Reject { reason: None })
+        .await
+        .unwrap();
+    answer(coordinator, &waiting, retry_later).await.unwrap();
+    ack(coordinator, &done).await;
+    send(alone, &["d1"]).await;
+
+    // Repeats until the mark has arrived. The pause lets the last fallback coordinator stop.
+    let take_in_isolation = async || {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        cluster.hub.part([id]);
+        cluster.hub.move_to_minority(id);
+        let taken = alone.take(request(100, Duration::ZERO)).await;
+        cluster.hub.part([]);
+        cluster.hub.return_to_majority(id);
+        Vec::from_iter(taken.unwrap_or_default().records.iter().map(text))
+    };
+    until(take_in_isolation, |jobs| *jobs == ["d1"]).await;
+    until_queue(coordinator, |it| {
+        (it.open.failed, it.open.waiting) == (1, 1)
+    })
+    .await;
+}

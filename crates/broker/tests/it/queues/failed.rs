@@ -7,7 +7,7 @@ use broker::{
 use model::PartitionIndex;
 
 use super::{HOUR, ack, answer, create, send, take, until_queue};
-use crate::node::{Engine, Node, offset, texts, topic};
+use crate::node::{Engine, Node, error_code, offset, texts, topic};
 
 const REJECT: Verdict = Verdict::Reject { reason: None };
 
@@ -120,4 +120,47 @@ async fn a_message_that_is_too_large_to_copy_stays_and_holds_back_no_other() {
     assert_eq!(Vec::from_iter(places), [false, true]);
     assert_eq!(broker.redrive("q", None).await.unwrap().count, 2);
     take(broker, [&large, "b"]).await;
+}
+
+/// Starts a node whose queue has moved "a" to its failed topic.
+async fn with_one_copy(settings: QueueSettingsChange) -> Node {
+    let node = Node::new(Engine::Log).await;
+    create(&node.broker, settings).await;
+    send(&node.broker, &["a"]).await;
+    let [job] = take(&node.broker, ["a"]).await;
+    answer(&node.broker, &job, REJECT).await.unwrap();
+    until_queue(&node.broker, |it| it.totals.in_failed_topic == 1).await;
+    node
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_failed_topic_changes_only_when_no_message_would_be_stranded() {
+    let node = with_one_copy(with_failed_topic()).await;
+    let change_to = |name: Option<&str>| {
+        let change = QueueSettingsChange {
+            failed_topic: Some(name.map(topic)),
+            ..QueueSettingsChange::default()
+        };
+        node.broker.configure_queue("q", change)
+    };
+    assert_eq!(error_code!(change_to(None)), "invalid_setting");
+    assert_eq!(error_code!(change_to(Some("other"))), "invalid_setting");
+    change_to(Some("dead")).await.unwrap();
+    assert_eq!(node.broker.redrive("q", None).await.unwrap().count, 1);
+    change_to(None).await.unwrap();
+    take(&node.broker, ["a"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_leaves_room_for_a_redrive() {
+    let settings = QueueSettingsChange {
+        max_open: Some(Some(4)),
+        ..with_failed_topic()
+    };
+    let node = with_one_copy(settings).await;
+    // Ends the read that was planned before the message failed.
+    take(&node.broker, []).await;
+    send(&node.broker, &["b", "c", "d", "e", "f", "g"]).await;
+    until_queue(&node.broker, |it| it.open.ready > 0).await;
+    assert_eq!(node.broker.redrive("q", None).await.unwrap().count, 1);
 }

@@ -105,7 +105,8 @@ impl Queue {
             if id.topic == cursor.topic() && cursor.position(id.index).unwrap_or_default() < mark {
                 cursor.set(id.index, mark);
             }
-            self.close_before(id, mark);
+            // A message that was delivered here stays, because this queue's own mark may have passed over it.
+            self.close_before_if(id, mark, |status| status.serial == 0);
         }
     }
 }

@@ -7,7 +7,7 @@ use wire::Cursor;
 
 use super::Queue;
 use crate::open::Entry;
-use crate::{Blocker, Counts, MessageNumber, OpenMessage, Settings, State, Summary};
+use crate::{Blocker, Counts, MessageNumber, OpenMessage, Settings, State, Summary, Totals};
 
 /// The queue keeps this many messages ready, or this many bytes of them.
 const READ_AHEAD: usize = 1_000;
@@ -34,6 +34,10 @@ impl Queue {
 
     pub const fn counts(&self) -> Counts {
         self.open.counts()
+    }
+
+    pub const fn totals(&self) -> Totals {
+        self.totals
     }
 
     /// Returns the numbers that the next messages will get.
@@ -66,22 +70,42 @@ impl Queue {
             || !has_demand && counts.blocked >= READ_AHEAD as u64;
         match has_enough || self.definition.topic.is_none() {
             true => 0,
-            false => self.room().min(READ_AHEAD),
+            false => self
+                .room()
+                .saturating_sub(self.room_for_redrive())
+                .min(READ_AHEAD),
         }
+    }
+
+    /// Returns the room that reading ahead leaves free, so that a backlog cannot keep redriven copies out.
+    fn room_for_redrive(&self) -> usize {
+        let shared = match self.open.counts().ready {
+            0 => self.room(),
+            _ => self.definition.settings.max_open as usize,
+        };
+        self.totals.in_failed_topic.min(shared as u64 / 2) as usize
     }
 
     /// Returns, for each partition, the offset before which all messages are done.
     pub fn done_before(&self) -> BTreeMap<PartitionId, Offset> {
-        let topic = self.cursors.topic.topic();
-        let positions = self.cursors.topic.positions().iter();
-        let mut marks: BTreeMap<_, _> = positions
-            .map(|&(index, at)| (PartitionId { topic, index }, at))
-            .collect();
-        for (partition, first) in self.open.first_offsets() {
-            let mark = marks.entry(partition).or_insert(first);
-            *mark = first.min(*mark);
-        }
-        marks
+        self.marks(self.open.first_offsets())
+    }
+
+    /// Like [`Self::done_before`], but passes over messages that have failed or wait for a retry. They can stay open for
+    /// days, and another coordinator would repeat all later ones. This queue remains responsible for them, so its state
+    /// must be durable. The search starts at the `known` marks.
+    pub fn attempted_before(
+        &self,
+        known: &BTreeMap<PartitionId, Offset>,
+    ) -> BTreeMap<PartitionId, Offset> {
+        self.marks(self.open.first_offsets().filter_map(|(partition, first)| {
+            let mut open = self
+                .open
+                .starting_at(partition, *known.get(&partition).unwrap_or(&first));
+            let pending =
+                open.find(|it| !matches!(it.status.state, State::Failed | State::Waiting))?;
+            Some((partition, pending.message.offset))
+        }))
     }
 
     pub fn summary(&self) -> Summary {
@@ -117,6 +141,23 @@ impl Queue {
     pub fn failed(&self, first: MessageNumber) -> impl Iterator<Item = OpenMessage> {
         let found = self.open.failed(first);
         found.filter_map(|number| Some(self.describe(number, self.open.get(number)?)))
+    }
+
+    /// Returns the cursor's positions, lowered to the offsets of the `pending` messages.
+    fn marks(
+        &self,
+        pending: impl Iterator<Item = (PartitionId, Offset)>,
+    ) -> BTreeMap<PartitionId, Offset> {
+        let topic = self.cursors.topic.topic();
+        let positions = self.cursors.topic.positions().iter();
+        let mut marks: BTreeMap<_, _> = positions
+            .map(|&(index, at)| (PartitionId { topic, index }, at))
+            .collect();
+        for (partition, first) in pending {
+            let mark = marks.entry(partition).or_insert(first);
+            *mark = first.min(*mark);
+        }
+        marks
     }
 
     fn describe(&self, number: MessageNumber, entry: &Entry) -> OpenMessage {

@@ -43,6 +43,10 @@ pub(super) fn summary(queue: &Queue) -> String {
     let mut text = format!("open: {}; totals: {}", counts(&open), counts(&totals));
     if let Some(mark) = queue.done_before().get(&PARTITION) {
         text += &format!("; done before {mark}");
+        let attempted = queue.attempted_before(&[].into());
+        if let Some(later) = attempted.get(&PARTITION).filter(|it| *it != mark) {
+            text += &format!(", attempted before {later}");
+        }
     }
     if let Some(it) = summary.blocker {
         text += &format!("; offset {} blocks {}", it.message.offset, it.blocked);
