@@ -51,13 +51,20 @@ impl ScheduleClock {
     /// messages with equal delays. Waits for the first comparison, unless this node is isolated.
     pub(super) async fn for_acceptance(&self) -> Option<Bounds> {
         let until = Instant::now() + COMPARISON_TIMEOUT;
-        let may_wait = || self.node.cluster.has_majority() && !self.node.is_closed();
+        let may_wait =
+            || self.node.cluster.has_majority() && !self.node.is_closed() && Instant::now() < until;
         let now = loop {
+            // If the clocks compared so far disagree, the message would be late by their difference.
+            let is_disputed = |earliest: Timestamp, latest| {
+                earliest.after(JITTER) < latest && self.watchdog.awaits_clock()
+            };
             match self.watchdog.cluster_time() {
+                Some((earliest, latest)) if is_disputed(earliest, latest) && may_wait() => {}
                 Some((earliest, latest)) => break Bounds { earliest, latest },
-                None if may_wait() && Instant::now() < until => sleep(POLL_INTERVAL).await,
+                None if may_wait() => {}
                 None => return None,
             }
+            sleep(POLL_INTERVAL).await;
         };
         let steady = |last: Timestamp, now: Timestamp| match last < now.after(JITTER) {
             true => last.max(now),

@@ -123,6 +123,16 @@ impl Watchdog {
         bounds(false).or_else(|| (is_settled && self.node.can_propose()).then(|| bounds(true))?)
     }
 
+    /// Returns true if a live node has yet to report its time.
+    pub(crate) fn awaits_clock(&self) -> bool {
+        let known = self.clocks.known.lock();
+        let mut silent = known
+            .asked
+            .iter()
+            .filter(|node| !known.votes.has_reading(**node));
+        silent.any(|node| !self.node.cluster.is_down(*node))
+    }
+
     /// Reads the local clock, warns if it has jumped, and selects the nodes to query.
     pub(crate) fn sample_clock(&self) {
         // Take the next nodes in id order, wrapping around, so that each node queries a different set.

@@ -159,3 +159,25 @@ async fn a_drained_gossip_node_hands_its_messages_over() {
     )
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_starts_with_a_wrong_clock_waits_for_the_deciding_one() {
+    let (hub, name) = (Hub::new(1), topic("t"));
+    let [wrong, prompt, late] = [0, 1, 2].map(NodeId);
+    [wrong, prompt, late]
+        .into_iter()
+        .for_each(|id| hub.register(id));
+    hub.set_clock(wrong, HOUR);
+    hub.part([late]);
+    let mut nodes = Vec::new();
+    for id in [prompt, late, wrong] {
+        nodes.push(hub.start(id, options()).await);
+    }
+    let heal = async {
+        tokio::time::sleep(SOON).await;
+        hub.part([]);
+    };
+    let scheduled = async || schedule(&nodes[2].broker, &name, delayed("a", SOON)).await;
+    let (receipt, ()) = tokio::join!(until(scheduled, Result::is_ok), heal);
+    assert!(receipt.unwrap().deliver_at < nodes[0].broker.now().after(HOUR / 2));
+}
