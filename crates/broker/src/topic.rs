@@ -230,9 +230,8 @@ impl Topic {
     /// alternating readers the same partitions every time.
     pub(crate) fn first_to_read(&self, of: usize) -> usize {
         let count = self.state.reads.fetch_add(1, Ordering::Relaxed);
-        // Fibonacci hashing spreads consecutive counts evenly.
-        let spread = count.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-        usize::try_from(spread).unwrap_or(0) % of.max(1)
+        // One read may draw several counts, so the hash must be uniform at any stride.
+        (model::mix(count) % of.max(1) as u64) as usize
     }
 
     pub(crate) fn describe(&self) -> TopicDescription {

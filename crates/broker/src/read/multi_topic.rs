@@ -245,6 +245,9 @@ impl ReadService {
                     continue;
                 }
             };
+            backoff
+                .outages
+                .extend(&topic.name, polled.unavailable.drain(..));
             if !round.take(&topic.name, &mut polled) && polled.cursor == before {
                 backoff.pause(topic.id);
             }

@@ -307,3 +307,27 @@ async fn a_thousand_topics_share_a_cursor_that_fits_into_a_request_head() {
     assert_eq!(member.read(1).await, ["t.777:x"]);
     assert_eq!(member.partitions(), 1_000);
 }
+
+#[tokio::test]
+async fn polls_of_one_record_starve_no_topic() {
+    for size in 1..=3 {
+        let (_hub, nodes) = Hub::without_balancer(size).await;
+        let broker = &nodes[0].broker;
+        for name in ["t.a", "t.b"] {
+            let name = spread(&nodes, name, 3).await;
+            for partition in 0..3 {
+                send(broker, &name, partition, "x").await;
+            }
+        }
+        let mut of_first = 0;
+        for _ in 0..100 {
+            let one = MultiPoll {
+                max_records: 1,
+                wait: LONG,
+                ..from("t.*", Start::Earliest)
+            };
+            of_first += u32::from(lines(&poll(broker, one).await) == ["t.a:x"]);
+        }
+        assert!((20..=80).contains(&of_first), "{of_first} on {size} nodes");
+    }
+}

@@ -190,6 +190,9 @@ impl Groups {
             let (positions, size) = (read.scan.positions.clone(), read.scan.output.size());
             let is_forwarded = read.is_forwarded;
             let mut polled = read.into_polled(None);
+            backoff
+                .outages
+                .extend(&lane.topic.name, polled.unavailable.drain(..));
             let has_moved = positions != lane.positions;
             if !has_moved || !poll.deliver(topic, &mut polled) {
                 backoff.pause(lane.topic.id);
@@ -224,7 +227,6 @@ impl Groups {
             let reserved = &mut ResponseMemory::default();
             read = self.read.wait(read, reserved, pin!(ready(()))).await?;
         }
-        read.stop();
         self.drop_committed_records(poll.coordinator, &poll.slot.group, &mut read.scan)
             .await;
         Ok(read)
@@ -237,7 +239,7 @@ impl Groups {
         round: Round,
         outages: Outages,
     ) -> TopicsRead {
-        let mut cursors = Vec::new();
+        let (mut cursors, mut assignment) = (Vec::new(), self.assignment(&reading.membership));
         for (lane, topic) in reading.lanes.iter().zip(&reading.topics) {
             let mut polled = Polled {
                 cursor: topic.paused.clone().unwrap_or_else(|| lane.cursor()),
@@ -251,6 +253,11 @@ impl Groups {
                 && !has_records()
             {
                 polled.cursor = Cursor::new(next, []);
+            } else if lane.topic.is_superseded() {
+                // As in a poll of one topic, the successor's partitions are not listed beside a predecessor's cursor.
+                assignment
+                    .partitions
+                    .retain(|(name, _)| *name != lane.topic.name);
             }
             cursors.push((lane.topic.name.clone(), polled.cursor));
         }
@@ -259,7 +266,7 @@ impl Groups {
             topics: round.found,
             cursors,
             unavailable: outages.merged(reading.outages).into_list(),
-            assignment: self.assignment(&reading.membership),
+            assignment,
             ..self.nothing_read(poll)
         }
     }

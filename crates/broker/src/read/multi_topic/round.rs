@@ -39,7 +39,7 @@ pub(crate) struct Round {
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     paused: BTreeSet<TopicId>,
-    /// The partitions of paused topics that could not be read.
+    /// The partitions that looked ready, but could not be read.
     pub(crate) outages: Outages,
     pause: Duration,
     until: Option<Instant>,

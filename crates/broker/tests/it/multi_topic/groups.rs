@@ -321,6 +321,57 @@ async fn a_waiting_poll_does_not_restore_the_topics_that_its_consumer_gave_up() 
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_poll_does_not_rejoin_after_its_consumer_has_left() {
+    let (_hub, nodes) = Hub::of(1).await;
+    let broker = &nodes[0].broker;
+    spread(&nodes, "t.a", 1).await;
+    let mut member = Member::new(broker, "one", "t.*");
+    member.join().await;
+    let leave = async {
+        until_waiting(broker, 1).await;
+        spread(&nodes, "unrelated", 1).await;
+        broker.group_unsubscribe("g", "one").await.unwrap();
+    };
+    let (polled, ()) = timeout(TIMEOUT, join(broker.group_poll_topics(member.poll), leave))
+        .await
+        .unwrap();
+    assert_eq!(polled.unwrap_err().code(), ErrorCode::NotAMember);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commits_in_a_predecessor_show_that_a_topic_is_new() {
+    let (hub, nodes) = Hub::of(1).await;
+    let broker = &nodes[0].broker;
+    put(broker, "t.a", "old").await;
+    let at_latest = || {
+        let mut member = Member::new(broker, "one", "t.*");
+        member.poll.start = Start::Latest;
+        member
+    };
+    at_latest().join().await;
+    broker.group_unsubscribe("g", "one").await.unwrap();
+    broker.repartition(&topic("t.a"), 2).await.unwrap();
+    hub.until_switched(&nodes).await;
+    put(broker, "t.b", "first").await;
+    assert_eq!(at_latest().read(1).await, ["t.b:first"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_assignment_omits_a_topic_while_its_predecessor_is_read() {
+    let (hub, nodes) = Hub::of(1).await;
+    let broker = &nodes[0].broker;
+    put(broker, "t.a", "1").await;
+    broker.repartition(&topic("t.a"), 3).await.unwrap();
+    hub.until_switched(&nodes).await;
+    put(broker, "t.a", "2").await;
+    let mut member = Member::new(broker, "one", "t.*");
+    for (line, partitions) in [("t.a:1", 0), ("t.a:2", 3)] {
+        assert_eq!(member.read(1).await, [line]);
+        assert_eq!(member.partitions(), partitions);
+    }
+}
+
 fn group_at(hub: &Hub, node: NodeId) -> String {
     let mut groups = (0..1_000).map(|number| format!("g{number}"));
     groups.find(|it| coordinator(hub, it) == node).unwrap()
@@ -356,4 +407,21 @@ async fn nodes_of_an_earlier_release_get_no_new_requests() {
         refused.to_string().contains("does not know version"),
         "{refused}"
     );
+
+    // Such a leader always looks ready, so only the read finds that it is unavailable.
+    hub.cut(older, true);
+    let mut member = Member::new(broker, "one", "t.*");
+    member.poll.group = group_at(&hub, NodeId(0));
+    let alone = broker::MultiPoll {
+        wait: Duration::ZERO,
+        ..super::from("t.*", Start::Earliest)
+    };
+    member.join().await;
+    for polled in [
+        super::poll(broker, alone).await,
+        member.next(Duration::ZERO).await,
+    ] {
+        let unavailable = polled.unavailable.iter().map(|(_, it)| it.partition.0);
+        assert_eq!(Vec::from_iter(unavailable), led_by(broker, &name, older));
+    }
 }

@@ -77,7 +77,8 @@ impl Groups {
         let revision = self.node.catalog().revision();
         let membership = match alive {
             Some(membership) => membership,
-            None if !is_current && revision > request.revision => {
+            // A repeated request would make a consumer that has left a new member.
+            None if !is_current && revision > request.revision && !slot.has_left() => {
                 return Ok(Joined::Outdated(revision));
             }
             None => {
@@ -174,7 +175,11 @@ impl Groups {
         }
         let (begun, named) = (poll.begun_topics(), poll.request.set.names());
         let matched = topics.iter().filter(|it| !named.contains(&it.name));
-        let begun = matched.filter(|topic| begun.contains(&topic.id));
+        let catalog = self.node.catalog();
+        let begun = matched.filter(|topic| {
+            begun.contains(&topic.id)
+                || catalog.before(topic.id).iter().any(|id| begun.contains(id))
+        });
         begun.map(|topic| self.topics.first_created(topic)).max()
     }
 
