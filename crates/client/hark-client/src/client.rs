@@ -117,7 +117,7 @@ impl Client {
     pub(crate) async fn retry<T, F: Future<Output = Result<T, CallError>>>(
         request: &Request,
         mut backoff: Backoff,
-        attempt: impl Fn() -> F,
+        mut attempt: impl FnMut() -> F,
     ) -> Result<T, CallError> {
         let mut is_outcome_unknown = false;
         loop {

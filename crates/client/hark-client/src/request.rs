@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::url::ServerUrl;
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time added to a long poll's duration to get its timeout.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
 /// The query parameters that become JSON numbers when the query is sent as a body.

@@ -13,10 +13,12 @@ use reqwest::StatusCode;
 use tokio::time::{Instant, sleep};
 
 use crate::consumer::{POLL_WAIT, record_gaps};
+use crate::request::RESPONSE_TIMEOUT;
 use crate::{Backoff, CallError, Client, Error, ErrorCode, Gap, ReceivedMessage, Request, Start};
 
 /// The number of extensions within the duration of a lease. A lease survives one that fails.
 const EXTENSIONS_PER_LEASE: u32 = 3;
+const FIRST_ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 /// A worker of a queue. Created by [`Client::worker`]. Clones are cheap, and any of them can answer for a lease.
 #[derive(Debug, Clone)]
@@ -240,11 +242,25 @@ impl Worker {
     }
 
     /// Sends an answer, which is safe to repeat. Fails if the queue refuses all leases.
+    ///
+    /// A node that is cut off from its cluster may respond only after the lease has ended. So the first attempt has a short
+    /// timeout, and the next one goes to another node. The timeout doubles, so that a slow cluster still succeeds.
     async fn send(&self, leases: &[Lease], verdict: &Verdict) -> Result<LeasesAnswer, CallError> {
+        let shortest = leases
+            .iter()
+            .map(|it| it.duration)
+            .min()
+            .unwrap_or_default();
+        let mut timeout =
+            (shortest / EXTENSIONS_PER_LEASE).clamp(LEASE_MIN, FIRST_ANSWER_TIMEOUT_MAX);
         let leases = leases.iter().map(|it| it.id.clone()).collect();
         let request = verdict.request(self.take.group.clone(), leases).harmless();
-        let backoff = Backoff::lasting(self.retry_for);
-        self.client.call_with(&request, backoff).await
+        let attempt = || {
+            let request = request.clone().with_timeout(timeout);
+            timeout = RESPONSE_TIMEOUT.min(2 * timeout);
+            async move { self.client.ask(&request).await }
+        };
+        Client::retry(&request, Backoff::lasting(self.retry_for), attempt).await
     }
 }
 
@@ -312,4 +328,32 @@ fn is_about_lease(error: &CallError) -> bool {
 fn millis(duration: Duration) -> u64 {
     let millis = duration.as_nanos().div_ceil(1_000_000);
     millis.try_into().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_answer_is_sent_again_before_the_usual_timeout() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let _unanswered = listener.accept();
+            for mut stream in listener.incoming().flatten() {
+                let _ = stream.read(&mut [0; 4096]);
+                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n{\"results\":[{\"ok\":true}]}");
+            }
+        });
+        let worker = Client::new(&url.into()).unwrap().worker("t", "q");
+        let lease = Lease {
+            id: "lease".to_owned(),
+            duration: LEASE_MIN,
+        };
+        let acked = tokio::time::timeout(RESPONSE_TIMEOUT / 2, worker.ack(&lease)).await;
+        acked.unwrap().unwrap();
+    }
 }
