@@ -157,6 +157,25 @@ fn the_exit_code_selects_the_answer_and_failed_messages_are_redriven_or_discarde
 }
 
 #[test]
+fn a_worker_says_why_it_cannot_reach_the_end() {
+    let (directory, node) = node();
+    prepare(&node, &lines(0..3), "--max-open 2");
+    let log = directory.path().join("stderr");
+    let mut worker = worker(&node, directory.path(), "exit 65", "--until end");
+    let _worker = Process(
+        worker
+            .stderr(fs::File::create(&log).unwrap())
+            .spawn()
+            .unwrap(),
+    );
+    until("the worker gives advice", || {
+        fs::read_to_string(&log)
+            .unwrap()
+            .contains("Redrive or discard")
+    });
+}
+
+#[test]
 fn a_redrive_stops_when_the_queue_is_full() {
     let (directory, node) = node();
     prepare(&node, &lines(0..3), "--failed-topic dead");

@@ -31,6 +31,7 @@ struct Source {
     worker: Worker,
     /// With `--until end`: the request that describes the queue.
     describe: Option<Request>,
+    has_reported_stall: bool,
     pending: Option<PendingTake>,
 }
 
@@ -57,6 +58,7 @@ pub(super) async fn run(
         reader,
         worker,
         describe: args.until.map(|_| describe),
+        has_reported_stall: false,
         pending: None,
     };
     match &args.exec {
@@ -130,6 +132,12 @@ impl Source {
             let queue: GroupAnswer = reader.context.client.ask(request).await?;
             if queue.lag == Some(0) {
                 return Ok(None);
+            }
+            let mut findings = queue.diagnosis.iter();
+            if let Some(stall) = findings.find(|it| matches!(&*it.reason, "paused" | "queue_full"))
+                && !std::mem::replace(&mut self.has_reported_stall, true)
+            {
+                note(&format!("hark: {} {}", stall.message, stall.advice));
             }
         }
         Ok(Some(taken.records))
