@@ -142,8 +142,11 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
     let held = |id: u64| {
         let described = nodes[0].json(&["topic", "describe", "t"]);
         let partitions = described["partitions"].as_array().unwrap().clone();
-        let held = partitions.iter().filter(|it| it["replicas"][0] == id);
-        held.count()
+        // While a partition moves, it lists both nodes.
+        let replicas = partitions
+            .iter()
+            .flat_map(|it| it["replicas"].as_array().unwrap());
+        replicas.filter(|it| **it == id).count()
     };
     assert!(held(0) > 0 && held(1) > 0 && held(2) == 0);
     let shown = nodes[2].ok(&["topic", "describe", "t"]);
