@@ -128,7 +128,7 @@ async fn publish(
     (responses.freeze(), denied)
 }
 
-fn message_of(request: PublishRequest) -> Result<Message, GrpcError> {
+pub(crate) fn message_of(request: PublishRequest) -> Result<Message, GrpcError> {
     let topic = topic_name(&request.topic)?;
     if request.message.is_none() && request.key.is_none() {
         return Err(GrpcError::request(

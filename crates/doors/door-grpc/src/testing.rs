@@ -9,7 +9,7 @@ use grpc_api::{
 
 use crate::frames::{decode, split};
 use crate::leases::answer_of;
-use crate::publish::Message;
+use crate::publish::message_of;
 
 /// Feeds a body to the framing in chunks of this size. Returns a line for each message that says which request types it
 /// decodes as, up to the first framing error.
@@ -30,7 +30,7 @@ pub fn read_messages(body: &[u8], piece_bytes: usize) -> Vec<String> {
 fn requests(bytes: &Bytes) -> String {
     let read = (
         decode::<PublishRequest>(bytes.clone())
-            .and_then(Message::try_from)
+            .and_then(message_of)
             .is_ok(),
         decode::<SubscribeRequest>(bytes.clone()).is_ok(),
         decode::<TakeRequest>(bytes.clone()).is_ok(),
