@@ -202,7 +202,7 @@ impl Groups {
             .cloned()
             .collect();
         let topics = subscribe.topics.into_iter().collect();
-        slot.begin_subscribe(&topics);
+        slot.begin_subscribe(&topics).await;
         let membership = coordinator
             .join_group(&slot, topics, subscribe.session_timeout, true)
             .await?;

@@ -205,7 +205,9 @@ impl ConsumerSlot {
     }
 
     /// Starts a new subscription epoch if the consumer has a topic that is not in `topics`.
-    pub(super) fn begin_subscribe(&self, topics: &BTreeSet<TopicName>) {
+    pub(super) async fn begin_subscribe(&self, topics: &BTreeSet<TopicName>) {
+        // A join in progress may still add topics.
+        let _joining = self.joining.lock().await;
         let mut state = self.state.lock();
         let known = state.membership.as_ref();
         if known.is_some_and(|known| !known.topics.is_subset(topics)) {
