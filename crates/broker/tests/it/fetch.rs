@@ -262,15 +262,20 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
     let inside = ask(Start::Offset(offset(1))).await.unwrap();
     assert_eq!(shown(&inside), [(0, 1, vec![0, 3])], "a batch comes whole");
 
+    let late = node.broker.batches(Poll {
+        wait: Duration::from_secs(60),
+        ..poll(&name, Start::Latest)
+    });
+    let (late, ()) = tokio::join!(late, async {
+        until_waiting(&node.broker, 1).await;
+        node.send(&name, &["e"]).await;
+    });
+    assert_eq!(shown(&late.unwrap()), [(0, 4, vec![4])]);
+
     // Records deleted since the cursor was issued are reported once, as a gap.
     let index = PartitionIndex(0);
-    let late = ask(Start::Latest);
-    let (late, deleted) = tokio::join!(late, async {
-        node.send(&name, &["e"]).await;
-        node.broker.delete_records(&name, index, offset(5)).await
-    });
-    deleted.unwrap();
-    assert_eq!(shown(&late.unwrap()), [(0, 4, vec![4])]);
+    let deleted = node.broker.delete_records(&name, index, offset(5));
+    deleted.await.unwrap();
     node.send(&name, &["f"]).await;
     let after_gap = ask(Start::Cursor(second.cursor)).await.unwrap();
     let gap = gap(index, 4..5, GapReason::Deleted);
