@@ -67,7 +67,7 @@ struct State {
     mute: BTreeSet<NodeId>,
     /// Nodes whose catalog is updated only when they refresh it or propose.
     stale: BTreeSet<NodeId>,
-    /// The number of each node's next responses that are lost after it has handled the request.
+    /// The number of each node's next responses to client requests that are lost after it has handled them.
     lost_answers: BTreeMap<NodeId, usize>,
     /// The number of each node's next responses that fail with [`CallError::Rerouted`].
     rerouted_answers: BTreeMap<NodeId, usize>,
@@ -81,6 +81,7 @@ struct State {
     queued_bytes_max: usize,
     answer_bytes: usize,
     calls: usize,
+    withholds_producer_ids: bool,
 }
 
 pub(crate) struct ClusterNode {
@@ -133,6 +134,7 @@ impl Hub {
                 queued_bytes_max: 0,
                 answer_bytes: 0,
                 calls: 0,
+                withholds_producer_ids: false,
             }),
             gone: Notify::new(),
             clocks: Mutex::default(),
@@ -333,6 +335,11 @@ impl Hub {
     /// Withholds all further responses of a node, including those to pings and to calls in flight.
     pub(crate) fn pause(&self, id: NodeId) {
         self.state.lock().paused.insert(id);
+    }
+
+    /// Refuses all reservations of producer ids, which nodes otherwise make shortly after they start.
+    pub(crate) fn withhold_producer_ids(&self) {
+        self.state.lock().withholds_producer_ids = true;
     }
 
     /// Waits until every node of a new cluster has allocated its first block of producer ids.

@@ -13,7 +13,7 @@ use wire::BatchBuilder;
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::idempotence::batch;
-use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
+use crate::node::{AppendAcked, eventually, options, poll, record, texts, time, topic};
 use crate::reconcile::new_topic;
 
 /// Two nodes and a topic, with a partition that node 1 leads.
@@ -26,7 +26,15 @@ struct Pair {
 
 impl Pair {
     async fn new() -> Self {
-        let (hub, nodes) = Hub::of(2).await;
+        Self::on(Hub::new(1)).await
+    }
+
+    async fn on(hub: std::sync::Arc<Hub>) -> Self {
+        (0..2).for_each(|id| hub.register(NodeId(id)));
+        let nodes = vec![
+            hub.start(NodeId(0), options()).await,
+            hub.start(NodeId(1), options()).await,
+        ];
         let name = topic("t");
         let new = new_topic(name.as_str(), 4);
         let created = nodes[0].broker.create_topic(new).await.unwrap();
@@ -186,7 +194,9 @@ async fn a_fenced_leader_is_not_called() {
 
 #[tokio::test]
 async fn a_lost_response_means_an_unknown_outcome() {
-    let pair = Pair::new().await;
+    let hub = Hub::new(1);
+    hub.withhold_producer_ids();
+    let pair = Pair::on(hub).await;
     pair.hub.lose_answers(NodeId(1), 1);
     let unknown = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(unknown.code().as_str(), "outcome_unknown");

@@ -68,9 +68,13 @@ impl Cluster for Member {
             if self.is_cut() {
                 return Err(ProposeError::Unavailable("cut off".to_owned()));
             }
+            let takes_ids = matches!(command, Command::TakeProducerIds { .. });
+            if takes_ids && self.hub.state.lock().withholds_producer_ids {
+                return Err(ProposeError::Unavailable("withheld".to_owned()));
+            }
             let outcome = self.hub.agree(&command)?;
             // Nodes reserve producer ids on a timer, which must not refresh a stale node in the middle of a test.
-            if !matches!(command, Command::TakeProducerIds { .. }) {
+            if !takes_ids {
                 self.hub.state.lock().push_catalog(self.me);
             }
             Ok(outcome)
@@ -110,7 +114,7 @@ impl Cluster for Member {
             if self.hub.state.lock().reached(self.me, to).is_err() {
                 return Err(CallError::Broken("cut off during the call".to_owned()));
             }
-            if self.hub.state.lock().loses_answer(to) {
+            if is_for_client && self.hub.state.lock().loses_answer(to) {
                 return Err(CallError::Broken("the answer is lost".to_owned()));
             }
             if is_for_client && self.hub.state.lock().reroutes_answer(to) {
