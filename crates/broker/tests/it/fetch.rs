@@ -10,7 +10,9 @@ use model::{NodeId, PartitionId, PartitionIndex, TopicName};
 use tokio::time::timeout;
 
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, gap, offset, on_both_engines, poll, topic, until_waiting};
+use crate::node::{
+    Engine, Node, gap, long_poll, offset, on_both_engines, poll, topic, until_waiting,
+};
 
 on_both_engines!(
     whole_batches,
@@ -90,6 +92,7 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
         let (node, name) = (Arc::clone(&node), name.clone());
         let fetch = ReadRequest {
             min_bytes: 250,
+            wait: Duration::from_secs(20),
             ..fetch(&name, &[(0, 0)])
         };
         tokio::spawn(async move { node.broker.fetch(fetch).await.unwrap() })
@@ -262,10 +265,7 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
     let inside = ask(Start::Offset(offset(1))).await.unwrap();
     assert_eq!(shown(&inside), [(0, 1, vec![0, 3])], "a batch comes whole");
 
-    let late = node.broker.batches(Poll {
-        wait: Duration::from_secs(60),
-        ..poll(&name, Start::Latest)
-    });
+    let late = node.broker.batches(long_poll(&name, Start::Latest));
     let (late, ()) = tokio::join!(late, async {
         until_waiting(&node.broker, 1).await;
         node.send(&name, &["e"]).await;

@@ -245,7 +245,9 @@ async fn a_group_shares_the_logs_and_its_lag_counts_messages() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn latest_includes_the_first_messages_of_new_origins() {
     let (hub, mut nodes, name) = cluster(3).await;
-    send(&nodes[0].broker, &name, &numbered_texts(0, 0..2)).await;
+    // Any node may become the coordinator, and resolves "latest" from its own replica.
+    let old = Publish::new(&name, vec![record("old"); 2]);
+    nodes[0].broker.publish(old, Acks::All).await.unwrap();
     let mut before = Reader::default();
     before.read_all(&nodes[1].broker, &name, 2).await;
     let mut polling = group_poll(&name, "one");

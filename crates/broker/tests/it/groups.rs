@@ -47,7 +47,19 @@ pub(crate) fn group_poll(topic: &TopicName, consumer: &str) -> GroupPoll {
     }
 }
 
+/// Polls until the member has joined. A single poll returns nothing if the disk is slow to store the join.
 async fn poll(node: &Node, poll: GroupPoll) -> GroupPolled {
+    let started = Instant::now();
+    loop {
+        let polled = poll_once(node, poll.clone()).await;
+        if polled.assignment.generation > 0 {
+            return polled;
+        }
+        assert!(started.elapsed() < Duration::from_secs(20), "{polled:?}");
+    }
+}
+
+async fn poll_once(node: &Node, poll: GroupPoll) -> GroupPolled {
     node.broker.group_poll(poll, None).await.unwrap()
 }
 
@@ -252,7 +264,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
         done: Some(zombie),
         ..short_session("one")
     };
-    assert_eq!(poll(&node, late).await.polled.records, []);
+    assert_eq!(poll_once(&node, late).await.polled.records, []);
     let commits = node.broker.group("g").await.unwrap().commits;
     assert!(
         commits.iter().all(|commit| commit.lag == Some(0)),

@@ -211,7 +211,7 @@ impl Node {
     }
 
     pub(crate) async fn poll(&self, topic: &TopicName, start: Start) -> Result<Polled, FetchError> {
-        self.broker.poll(poll(topic, start)).await
+        self.broker.poll(long_poll(topic, start)).await
     }
 
     pub(crate) async fn peek(&self, topic: &TopicName, start: Start) -> Result<Polled, FetchError> {
@@ -309,6 +309,14 @@ pub(crate) fn poll(topic: &TopicName, start: Start) -> Poll {
         start,
         max_records: 500,
         wait: Duration::from_secs(2),
+    }
+}
+
+/// Returns a poll that keeps waiting while the test writes to a slow disk.
+pub(crate) fn long_poll(topic: &TopicName, start: Start) -> Poll {
+    Poll {
+        wait: Duration::from_secs(20),
+        ..poll(topic, start)
     }
 }
 

@@ -27,7 +27,7 @@ use seglog::{Bounds, Reader as _, Store};
 use tokio::time::timeout;
 use wire::Batch;
 
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::node::{eventually, options, poll, record, texts, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,6 +54,7 @@ impl Replicas {
             ..NewTopic::named(name.clone())
         };
         let created = started[0].broker.create_topic(new).await.unwrap();
+        until_applied(&started).await;
         let id = PartitionId {
             topic: created.id,
             index: PartitionIndex(0),
@@ -264,9 +265,12 @@ async fn an_isolated_leaders_uncommitted_records_are_truncated() {
     cluster.send(first, "a").await.unwrap();
     cluster.hub.cut(first, true);
     // The leader does not know that it is isolated, so the record waits for the followers.
-    let alone = timeout(Duration::from_millis(300), cluster.send(first, "lost"));
-    assert!(alone.await.is_err(), "it is not acknowledged");
-    assert_eq!(cluster.stored(first).len(), 2);
+    let written = eventually("it is on one disk", || cluster.stored(first).len() == 2);
+    tokio::select! {
+        biased;
+        outcome = cluster.send(first, "lost") => panic!("it is not pending: {outcome:?}"),
+        _ = join(written, tokio::time::sleep(Duration::from_millis(300))) => {}
+    }
     cluster.hub.fence(first, true);
     cluster.send_retrying(other, "b").await;
     cluster.set_down(first, false);

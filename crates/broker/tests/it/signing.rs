@@ -5,7 +5,7 @@ use model::limits::BATCH_BYTES_MAX;
 use model::{Mode, NodeId, PartitionId, PartitionIndex, Record};
 use seglog::{Reader as _, Store as _};
 
-use crate::cluster::Hub;
+use crate::cluster::{Hub, until_applied};
 use crate::gossip::{Reader, numbered_texts, send};
 use crate::node::{eventually, options, topic};
 
@@ -24,6 +24,7 @@ async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
     let created = nodes[0].broker.create_topic(new(Mode::Gossip)).await;
     let created = created.unwrap();
     assert!(created.is_signed);
+    until_applied(&nodes).await;
     let refused = nodes[0].broker.set_compaction(&created.name, true).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
     let mut expected = vec![Vec::new(); nodes.len()];

@@ -31,13 +31,20 @@ async fn sums_count_each_message_once() {
         nodes[0].broker.create_topic(new).await.unwrap();
         until_applied(&nodes).await;
         let monitor = nodes[1].broker.monitor();
+        // A node that responds slowly is left out of the sums.
+        let complete = || {
+            until(
+                async || monitor.cluster_stats().await,
+                |it| it.unavailable.is_empty(),
+            )
+        };
         for (id, node) in nodes.iter().enumerate() {
             send(&node.broker, &name, &numbered_texts(id, 0..2)).await;
         }
         for node in &nodes {
             Reader::default().read_all(&node.broker, &name, 6).await;
         }
-        assert_eq!(sums(&monitor.cluster_stats().await), (6, 18), "{mode:?}");
+        assert_eq!(sums(&complete().await), (6, 18), "{mode:?}");
 
         let forwarded = ReadRequest {
             copy: Some(NodeId(2)),
@@ -54,11 +61,7 @@ async fn sums_count_each_message_once() {
                 .records
                 .len();
         }
-        assert_eq!(
-            sums(&monitor.cluster_stats().await),
-            (6, delivered as u64),
-            "{mode:?}"
-        );
+        assert_eq!(sums(&complete().await), (6, delivered as u64), "{mode:?}");
     }
 }
 

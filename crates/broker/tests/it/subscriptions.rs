@@ -6,7 +6,7 @@ use broker::{Broker, NewTopic};
 use model::limits::TOPICS_AWAITED_MAX;
 use model::{Mode, NodeId, TopicName};
 
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::gossip::{cluster_with, numbered_texts, send};
 use crate::node::{eventually, options, topic};
 
@@ -93,6 +93,7 @@ async fn a_subscribed_node_gets_the_messages_once_the_topic_is_gossiped() {
     }
     let switched = admin.switch_mode(&name, Mode::Gossip, None).await.unwrap();
     assert_eq!(switched.homes, 1);
+    until_applied(&nodes).await;
     send(admin, &name, &numbered_texts(0, 0..5)).await;
     for node in &nodes {
         let stored = || node.broker.topic(&name).unwrap().totals().records;

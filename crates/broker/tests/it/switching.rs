@@ -11,7 +11,7 @@ use bytes::Bytes;
 use model::{Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
 use wire::cursor::Cursor;
 
-use crate::cluster::{ClusterNode, Hub};
+use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::fetch::ReadOne as _;
 use crate::groups::group_poll;
 use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
@@ -29,6 +29,7 @@ async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
         ..NewTopic::named(name.clone())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
+    until_applied(&nodes).await;
     (hub, nodes, name)
 }
 

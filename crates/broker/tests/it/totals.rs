@@ -3,7 +3,7 @@
 use broker::{Acks, NewTopic, Publish, Totals};
 use model::Mode;
 
-use crate::cluster::Hub;
+use crate::cluster::{Hub, until_applied};
 use crate::gossip::{numbered_texts, send};
 use crate::node::{record, topic};
 
@@ -34,6 +34,7 @@ async fn every_node_counts_all_records_after_each_change() {
         }
         let changed = admin.switch_mode(&name, mode, partitions).await.unwrap();
         assert_eq!(changed.created, created);
+        until_applied(&nodes).await;
         let mut totals = before;
         for node in &nodes {
             let listed = node.broker.topics_detailed().await.remove(0);
@@ -69,6 +70,7 @@ async fn an_unreachable_predecessor_is_reported() {
         .unwrap();
     let leader = created.partitions[0].leader.unwrap();
     let other = nodes.iter().find(|node| node.id != leader).unwrap();
+    until_applied(&nodes).await;
     hub.part([leader]);
     let listed = other.broker.topics_detailed().await.remove(0);
     let reasons = Vec::from_iter(listed.all_partitions().filter_map(|it| it.silence.as_ref()));

@@ -371,7 +371,7 @@ async fn standalone_groups_survive_joining_a_cluster() {
             auto_commit: true,
             ..group_poll(&group, &name, "one")
         };
-        let polled = alone.broker.group_poll(poll, None).await.unwrap();
+        let polled = crate::groups::poll_until(&alone.broker, poll, 1).await;
         assert_eq!(texts(&polled.polled.records), ["a"]);
         alone.broker.group_unsubscribe(&group, "one").await.unwrap();
     }

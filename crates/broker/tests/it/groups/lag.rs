@@ -6,6 +6,7 @@ use model::Mode;
 use super::{group_poll, poll, poll_until};
 use crate::cluster::Hub;
 use crate::node::{Engine, Node, on_both_engines, topic};
+use crate::progress::until;
 
 on_both_engines!(the_lag_counts_from_where_the_group_begins);
 
@@ -61,7 +62,8 @@ async fn the_lag_spans_a_mode_change() {
     assert_eq!(lag().await, Some(1));
     broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
     send("two").await;
-    assert_eq!(lag().await, Some(2));
+    // The coordinator may be on the other node, which gets the change and the record later.
+    until(&lag, |it| *it == Some(2)).await;
     let done = GroupPoll {
         done: Some(polled.polled.cursor),
         ..group_poll(&name, "one")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker::{GroupError, GroupPoll, Polled};
 use model::TopicName;
 
-use super::{commit, group_poll, poll, poll_until};
+use super::{commit, group_poll, poll, poll_once, poll_until};
 use crate::node::{Engine, Node, at};
 
 fn short_session(name: &TopicName, consumer: &str) -> GroupPoll {
@@ -41,7 +41,7 @@ async fn a_late_poll_commits_and_the_new_owner_skips_ahead() {
         done: Some(batch.cursor),
         ..group_poll(&name, consumer)
     };
-    poll(&node, finished("one", one)).await;
+    poll_once(&node, finished("one", one)).await;
     assert_eq!(committed(&node).await, 100);
     let next = poll_until(&node.broker, finished("two", two), 1)
         .await
@@ -95,7 +95,7 @@ async fn workers_that_are_slower_than_their_session_finish() {
             ..short_session(&name, consumer)
         };
         loop {
-            let batch = poll(&node, polling.clone()).await.polled;
+            let batch = poll_once(&node, polling.clone()).await.polled;
             if !batch.records.is_empty() {
                 tokio::time::sleep(Duration::from_millis(1300)).await;
             }

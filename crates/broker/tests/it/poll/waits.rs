@@ -9,7 +9,9 @@ use broker::{Poll, Polled, Start};
 use model::{PartitionIndex, TopicName};
 use tokio::task::JoinHandle;
 
-use crate::node::{Engine, Node, at, eventually, on_both_engines, poll, texts, until_waiting};
+use crate::node::{
+    Engine, Node, at, eventually, long_poll, on_both_engines, poll, texts, until_waiting,
+};
 
 on_both_engines!(
     a_wait_ends_with_a_record,
@@ -71,7 +73,7 @@ async fn thousands_wait_for_one_record(engine: Engine) {
     let name = node.topic("t", 2).await;
     let readers: Vec<_> = (0..2_000)
         .map(|_| {
-            let (broker, poll) = (node.broker.clone(), poll(&name, Start::Latest));
+            let (broker, poll) = (node.broker.clone(), long_poll(&name, Start::Latest));
             tokio::spawn(async move { broker.poll(poll).await.unwrap() })
         })
         .collect();
@@ -104,7 +106,7 @@ async fn shutdown_ends_waiting_polls() {
     let started = Instant::now();
     node.broker.close().await;
     assert!(waiting.await.unwrap().records.is_empty());
-    assert!(started.elapsed() < Duration::from_secs(1));
+    assert!(started.elapsed() < long_poll(&name, Start::Latest).wait / 2);
 }
 
 /// Ten thousand polls may wait at once, so their futures must be small.

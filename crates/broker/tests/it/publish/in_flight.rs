@@ -31,7 +31,8 @@ async fn a_full_disk_refuses_and_recovers() {
     );
     assert_eq!(texts(&node.read_all(&name).await), ["a", "c"]);
     assert_eq!(node.broker.monitor().counters().publishes_failed, 3);
-    assert_eq!(node.broker.monitor().counters().bytes_in_flight, 0);
+    let in_flight = || node.broker.monitor().counters().bytes_in_flight;
+    eventually("all memory is released", || in_flight() == 0).await;
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use seglog::{AppendError, DiskSpace};
 
 use super::Replicas;
 use crate::node::{eventually, options};
+use crate::progress::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_known_to_all_nodes() {
@@ -47,10 +48,8 @@ async fn a_full_disk_is_known_to_all_nodes() {
     cluster.send_retrying(leader, "a").await;
     all_say(full, Condition::DiskFull).await;
     eventually("it falls behind", || !cluster.in_sync().contains(&full)).await;
-    assert_eq!(
-        notes(leader).await,
-        format!("the disk of node {full} is full")
-    );
+    let expected = format!("the disk of node {full} is full");
+    until(async || notes(leader).await, |it| *it == expected).await;
     store.fail_with(None);
     store.fill(false);
     all_say(full, Condition::Ok).await;
