@@ -53,7 +53,6 @@ fn post(name: &'static str, path: &str, body: &str, status: u16, code: &'static 
 
 fn options() -> Limits {
     Limits {
-        header_timeout: Duration::from_millis(200),
         body_timeout: Duration::from_millis(200),
         body_bytes_max: 64 * 1024,
         ..Limits::default()

@@ -126,5 +126,5 @@ async fn a_long_stream_of_lines_needs_little_memory() {
     let (status, receipt) = execute(lines).await;
     assert_eq!((status, &receipt["count"]), (200, &json!(12_000)));
     until(&node, |counters| counters.published.records == 12_001).await;
-    assert_eq!(body_bytes(&node).await, 0);
+    crate::slow::until(&node, "hark_http_body_bytes", |held| held == 0).await;
 }

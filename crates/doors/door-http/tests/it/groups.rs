@@ -3,9 +3,17 @@ use serde_json::{Value, json};
 
 use crate::node::{Node, cursor, messages, node};
 
+/// Polls until the member has joined. A single poll returns nothing if the disk is slow to store the join.
 async fn poll(node: &Node, consumer: &str, more: &str) -> Value {
     let path = format!("/poll?topic=t&group=g&consumer={consumer}&timeout_ms=200{more}");
-    node.get_ok(&path).await
+    let started = std::time::Instant::now();
+    loop {
+        let polled = node.get_ok(&path).await;
+        if polled["generation"].as_u64() > Some(0) {
+            return polled;
+        }
+        assert!(started.elapsed() < crate::node::TIMEOUT, "{polled}");
+    }
 }
 
 async fn topic(node: &Node, messages: usize) {

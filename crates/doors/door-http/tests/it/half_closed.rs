@@ -51,8 +51,12 @@ async fn half_closed_clients_get_their_responses() {
         waiting_polls(&node, 1).await;
         // Long enough for the node to probe the client.
         tokio::time::sleep(Duration::from_millis(700)).await;
+        let probe = match version {
+            "1.1" => read_until(&mut poll, "100 Continue").await,
+            _ => String::new(),
+        };
         node.publish("t", "news").await;
-        let polled = read_until(&mut poll, "news").await;
+        let polled = probe + &read_until(&mut poll, "news").await;
         let interim = polled.matches("100 Continue").count();
         assert_eq!(interim, usize::from(version == "1.1"), "{polled}");
     }

@@ -82,6 +82,10 @@ async fn subscriptions_follow_a_topic_across_recreation() {
             .await;
         node.publish("t", message).await;
         let all = async {
+            // The deletion below must not overtake this read.
+            while !batches.is_finished() {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
             while !streamed.contains(message) {
                 streamed += &String::from_utf8_lossy(&stream.next().await.unwrap().unwrap());
             }

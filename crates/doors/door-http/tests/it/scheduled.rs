@@ -1,9 +1,11 @@
 //! Delayed messages: `delay_ms`, `deliver_at`, and the routes that list and cancel.
 
+use std::time::Instant;
+
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{Node, execute, messages, node};
+use crate::node::{Node, TIMEOUT, execute, messages, node};
 
 const LIST: &str = "/topics/t/scheduled";
 
@@ -48,6 +50,11 @@ async fn messages_are_scheduled_listed_and_cancelled() {
     for (path, id) in [("-?id=..", ".."), ("x%2Fy", "x/y")] {
         let cancelled = send(&node, Method::DELETE, &format!("{LIST}/{path}"), "").await;
         assert_eq!(cancelled, (200, json!({"deleted": id})));
+    }
+    // A delivered message leaves the list only after it was published.
+    let started = Instant::now();
+    while node.get_ok(LIST).await["total"] != 1 {
+        assert!(started.elapsed() < TIMEOUT, "one message must be left");
     }
     let listed =
         json!({"id": raw["id"], "deliver_at": due + 1, "key": "k", "message": "b", "headers": {}});

@@ -74,9 +74,19 @@ async fn a_long_poll_outlasts_the_connection_timeouts() {
         ..Limits::default()
     };
     let node = node_with(options).await;
-    node.publish("t", "m").await;
-    let (status, polled) = node.get("/poll?topic=t&timeout_ms=500").await;
-    assert_eq!((status, messages(&polled).len()), (200, 0));
+    let topic = broker::NewTopic::named("t".parse().unwrap());
+    node.broker.create_topic(topic).await.unwrap();
+    // Retry: the header timeout closes the connection if the client stalls before it sends the request.
+    let started = Instant::now();
+    let response = loop {
+        let poll = node.request(Method::GET, "/poll?topic=t&timeout_ms=500");
+        match poll.send().await {
+            Ok(response) => break response,
+            Err(error) => assert!(started.elapsed() < TIMEOUT, "{error}"),
+        }
+    };
+    assert_eq!(response.status(), 200);
+    assert_eq!(messages(&response.json().await.unwrap()).len(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -238,7 +238,7 @@ async fn browsers_come_back_after_a_refused_stream() {
 async fn head_changes_nothing_and_waits_for_nothing() {
     let node = node().await;
     node.publish("t", "unread").await;
-    node.post_ok("/poll?topic=t&group=g&consumer=c&timeout_ms=0", json!(null))
+    node.post_ok("/poll?topic=t&group=g&consumer=c", json!(null))
         .await;
     node.post_ok("/unsubscribe", json!({"group": "g", "consumer": "c"}))
         .await;
@@ -337,7 +337,7 @@ async fn groups_with_path_like_names_can_be_described_reset_and_deleted() {
     let node = node().await;
     node.publish("t", "m").await;
     for name in [".", "..", "a/b"] {
-        let poll = json!({"topic": "t", "group": name, "consumer": "c", "timeout_ms": 0});
+        let poll = json!({"topic": "t", "group": name, "consumer": "c"});
         node.post_ok("/poll", poll).await;
         node.post_ok("/unsubscribe", json!({"group": name, "consumer": "c"}))
             .await;

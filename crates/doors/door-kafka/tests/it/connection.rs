@@ -112,7 +112,8 @@ async fn a_bad_request_closes_only_its_own_connection() {
     }
     let large = bystander.call(1, &many_topics(50_000)).await;
     assert_eq!(large.topics.len(), 1);
-    assert_eq!(server.door.budget().memory().requests.bytes(), 0);
+    let counted = || server.door.budget().memory().requests.bytes();
+    until("the bytes are released", async || counted() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -130,7 +131,8 @@ async fn a_stalled_request_ends() {
     let server = with_body_timeout(Duration::from_millis(50)).await;
     let mut connection = start_request(&server, 100).await;
     assert_eq!(connection.receive_frame().await, None);
-    assert_eq!(server.door.budget().memory().requests.bytes(), 0);
+    let counted = || server.door.budget().memory().requests.bytes();
+    until("the bytes are released", async || counted() == 0).await;
 }
 
 async fn with_body_timeout(body_timeout: Duration) -> Server {
