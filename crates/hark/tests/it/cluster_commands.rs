@@ -85,6 +85,9 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
 #[test]
 fn a_dead_server_is_skipped_in_both_list_forms() {
     let (_directory, nodes) = cluster();
+    eventually("the second node knows the third", TIMEOUT, || {
+        nodes[1].json(&["status"])["nodes"][2].is_object()
+    });
     let unreachable_url = crate::support::unreachable_url();
     let together = format!("{unreachable_url},{}", nodes[2].url);
     let one_by_one = ["--server", &unreachable_url, "--server", &nodes[1].url];
@@ -138,6 +141,9 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
     let (_directory, mut nodes) = cluster();
     let drained = nodes[0].json(&["node", "drain", "010"]);
     assert_eq!(drained["nodes"][2]["state"], "draining");
+    eventually("the second node knows of the drain", TIMEOUT, || {
+        nodes[1].json(&["node", "list"])["nodes"][2]["state"] == "draining"
+    });
     nodes[1].ok(&["topic", "create", "t", "--partitions", "12", "--rf", "1"]);
     let held = |id: u64| {
         let described = nodes[0].json(&["topic", "describe", "t"]);
@@ -175,8 +181,10 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
     assert_eq!(gone.wait().0, Some(0));
     let cluster = nodes[0].json(&["node", "remove", "2", "--yes"]);
     assert_eq!(cluster["nodes"].as_array().unwrap().len(), 2);
-    let read = nodes[1].ok(&["sub", "g", "--from", "earliest", "--until", "end"]);
-    assert!(read.contains("before") && read.contains("after"), "{read}");
+    eventually("both messages reach the second node", TIMEOUT, || {
+        let read = nodes[1].ok(&["sub", "g", "--from", "earliest", "--until", "end"]);
+        read.contains("before") && read.contains("after")
+    });
     let added = nodes[0].json(&["node", "add"]);
     assert_eq!(added["id"], 3, "a removed id never comes back");
     assert_eq!(
@@ -200,11 +208,11 @@ fn a_node_that_is_removed_while_it_runs_ends_and_says_why() {
 fn a_killed_node_can_be_replaced_once_it_is_detected() {
     let (_directory, nodes) = cluster();
     nodes[0].ok(&["topic", "create", "g", "--mode", "gossip"]);
-    nodes[2].signal("KILL");
     let replace = ["node", "replace", "2", "--lose-partitions", "--yes"];
     let refused = run(&mut nodes[0].hark(&replace)).exits(5);
     let says = "stop it first, and try again in a few seconds";
     refused.warns(says);
+    nodes[2].signal("KILL");
     // The node may have accepted messages that no other node has.
     eventually("its removal needs a confirmation", TIMEOUT, || {
         let refused = run(&mut nodes[0].hark(&["node", "remove", "2", "--yes"])).exits(5);

@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::io::{BufReader, read_to_string};
 use std::process::Stdio;
 
-use crate::support::{Node, Process, next_line, node, run};
+use test_support::eventually;
+
+use crate::support::{Node, Process, TIMEOUT, next_line, node, run};
 
 #[test]
 fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
@@ -35,8 +37,11 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
 #[test]
 fn a_mistyped_topic_is_named_at_the_end() {
     let (data, node) = node();
-    let answer = run(&mut node.hark(&["sub", "typo", "-n", "1", "--timeout", "300ms"])).exits(7);
-    answer.warns("; topic 'typo' does not exist");
+    // Retry: the timeout may pass before the node's first response.
+    eventually("the timeout names the topic", TIMEOUT, || {
+        let answer = run(&mut node.hark(&["sub", "typo", "-n", "1", "--timeout", "300ms"]));
+        answer.code == Some(7) && answer.stderr.contains("; topic 'typo' does not exist")
+    });
     run(&mut node.hark(&["sub", "typo", "--until", "end"])).exits(4);
     drop((node, data));
 

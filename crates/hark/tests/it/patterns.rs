@@ -129,8 +129,12 @@ fn jobs_are_shared_by_all_topics() {
 #[test]
 fn unmatched_patterns_and_invalid_options_are_reported() {
     let (_directory, node) = node();
+    // Retry: the timeout may pass before the node's first response.
+    eventually("the pattern is reported", TIMEOUT, || {
+        let answer = run(&mut sub(&node, "x.* -n 1 -t 200ms", &[]));
+        answer.code == Some(7) && answer.stderr.contains("no topic matches yet")
+    });
     let cases = [
-        ("x.* -n 1 -t 200ms", 7, "no topic matches yet"),
         ("x.* --until end", 0, "no topic matches"),
         ("x.* y --until end", 4, "'y'"),
         ("a b -p 0", 2, "--partition"),

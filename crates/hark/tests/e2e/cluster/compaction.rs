@@ -58,9 +58,13 @@ async fn a_restarted_replica_gets_the_newest_value_of_each_key() {
     })
     .await;
     for node in 0..3 {
-        let (table, count) = read(&cluster.nodes[node], node).await;
-        assert_eq!(table, newest(&lines), "node {node}");
-        assert!(count < LINES, "node {node} has all of it");
+        // Each replica compacts on its own, and a follower learns the high watermark after the leader.
+        let what = format!("node {node} is compacted and has the newest values");
+        until(&what, DEADLINE, async || {
+            let (table, count) = read(&cluster.nodes[node], node).await;
+            table == newest(&lines) && count < LINES
+        })
+        .await;
     }
     let line = &lines[LINES / 2];
     let last = hark_ok(&servers, &["last", TOPIC, "--key", &line.key]);

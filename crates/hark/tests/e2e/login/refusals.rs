@@ -129,8 +129,10 @@ async fn check_doors(it: &Secured, credentials: Credentials<'_>, expected: &str)
     ];
     assert_eq!(outcomes, [expected; 3], "{credentials:?}");
     let is_refused = ["not_authenticated", NO_CONNECTION].contains(&expected);
-    let counted = it.logins_failed().await - before;
-    assert_eq!(counted, if is_refused { 3 } else { 0 }, "{credentials:?}");
+    let after = before + if is_refused { 3 } else { 0 };
+    // The node counts a refused certificate after it has sent the TLS alert.
+    let what = format!("each failure of {credentials:?} is counted once");
+    until(&what, DEADLINE, async || it.logins_failed().await == after).await;
 }
 
 fn issue(it: &Secured, dir: &str, authority: &Authority, user: &str, years: (i32, i32)) {
