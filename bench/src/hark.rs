@@ -20,8 +20,8 @@ pub(crate) use self::grpc::{GrpcReader, GrpcWorker, GrpcWriter};
 pub(crate) use self::reader::Reader;
 pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
-use crate::plan::{Kind, Load, Run};
 use crate::process::{Process, free_addresses};
+use crate::run::{Kind, Load, Run};
 use crate::system::{Start, until};
 
 /// The topic that is measured.
@@ -58,14 +58,8 @@ impl Cluster {
             partitions: run.partitions,
             kind: run.kind,
         };
-        for (id, (http, peer)) in cluster.addresses.iter().zip(&peers).enumerate() {
-            let mut command = serve(program, &dir.join(id.to_string()));
-            command.args([format!("--id={id}"), format!("--http={http}")]);
-            command.arg(format!("--peer-address={peer}"));
-            if count > 1 {
-                let all: Vec<String> = peers.iter().map(ToString::to_string).collect();
-                command.arg(format!("--peers={}", all.join(",")));
-            }
+        let commands = commands(program, dir, &cluster.addresses, &peers);
+        for (id, mut command) in commands.into_iter().enumerate() {
             let process = Process::start(&mut command, &dir.join(format!("{id}.log")))?;
             cluster.processes.push(process);
         }
@@ -202,6 +196,27 @@ impl Cluster {
         let (_, address) = running.next().context("no node runs")?;
         Connection::open(*address).await
     }
+}
+
+/// Returns the commands that start the nodes, given their addresses for clients and for each other.
+pub(crate) fn commands(
+    program: &Path,
+    dir: &Path,
+    addresses: &[SocketAddr],
+    peers: &[SocketAddr],
+) -> Vec<Command> {
+    let all: Vec<String> = peers.iter().map(ToString::to_string).collect();
+    let mut commands = Vec::new();
+    for (id, (http, peer)) in addresses.iter().zip(peers).enumerate() {
+        let mut command = serve(program, &dir.join(id.to_string()));
+        command.args([format!("--id={id}"), format!("--http={http}")]);
+        command.arg(format!("--peer-address={peer}"));
+        if peers.len() > 1 {
+            command.arg(format!("--peers={}", all.join(",")));
+        }
+        commands.push(command);
+    }
+    commands
 }
 
 /// Builds a `hark serve` command without the user's `HARK_*` environment variables.

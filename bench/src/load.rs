@@ -8,11 +8,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::clock::{Clock, Tally};
 use crate::message::Messages;
-use crate::plan::Load;
+use crate::run::Load;
 use crate::system::{Reader, Writer};
 
 /// Pause between messages under the `delivery` load.
-const PAUSE: Duration = Duration::from_millis(2);
+pub(crate) const PAUSE: Duration = Duration::from_millis(2);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for one attempt under the `crash` load.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ pub(crate) const fn publishers(load: Load) -> usize {
         Load::Batches => 16,
         Load::Queue | Load::QueueSingles => 4,
         Load::Singles | Load::Crash => 64,
-        Load::Stream | Load::Beside | Load::Delivery => 1,
+        _ => 1,
     }
 }
 
@@ -49,10 +49,8 @@ pub(crate) async fn publish(
                 Load::Batches | Load::Stream | Load::Queue | Load::QueueSingles => {
                     writer.flood(messages, clock).await
                 }
-                Load::Singles | Load::Beside | Load::Delivery => {
-                    singles(writer, messages, clock).await
-                }
                 Load::Crash => singles_with_retries(writer, messages, clock).await,
+                _ => singles(writer, messages, clock).await,
             };
             done.map(|tally| (index, tally))
         });

@@ -1,102 +1,132 @@
-//! Compares Hark with NATS JetStream. Each system is started on this machine, on free loopback ports and with empty
-//! data directories, and gets the same workloads. The result is Markdown on standard output.
+//! Compares Hark with Apache Kafka and NATS JetStream. Each system is started on this machine, on free loopback ports
+//! and with empty data directories, and gets the same workloads. The result is Markdown on standard output.
 //!
 //! Publishers and servers share the CPU, so each row also shows the CPU time per message of the servers and of the
 //! client. Every run ends by counting the stored messages, or the processed jobs.
 
 mod beside;
 mod clock;
+mod disk;
+mod figure;
 mod hark;
+mod kafka;
 mod load;
+mod machine;
 mod measure;
 mod message;
+mod meter;
 mod nats;
 mod plan;
 mod process;
 mod queue;
 mod report;
+mod run;
 mod system;
 
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::plan::Plan;
-use crate::report::Report;
+use crate::report::{Report, chart, note, table};
+use crate::run::{Peer, Run};
 use crate::system::Programs;
 
-/// Compare Hark with NATS JetStream on this machine.
+/// Compare Hark with Apache Kafka and NATS JetStream on this machine.
 #[derive(Debug, Parser)]
+#[command(args_override_self = true)]
 struct Args {
-    /// A release build of hark.
-    #[arg(long, value_name = "FILE")]
-    hark: PathBuf,
-    /// The nats-server binary.
-    #[arg(long, value_name = "FILE")]
-    nats: PathBuf,
+    #[command(flatten)]
+    programs: Programs,
     /// Directory on the disk to measure; temporary directories are created in it.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
+    /// Draw the ratios as an SVG chart, unless a run fails.
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     #[command(flatten)]
     plan: Plan,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
+fn main() -> Result<()> {
     let args = Args::parse();
+    let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
+    let done = runtime.block_on(compare_until_signal(&args));
+    // After a signal, a Kafka client may still be waiting for the killed servers.
+    runtime.shutdown_background();
+    done
+}
+
+async fn compare_until_signal(args: &Args) -> Result<()> {
     let mut terminated = signal(SignalKind::terminate()).context("watch for signals")?;
     // Handle signals here, so that dropping the future kills the servers.
     tokio::select! {
-        done = compare(&args) => done,
+        done = compare(args) => done,
         _ = tokio::signal::ctrl_c() => bail!("interrupted"),
         _ = terminated.recv() => bail!("terminated"),
     }
 }
 
 async fn compare(args: &Args) -> Result<()> {
-    let programs = Programs {
-        hark: absolute(&args.hark)?,
-        nats: absolute(&args.nats)?,
-    };
-    let runs = args.plan.runs();
-    let mut report = Report::default();
-    let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
-    let length = args.plan.length();
-    for round in 1..=args.plan.rounds {
-        for ((n, run), backlog) in (1..).zip(&runs).zip(&mut backlogs) {
-            let of = runs.len();
-            note(&format!("round {round}, run {n} of {of}: {run}"));
-            let sample = match run.load.is_queue() {
-                true => queue::run(run, &programs, &args.dir, length, backlog).await,
-                false => measure::run(run, &programs, &args.dir, length).await,
-            };
-            match sample {
-                Ok(sample) => report.add(run, sample),
-                Err(error) => {
-                    note(&format!("failed: {error:#}"));
-                    report.add_failure(run);
-                }
-            }
-        }
+    let Args {
+        programs,
+        dir,
+        plan,
+        ..
+    } = args;
+    let runs = plan.runs(&programs.peers());
+    ensure!(
+        !runs.is_empty(),
+        "nothing to measure: pass --kafka, --nats or --systems, and loads that these support"
+    );
+    for run in &runs {
+        programs.path(run.kind)?;
     }
-    let text = report.markdown();
+    note(&format!("runs in each round: {}", runs.len()));
+    let machine = machine::describe(dir)?;
+    let mut report = Report::default();
+    let (kafka, nats): (Vec<Run>, Vec<Run>) =
+        runs.iter().partition(|run| run.kind.peer() == Peer::Kafka);
+    kafka::compare(plan, &kafka, programs, dir, &mut report).await;
+    compare_with_nats(args, &nats, &mut report).await;
+
+    let (rounds, seconds) = (plan.rounds, plan.length.as_secs_f64());
+    let tables = table::markdown(&report);
+    let text = format!("{machine}\n**Rounds**: {rounds} of {seconds} s.\n{tables}");
     std::io::stdout()
         .write_all(text.as_bytes())
-        .context("print the result")
+        .context("print the result")?;
+    ensure!(
+        report.failures.is_empty(),
+        "failed runs: {}",
+        report.failures.len()
+    );
+    if let Some(file) = &args.chart {
+        std::fs::write(file, chart::svg(&report))
+            .with_context(|| format!("write {}", file.display()))?;
+    }
+    Ok(())
 }
 
-/// Resolves a program to an absolute path.
-fn absolute(program: &std::path::Path) -> Result<PathBuf> {
-    program
-        .canonicalize()
-        .with_context(|| format!("find {}", program.display()))
-}
-
-/// Prints a progress message.
-fn note(text: &str) {
-    // Progress messages are optional, so ignore write errors.
-    drop(writeln!(std::io::stderr(), "{text}"));
+/// Measures each run on newly started servers.
+async fn compare_with_nats(args: &Args, runs: &[Run], report: &mut Report) {
+    let Args {
+        programs,
+        dir,
+        plan,
+        ..
+    } = args;
+    let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
+    for _ in 0..plan.rounds {
+        for (run, backlog) in runs.iter().zip(&mut backlogs) {
+            let outcome = match run.load.is_queue() {
+                true => queue::run(run, programs, dir, plan.length, backlog).await,
+                false => measure::run(run, programs, dir, plan.length).await,
+            };
+            report.add(run, outcome);
+        }
+    }
 }

@@ -10,55 +10,14 @@ use tempfile::TempDir;
 use tokio::time::{sleep_until, timeout};
 
 use crate::clock::{Clock, Tally};
-use crate::plan::{Load, Run};
-use crate::process::processor_time;
+use crate::figure::{self, Figures, Metric};
+use crate::meter::{CpuTime, processor_time};
+use crate::run::{Load, Run};
 use crate::system::{Programs, Start, System, until};
 use crate::{beside, load};
 
 /// Time after which a reader treats the remaining messages as lost.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The results of one run.
-#[derive(Debug)]
-pub(crate) struct Sample {
-    pub messages_per_second: f64,
-    /// CPU time of all servers per message, in microseconds.
-    pub servers_us: f64,
-    /// CPU time of this program per message, in microseconds.
-    pub client_us: f64,
-    /// Acknowledgement, delivery or take latencies, in microseconds.
-    pub times: Histogram<u64>,
-    /// The background publisher's achieved bytes per second, if there is one.
-    pub beside: Option<f64>,
-    pub crash: Option<Crash>,
-    /// The number of jobs that the workers of a queue drained.
-    pub backlog: Option<u64>,
-}
-
-/// The effects of killing the leader.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Crash {
-    /// The longest time without any acknowledgement.
-    pub silence: Duration,
-    /// Number of acknowledged messages missing afterwards.
-    pub lost: usize,
-}
-
-/// CPU time used by the servers and the client.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct CpuTime {
-    pub servers: Duration,
-    pub client: Duration,
-}
-
-impl CpuTime {
-    pub(crate) const fn since(self, before: Self) -> Self {
-        Self {
-            servers: self.servers.saturating_sub(before.servers),
-            client: self.client.saturating_sub(before.client),
-        }
-    }
-}
 
 /// Starts the system, runs the workload and stops the system.
 pub(crate) async fn run(
@@ -66,7 +25,7 @@ pub(crate) async fn run(
     programs: &Programs,
     dir: &Path,
     length: Duration,
-) -> Result<Sample> {
+) -> Result<Figures> {
     let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
     let mut system = System::start(run, programs, scratch.path()).await?;
     let mut writers = Vec::new();
@@ -96,11 +55,11 @@ pub(crate) async fn run(
             tokio::try_join!(published, watch(&mut system, clock, kills))?
         }
     };
-    let crash = if run.load == Load::Crash {
-        Some(Crash {
-            silence: longest_silence(&tallies),
-            lost: lost(&system, &tallies).await?,
-        })
+    let (measured, others) = tallies.split_at(load::publishers(run.load));
+    let mut figures = sample(measured, others, used, length)?;
+    if run.load == Load::Crash {
+        figures.push((Metric::Outage, longest_silence(&tallies).as_secs_f64()));
+        figures.push((Metric::Lost, lost(&system, &tallies).await? as f64));
     } else {
         let acknowledged: u64 = tallies.iter().map(|tally| tally.total).sum();
         until("count the messages", async || {
@@ -109,10 +68,8 @@ pub(crate) async fn run(
             Ok(())
         })
         .await?;
-        None
-    };
-    let (tallies, others) = tallies.split_at(load::publishers(run.load));
-    sample(tallies, others, used, crash, length)
+    }
+    Ok(figures)
 }
 
 /// Measures CPU time over the window. With `kills`, also kills the leader halfway through.
@@ -130,7 +87,7 @@ async fn watch(system: &mut System, clock: Clock, kills: bool) -> Result<CpuTime
 pub(crate) fn used(system: &System) -> Result<CpuTime> {
     Ok(CpuTime {
         servers: system.processor_time()?,
-        client: processor_time("self")?,
+        client: processor_time(std::process::id())?,
     })
 }
 
@@ -162,13 +119,7 @@ async fn lost(system: &System, tallies: &[Tally]) -> Result<usize> {
 }
 
 /// Combines the tallies of the measured publishers and of the background publishers (`others`).
-fn sample(
-    tallies: &[Tally],
-    others: &[Tally],
-    used: CpuTime,
-    crash: Option<Crash>,
-    length: Duration,
-) -> Result<Sample> {
+fn sample(tallies: &[Tally], others: &[Tally], used: CpuTime, length: Duration) -> Result<Figures> {
     let mut times = Histogram::new(3).context("create a histogram")?;
     for tally in tallies {
         times.add(&tally.times).context("add times")?;
@@ -176,16 +127,12 @@ fn sample(
     let counted = |tallies: &[Tally]| -> u64 { tallies.iter().map(|tally| tally.counted).sum() };
     let (counted, of_others) = (counted(tallies), counted(others));
     ensure!(counted > 0, "nothing was acknowledged in time");
-    let all = counted + of_others;
-    let per_message = |used: Duration| used.as_secs_f64() * 1e6 / all as f64;
-    let rate = of_others as f64 * f64::from(beside::OTHER_SIZE) / length.as_secs_f64();
-    Ok(Sample {
-        messages_per_second: counted as f64 / length.as_secs_f64(),
-        servers_us: per_message(used.servers),
-        client_us: per_message(used.client),
-        times,
-        beside: (!others.is_empty()).then_some(rate),
-        crash,
-        backlog: None,
-    })
+    let mut figures = vec![(Metric::Rate, counted as f64 / length.as_secs_f64())];
+    figures.extend(figure::cost(counted + of_others, used));
+    figures.extend(figure::latency(&times));
+    if !others.is_empty() {
+        let megabytes = of_others as f64 * f64::from(beside::OTHER_SIZE) / 1e6;
+        figures.push((Metric::Background, megabytes / length.as_secs_f64()));
+    }
+    Ok(figures)
 }

@@ -17,8 +17,8 @@ use async_nats::{Client, ConnectOptions};
 pub(crate) use self::reader::Reader;
 pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
-use crate::plan::{Load, Run};
 use crate::process::{Process, free_addresses};
+use crate::run::{Load, Run};
 use crate::system::{Start, until};
 
 const CONSUMER: &str = "workers";

@@ -1,9 +1,11 @@
 //! The matrix of workloads and systems to measure.
 
-use std::fmt;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, ValueEnum as _};
+
+use crate::run::{Kind, Load, Peer, Run};
 
 /// The loads to run, each for every system.
 #[derive(Debug, Args)]
@@ -12,83 +14,35 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes.
-    #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1.., default_values_t = [100, 1000],
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash and the queues].
+    #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
-    /// Partition counts for Hark, and stream counts (up to 16) for NATS.
-    #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 16, 1000],
+    /// Partition counts, or stream counts (up to 16) for NATS [default: 1,16,1000 to produce and consume; 1 for
+    /// batches and singles]. Other loads always use one.
+    #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: Vec<u32>,
-    /// Workloads to run.
-    #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..,
-        default_values = ["batches", "singles", "stream", "beside", "delivery", "crash", "queue", "queue-singles"])]
+    /// Workloads to run [default: all].
+    #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..)]
     loads: Vec<Load>,
-    /// Systems to measure.
-    #[arg(
-        long,
-        value_name = "SYSTEM,…",
-        value_delimiter = ',',
-        num_args = 1..,
-        default_values = ["hark", "hark-socket", "hark-grpc", "nats", "nats-synced"]
-    )]
+    /// Systems to measure [default: those of --kafka and --nats, and Hark over one protocol for each load].
+    #[arg(long, value_name = "SYSTEM,…", value_delimiter = ',', num_args = 1..)]
     systems: Vec<Kind>,
-    /// Measured seconds per run, after one second of warm-up. A queue gets a backlog that lasts about as long.
-    #[arg(long, value_name = "N", default_value_t = 5,
-        value_parser = clap::value_parser!(u64).range(1..))]
-    seconds: u64,
+    /// Measured seconds per run, after half a second of warm-up. A queue gets a backlog that lasts about as long.
+    #[arg(long = "seconds", value_name = "N", default_value = "2", value_parser = parse_seconds)]
+    pub length: Duration,
+    /// Seconds per node for which a cluster is warmed up before the loads of the Kafka protocol.
+    #[arg(long, value_name = "N", default_value_t = 15,
+        value_parser = clap::value_parser!(u64).range(..=3600))]
+    pub warm_up: u64,
+    /// A librdkafka setting for all Kafka clients; can be repeated.
+    #[arg(long, short = 'X', value_name = "KEY=VALUE", value_parser = parse_setting)]
+    pub client: Vec<(String, String)>,
     /// Number of times to repeat all runs.
     #[arg(long, value_name = "N", default_value_t = 3,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
-}
-
-/// A workload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Load {
-    /// 16 publishers with 256 messages in flight each.
-    Batches,
-    /// 64 publishers with one message in flight each.
-    Singles,
-    /// One connection with 256 single messages in flight; HTTP/1.1 allows only one.
-    Stream,
-    /// One message every 5 ms, while another publisher sends 20 MB/s of 1 KB messages to another topic or stream.
-    Beside,
-    /// One message every 2 ms, timed until a waiting reader has it.
-    Delivery,
-    /// As `singles`, and the leader is killed in the middle. Needs three nodes.
-    Crash,
-    /// 4 workers drain a work queue with takes of 100 jobs.
-    Queue,
-    /// 64 workers drain a work queue with takes of one job.
-    QueueSingles,
-}
-
-/// A system, with its protocol or durability setting.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Kind {
-    /// Hark over HTTP; acknowledges after fsync.
-    Hark,
-    /// Hark with single messages over a WebSocket.
-    HarkSocket,
-    /// Hark over gRPC streams, for both publishers and readers. Workers call `Take`.
-    HarkGrpc,
-    /// NATS with its defaults: acknowledges after the write, and syncs every two minutes.
-    Nats,
-    /// NATS with `sync_interval: always`, which syncs every write.
-    NatsSynced,
-}
-
-/// One system under one load.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub nodes: u16,
-    pub load: Load,
-    /// Message size in bytes.
-    pub size: u32,
-    /// Number of partitions, or of NATS streams.
-    pub partitions: u32,
-    pub kind: Kind,
 }
 
 const STREAMS_MAX: u32 = 16;
@@ -96,118 +50,129 @@ const STREAMS_MAX: u32 = 16;
 const NODES_TO_KILL_ONE: u16 = 3;
 
 impl Plan {
-    /// Returns the runs of one round. Systems alternate, so that comparable runs are close in time.
-    pub(crate) fn runs(&self) -> Vec<Run> {
+    /// Returns the runs of one round, ordered so that comparable runs are close in time. `peers` selects the systems
+    /// unless the user has named them.
+    pub(crate) fn runs(&self, peers: &[Peer]) -> Vec<Run> {
         let mut runs = Vec::new();
         for &nodes in &self.nodes {
-            for &load in &self.loads {
-                if load == Load::Crash && nodes < NODES_TO_KILL_ONE {
-                    continue;
-                }
-                for &size in &self.sizes {
-                    for &partitions in self.partitions_under(load) {
-                        for &kind in &self.systems {
-                            if kind.runs(load, partitions) {
-                                runs.push(Run {
-                                    nodes,
-                                    load,
-                                    size,
-                                    partitions,
-                                    kind,
-                                });
-                            }
+            for &load in or_default(&self.loads, Load::value_variants()) {
+                for kind in self.systems_under(load, peers) {
+                    for &size in self.sizes_under(load) {
+                        for &partitions in self.partitions_under(load) {
+                            runs.push(Run {
+                                nodes,
+                                load,
+                                size,
+                                partitions,
+                                kind,
+                            });
                         }
                     }
                 }
             }
         }
+        runs.retain(is_supported);
+        runs.sort_unstable();
+        runs.dedup();
         runs
     }
 
-    pub(crate) const fn length(&self) -> Duration {
-        Duration::from_secs(self.seconds)
+    fn systems_under(&self, load: Load, peers: &[Peer]) -> Vec<Kind> {
+        if !self.systems.is_empty() {
+            return self.systems.clone();
+        }
+        let all = Kind::value_variants().iter().copied();
+        all.filter(|kind| peers.contains(&kind.peer()) && !is_redundant(*kind, load))
+            .collect()
     }
 
-    /// Returns the partition counts to test. Only `batches` and `singles` use more than one partition.
+    fn sizes_under(&self, load: Load) -> &[u32] {
+        match load {
+            Load::Beside | Load::Crash | Load::Queue | Load::QueueSingles => {
+                or_default(&self.sizes, &[100])
+            }
+            _ => or_default(&self.sizes, &[100, 1000]),
+        }
+    }
+
     fn partitions_under(&self, load: Load) -> &[u32] {
         match load {
-            Load::Batches | Load::Singles => &self.partitions,
+            Load::Batches | Load::Singles => or_default(&self.partitions, &[1]),
+            _ if load.is_kafka_only() => or_default(&self.partitions, &[1, 16, 1000]),
             _ => &[1],
         }
     }
 }
 
-impl Load {
-    pub(crate) const fn is_queue(self) -> bool {
-        matches!(self, Self::Queue | Self::QueueSingles)
-    }
+fn is_supported(run: &Run) -> bool {
+    let is_nats = Peer::Nats.kinds().contains(&run.kind);
+    run.kind.supports(run.load)
+        && (run.load != Load::Crash || run.nodes >= NODES_TO_KILL_ONE)
+        && (!is_nats || run.partitions <= STREAMS_MAX)
 }
 
-impl Kind {
-    /// Returns whether this system is measured with this workload. Redundant combinations are skipped.
-    fn runs(self, load: Load, partitions: u32) -> bool {
-        match self {
-            Self::Hark => true,
-            Self::HarkSocket => matches!(load, Load::Singles | Load::Crash),
-            Self::HarkGrpc => !matches!(load, Load::Batches | Load::Beside | Load::Crash),
-            Self::Nats | Self::NatsSynced => partitions <= STREAMS_MAX,
+/// Returns whether the default plan omits this combination.
+fn is_redundant(kind: Kind, load: Load) -> bool {
+    match kind {
+        Kind::Hark => Kind::HarkGrpc.supports(load),
+        Kind::HarkSocket => true,
+        // Syncing changes neither reads nor failure detection.
+        Kind::KafkaSynced | Kind::NatsSynced => {
+            matches!(load, Load::ConsumeNew | Load::ConsumeOld | Load::Crash)
         }
+        _ => false,
     }
 }
 
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Hark => "Hark",
-            Self::HarkSocket => "Hark, WebSocket",
-            Self::HarkGrpc => "Hark, gRPC",
-            Self::Nats => "NATS",
-            Self::NatsSynced => "NATS, synced",
-        })
-    }
+const fn or_default<'a, T>(chosen: &'a [T], default: &'a [T]) -> &'a [T] {
+    if chosen.is_empty() { default } else { chosen }
 }
 
-impl fmt::Display for Load {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Batches => "batches",
-            Self::Singles => "single messages",
-            Self::Stream => "single messages over one connection",
-            Self::Beside => "single messages beside 20 MB/s",
-            Self::Delivery => "publish to delivery",
-            Self::Crash => "single messages, leader killed",
-            Self::Queue => "work queue, takes of 100",
-            Self::QueueSingles => "work queue, takes of 1",
-        })
-    }
+fn parse_seconds(text: &str) -> Result<Duration> {
+    let seconds = text.parse()?;
+    ensure!((0.1..=86_400.0).contains(&seconds), "expected 0.1 to 86400");
+    Ok(Duration::from_secs_f64(seconds))
 }
 
-impl fmt::Display for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            nodes,
-            load,
-            size,
-            partitions,
-            kind,
-        } = self;
-        write!(
-            f,
-            "{kind}, nodes: {nodes}, {load} of {size} B, partitions: {partitions}"
-        )
-    }
+fn parse_setting(text: &str) -> Result<(String, String)> {
+    let (key, value) = text.split_once('=').context("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 #[cfg(test)]
 mod tests {
     use clap::Parser;
 
-    use super::Plan;
+    use super::{Peer, Plan};
 
     #[derive(Parser)]
     struct Line {
         #[command(flatten)]
         plan: Plan,
+    }
+
+    #[test]
+    fn explicit_lists_override_the_reduced_defaults() {
+        for (line, peers, expected) in [
+            ("--loads produce", &Peer::ALL[..], 36),
+            ("--loads produce", &[Peer::Nats], 0),
+            ("--loads consume-old", &Peer::ALL, 24),
+            ("--loads crash", &Peer::ALL, 4),
+            (
+                "--loads crash --systems kafka-synced --sizes 100,1000",
+                &[],
+                2,
+            ),
+            (
+                "--loads batches --systems hark,nats --partitions 16,1000",
+                &[],
+                12,
+            ),
+        ] {
+            let parsed = Line::try_parse_from(format!("bench {line}").split(' '));
+            let count = parsed.map(|line| line.plan.runs(peers).len());
+            assert_eq!(count.ok(), Some(expected), "{line}");
+        }
     }
 
     #[test]

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-/// The unit of CPU time in `/proc` (`USER_HZ`) on common Linux systems.
-const TICK: Duration = Duration::from_millis(10);
+use crate::meter::processor_time;
 
 /// A server process that is killed on drop.
 #[derive(Debug)]
@@ -33,13 +32,16 @@ impl Process {
         Ok(Self { child, used: None })
     }
 
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     pub(crate) const fn is_killed(&self) -> bool {
         self.used.is_some()
     }
 
     pub(crate) fn processor_time(&self) -> Result<Duration> {
-        self.used
-            .map_or_else(|| processor_time(&self.child.id().to_string()), Ok)
+        self.used.map_or_else(|| processor_time(self.id()), Ok)
     }
 
     /// Kills the process with SIGKILL.
@@ -57,20 +59,6 @@ impl Drop for Process {
         drop(self.child.kill());
         drop(self.child.wait());
     }
-}
-
-/// Returns the user plus system CPU time of a process, given its pid or `self`.
-pub(crate) fn processor_time(process: &str) -> Result<Duration> {
-    let path = format!("/proc/{process}/stat");
-    let text = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    // Field 2 is the name in parentheses. Fields 14 and 15 are `utime` and `stime`.
-    let fields = text.rsplit_once(')').map_or("", |(_, fields)| fields);
-    let times = fields.split_whitespace().skip(11).take(2);
-    let ticks: Vec<u32> = times
-        .map(str::parse)
-        .collect::<Result<_, _>>()
-        .with_context(|| format!("parse {path}"))?;
-    Ok(TICK * ticks.iter().sum())
 }
 
 /// Returns loopback addresses whose ports are free for both TCP and UDP.

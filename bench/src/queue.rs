@@ -15,10 +15,11 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::figure::{self, Figures, Metric};
 use crate::load;
-use crate::measure::{Sample, used};
+use crate::measure::used;
 use crate::message::Messages;
-use crate::plan::{Load, Run};
+use crate::run::{Load, Run};
 use crate::system::{IN_FLIGHT, Programs, System, Worker, until};
 
 /// The backlog of the first trial run.
@@ -42,20 +43,26 @@ pub(crate) async fn run(
     dir: &Path,
     length: Duration,
     backlog: &mut u64,
-) -> Result<Sample> {
+) -> Result<Figures> {
     let largest = BACKLOG_BYTES_MAX / u64::from(run.size);
     loop {
-        let sample = fill_and_drain(run, programs, dir, (*backlog).min(largest)).await?;
-        let suitable = (sample.messages_per_second * length.as_secs_f64()) as u64;
+        let (rate, figures) = fill_and_drain(run, programs, dir, (*backlog).min(largest)).await?;
+        let suitable = (rate * length.as_secs_f64()) as u64;
         let is_long_enough = *backlog >= largest.min(suitable / 2);
         *backlog = suitable.max(FIRST_BACKLOG);
         if is_long_enough {
-            return Ok(sample);
+            return Ok(figures);
         }
     }
 }
 
-async fn fill_and_drain(run: &Run, programs: &Programs, dir: &Path, least: u64) -> Result<Sample> {
+/// Returns the jobs per second, and all figures.
+async fn fill_and_drain(
+    run: &Run,
+    programs: &Programs,
+    dir: &Path,
+    least: u64,
+) -> Result<(f64, Figures)> {
     let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
     let system = System::start(run, programs, scratch.path()).await?;
     let jobs = fill(&system, run, least).await?;
@@ -87,16 +94,10 @@ async fn fill_and_drain(run: &Run, programs: &Programs, dir: &Path, least: u64) 
     for time in logs.iter().flat_map(|log| &log.times) {
         times.record(u64::try_from(time.as_micros())?)?;
     }
-    let per_job = |used: Duration| used.as_secs_f64() * 1e6 / jobs as f64;
-    Ok(Sample {
-        messages_per_second: jobs as f64 / took.as_secs_f64(),
-        servers_us: per_job(used.servers),
-        client_us: per_job(used.client),
-        times,
-        beside: None,
-        crash: None,
-        backlog: Some(jobs),
-    })
+    let mut figures = figure::throughput(jobs, took, used);
+    figures.extend(figure::latency(&times));
+    figures.push((Metric::Backlog, jobs as f64));
+    Ok((jobs as f64 / took.as_secs_f64(), figures))
 }
 
 /// Publishes at least `least` jobs, numbered from 0. Returns their number.

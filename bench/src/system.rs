@@ -3,15 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 
 use crate::clock::{Clock, Tally};
+use crate::disk;
 use crate::hark;
 use crate::message::Messages;
 use crate::nats;
-use crate::plan::{Kind, Run};
 use crate::process::Process;
+use crate::run::{Kind, Peer, Run};
 
 /// Messages in flight per pipelining publisher.
 pub(crate) const IN_FLIGHT: usize = 256;
@@ -19,11 +20,18 @@ pub(crate) const IN_FLIGHT: usize = 256;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Paths of the server binaries.
-#[derive(Debug)]
+/// Paths of the servers. Each is needed only if its system is measured.
+#[derive(Debug, clap::Args)]
 pub(crate) struct Programs {
-    pub hark: PathBuf,
-    pub nats: PathBuf,
+    /// A release build of hark.
+    #[arg(long, value_name = "FILE")]
+    hark: Option<PathBuf>,
+    /// The nats-server binary.
+    #[arg(long, value_name = "FILE")]
+    nats: Option<PathBuf>,
+    /// A directory with the jars of Apache Kafka's broker. Needs `java` on the path.
+    #[arg(long, value_name = "DIR")]
+    kafka: Option<PathBuf>,
 }
 
 /// A running system with empty topics.
@@ -64,6 +72,28 @@ pub(crate) enum Start {
     Latest,
 }
 
+impl Programs {
+    /// Returns the absolute path of a system's program or jars.
+    pub(crate) fn path(&self, kind: Kind) -> Result<PathBuf> {
+        let (path, option) = match kind.peer() {
+            _ if kind.is_hark() => (&self.hark, "--hark"),
+            Peer::Kafka => (&self.kafka, "--kafka"),
+            Peer::Nats => (&self.nats, "--nats"),
+        };
+        let path = path
+            .as_ref()
+            .with_context(|| format!("{option} is needed to measure {kind}"))?;
+        path.canonicalize()
+            .with_context(|| format!("find {}", path.display()))
+    }
+
+    /// Returns the peers whose paths were given.
+    pub(crate) fn peers(&self) -> Vec<Peer> {
+        let kafka = self.kafka.iter().map(|_| Peer::Kafka);
+        kafka.chain(self.nats.iter().map(|_| Peer::Nats)).collect()
+    }
+}
+
 impl Start {
     /// Returns the position's name in Hark's API.
     pub(crate) const fn word(self) -> &'static str {
@@ -78,13 +108,12 @@ impl System {
     /// Starts the run's system with its data in `dir`.
     pub(crate) async fn start(run: &Run, programs: &Programs, dir: &Path) -> Result<Self> {
         let is_synced = run.kind == Kind::NatsSynced;
-        Ok(match run.kind {
-            Kind::Hark | Kind::HarkSocket | Kind::HarkGrpc => {
-                Self::Hark(hark::Cluster::start(&programs.hark, dir, run).await?)
-            }
-            Kind::Nats | Kind::NatsSynced => {
-                Self::Nats(nats::Cluster::start(&programs.nats, dir, run, is_synced).await?)
-            }
+        let program = programs.path(run.kind)?;
+        // Keeps the write-back of the previous run out of this one.
+        disk::sync(dir)?;
+        Ok(match run.kind.is_hark() {
+            true => Self::Hark(hark::Cluster::start(&program, dir, run).await?),
+            false => Self::Nats(nats::Cluster::start(&program, dir, run, is_synced).await?),
         })
     }
 

@@ -1,0 +1,169 @@
+//! Measured quantities, their statistics and their formatting.
+
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+
+use crate::meter::CpuTime;
+
+/// The results of one run, in the units of [`Metric::unit`].
+pub(crate) type Figures = Vec<(Metric, f64)>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Metric {
+    Rate,
+    /// Latency of an acknowledgement, a delivery or a take.
+    P50,
+    P99,
+    P999,
+    /// CPU time of all servers per message.
+    ServerCpu,
+    /// CPU time of this program per message.
+    ClientCpu,
+    /// The rate that the background publisher achieved.
+    Background,
+    /// The number of messages that a consumer or the workers of a queue drained.
+    Backlog,
+    /// The time from a consumer's assignment to its first message.
+    FirstMessage,
+    /// Bytes that the servers read from disk, relative to the consumed payload.
+    DiskReads,
+    /// The longest time without any acknowledgement.
+    Outage,
+    /// The number of acknowledged messages that are missing after a crash.
+    Lost,
+    Start,
+    IdleMemory,
+    PeakMemory,
+}
+
+/// One metric over all rounds.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Summary {
+    pub median: f64,
+    /// Half the range relative to the median. `None` for a single round or a median of zero.
+    pub spread: Option<f64>,
+    pub total: f64,
+}
+
+impl Metric {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Rate => "rate",
+            Self::P50 => "p50",
+            Self::P99 => "p99",
+            Self::P999 => "p99.9",
+            Self::ServerCpu => "servers",
+            Self::ClientCpu => "client",
+            Self::Background => "background",
+            Self::Backlog => "backlog",
+            Self::FirstMessage => "first message",
+            Self::DiskReads => "from disk",
+            Self::Outage => "outage",
+            Self::Lost => "lost",
+            Self::Start => "start to first ack",
+            Self::IdleMemory => "idle memory",
+            Self::PeakMemory => "peak memory",
+        }
+    }
+
+    /// Returns the suffix for a value.
+    pub(crate) const fn unit(self) -> &'static str {
+        match self {
+            Self::Rate => "/s",
+            Self::P50 | Self::P99 | Self::P999 | Self::FirstMessage => " ms",
+            Self::ServerCpu | Self::ClientCpu => " µs",
+            Self::Background => " MB/s",
+            Self::Backlog | Self::Lost => "",
+            Self::DiskReads => " %",
+            Self::Outage | Self::Start => " s",
+            Self::IdleMemory | Self::PeakMemory => " MB",
+        }
+    }
+
+    pub(crate) fn format(self, value: f64) -> String {
+        number(value) + self.unit()
+    }
+}
+
+impl Summary {
+    pub(crate) fn of(mut values: Vec<f64>) -> Option<Self> {
+        values.sort_by(f64::total_cmp);
+        let (range, count) = (values.last()? - values.first()?, values.len());
+        let median = f64::midpoint(*values.get((count - 1) / 2)?, *values.get(count / 2)?);
+        Some(Self {
+            median,
+            spread: (count > 1 && median > 0.0).then_some(range / 2.0 / median),
+            total: values.iter().sum(),
+        })
+    }
+}
+
+/// Returns the rate, and the CPU time per message.
+pub(crate) fn throughput(messages: u64, took: Duration, used: CpuTime) -> Figures {
+    let mut figures = vec![(Metric::Rate, messages as f64 / took.as_secs_f64())];
+    figures.extend(cost(messages, used));
+    figures
+}
+
+/// Returns the CPU time per message.
+pub(crate) fn cost(messages: u64, used: CpuTime) -> [(Metric, f64); 2] {
+    [
+        (Metric::ServerCpu, used.servers),
+        (Metric::ClientCpu, used.client),
+    ]
+    .map(|(metric, time)| (metric, time.as_secs_f64() * 1e6 / messages as f64))
+}
+
+/// Returns the percentiles of a histogram of microseconds.
+pub(crate) fn latency(times: &Histogram<u64>) -> [(Metric, f64); 3] {
+    [
+        (Metric::P50, 0.5),
+        (Metric::P99, 0.99),
+        (Metric::P999, 0.999),
+    ]
+    .map(|(metric, quantile)| (metric, times.value_at_quantile(quantile) as f64 / 1e3))
+}
+
+/// Formats a non-negative number with three significant digits, or two below 1.
+pub(crate) fn number(value: f64) -> String {
+    if !value.is_normal() {
+        return value.to_string();
+    }
+    let magnitude = value.log10().floor() as i32;
+    let decimals = if magnitude < 0 { 1 } else { 2 } - magnitude;
+    if let Ok(decimals) = usize::try_from(decimals) {
+        return format!("{value:.decimals$}");
+    }
+    let step = 10_f64.powi(-decimals);
+    let mut text = format!("{:.0}", (value / step).round() * step);
+    for position in (1..text.len() - 2).rev().step_by(3) {
+        text.insert(position, ',');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Summary, number};
+
+    #[test]
+    fn rounds_are_summarised_by_median_and_half_their_range() {
+        for (values, expected) in [
+            (&[][..], None),
+            (&[2.0], Some((2.0, None))),
+            (&[3.0, 1.0], Some((2.0, Some(0.5)))),
+            (&[9.0, 1.0, 2.0], Some((2.0, Some(2.0)))),
+        ] {
+            let summary = Summary::of(values.to_vec());
+            assert_eq!(summary.map(|it| (it.median, it.spread)), expected);
+        }
+    }
+
+    #[test]
+    fn numbers_are_rounded_and_grouped() {
+        let values = [0.0, 0.0123, 1.234, 123.4, 1234.0, 123_456.0, 999_999.0];
+        let expected = ["0", "0.012", "1.23", "123", "1,230", "123,000", "1,000,000"];
+        assert_eq!(values.map(number), expected);
+    }
+}

@@ -1,0 +1,86 @@
+//! Reads the CPU time, memory and disk reads of processes.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use nix::time::ClockId;
+use nix::unistd::Pid;
+
+/// A source of totals over the running servers of a cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct Meter {
+    pids: Vec<u32>,
+}
+
+/// CPU time used by the servers and the client.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CpuTime {
+    pub servers: Duration,
+    pub client: Duration,
+}
+
+impl Meter {
+    pub(crate) const fn new(pids: Vec<u32>) -> Self {
+        Self { pids }
+    }
+
+    pub(crate) fn cpu_time(&self) -> Result<CpuTime> {
+        let servers = self.pids.iter().copied().map(processor_time);
+        Ok(CpuTime {
+            servers: servers.sum::<Result<_>>()?,
+            client: processor_time(std::process::id())?,
+        })
+    }
+
+    pub(crate) fn resident_bytes(&self) -> Result<u64> {
+        Ok(self.sum("status", "VmRSS")? * 1024)
+    }
+
+    pub(crate) fn peak_resident_bytes(&self) -> Result<u64> {
+        Ok(self.sum("status", "VmHWM")? * 1024)
+    }
+
+    /// Returns the bytes read from storage, which excludes hits in the page cache.
+    pub(crate) fn disk_read_bytes(&self) -> Result<u64> {
+        self.sum("io", "read_bytes")
+    }
+
+    fn sum(&self, file: &str, key: &str) -> Result<u64> {
+        self.pids
+            .iter()
+            .map(|pid| proc_number(&format!("{pid}/{file}"), key))
+            .sum()
+    }
+}
+
+impl CpuTime {
+    pub(crate) const fn since(self, before: Self) -> Self {
+        Self {
+            servers: self.servers.saturating_sub(before.servers),
+            client: self.client.saturating_sub(before.client),
+        }
+    }
+}
+
+/// Returns the user plus system time of all threads of a process. Its CPU clock counts nanoseconds, unlike `/proc`.
+pub(crate) fn processor_time(pid: u32) -> Result<Duration> {
+    let time = ClockId::pid_cpu_clock_id(Pid::from_raw(pid.try_into()?)).and_then(ClockId::now);
+    Ok(time
+        .with_context(|| format!("read the CPU clock of process {pid}"))?
+        .into())
+}
+
+/// Returns the number in a `key: number [kB]` line of a file under `/proc`.
+pub(crate) fn proc_number(file: &str, key: &str) -> Result<u64> {
+    Ok(proc_field(file, key)?.trim_end_matches(" kB").parse()?)
+}
+
+/// Returns the value in a `key: value` line of a file under `/proc`.
+pub(crate) fn proc_field(file: &str, key: &str) -> Result<String> {
+    let path = format!("/proc/{file}");
+    let text = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+    let mut fields = text.lines().filter_map(|line| line.split_once(':'));
+    let found = fields.find(|(name, _)| name.trim() == key);
+    let (_, value) = found.with_context(|| format!("{path} has no {key}"))?;
+    Ok(value.trim().to_owned())
+}

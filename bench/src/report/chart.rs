@@ -1,0 +1,208 @@
+//! Draws the ratios as an SVG bar chart, with a column for each cluster size.
+
+use std::collections::BTreeSet;
+
+use super::{Report, Row};
+use crate::figure::{Metric, number};
+use crate::run::Peer;
+
+const MARGIN: f64 = 16.0;
+const LABELS_WIDTH: f64 = 300.0;
+const COLUMN_WIDTH: f64 = 280.0;
+const ROW_HEIGHT: f64 = 17.0;
+/// The length of a bar for a ratio of 2.
+const DOUBLING_WIDTH: f64 = 30.0;
+/// Longer bars are cut off, and end in a point.
+const BAR_WIDTH_MAX: f64 = 4.0 * DOUBLING_WIDTH;
+/// The chart has its own background, so it stays readable if the page's theme differs from the system's.
+const STYLE: &str = "<style>
+text{font:12px -apple-system,'Segoe UI',Helvetica,Arial,sans-serif;fill:#1f2328}
+.title{font-weight:600;font-size:13px}.page{fill:#fff}.stripe{fill:#f6f8fa}
+.axis{stroke:#818b98}.grid{stroke:#818b98;opacity:.25}.ahead{fill:#2f81f7}.behind{fill:#e8710a}
+@media(prefers-color-scheme:dark){text{fill:#e6edf3}.page{fill:#0d1117}.stripe{fill:#161b22}}
+</style>";
+
+#[derive(Debug)]
+struct Canvas {
+    elements: Vec<String>,
+    /// The cluster size of each column.
+    columns: BTreeSet<u16>,
+    /// The top of the current line.
+    y: f64,
+}
+
+pub(crate) fn svg(report: &Report) -> String {
+    let mut canvas = Canvas {
+        elements: Vec::new(),
+        columns: report.samples.iter().map(|(run, _)| run.nodes).collect(),
+        y: MARGIN,
+    };
+    canvas.legend();
+    for peer in Peer::ALL {
+        let mut rows = report.rows(peer);
+        rows.sort_by_key(|row| row.run.load);
+        let bars = rows
+            .into_iter()
+            .filter_map(|row| Some((row, report.ratio(row)?)));
+        let (rates, costs): (Vec<_>, Vec<_>) =
+            bars.partition(|(row, _)| row.metric == Metric::Rate);
+        let [name, _] = peer.kinds();
+        canvas.section(
+            &format!("Hark ÷ {name}: throughput, higher is better"),
+            &rates,
+        );
+        let subject = match peer {
+            Peer::Kafka => "time and memory",
+            Peer::Nats => "time",
+        };
+        canvas.section(
+            &format!("Hark ÷ {name}: {subject}, lower is better"),
+            &costs,
+        );
+    }
+    let (width, height) = (canvas.width(), canvas.y + MARGIN);
+    format!(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' viewBox='0 0 {width} {height}' \
+         role='img'>\n<title>Hark's benchmark results divided by those of other brokers</title>\n{STYLE}\n\
+         <rect class='page' width='{width}' height='{height}' rx='6'/>\n{}\n</svg>\n",
+        canvas.elements.join("\n")
+    )
+}
+
+impl Canvas {
+    fn legend(&mut self) {
+        for (x, class) in [(MARGIN, "ahead"), (MARGIN + 120.0, "behind")] {
+            self.shape(x, 11.0, 0.0, class);
+            self.text(x + 16.0, "", &format!("Hark is {class}"));
+        }
+        self.text(
+            LABELS_WIDTH,
+            "",
+            "Log scale. Only Hark syncs before it acknowledges.",
+        );
+        self.y += ROW_HEIGHT;
+    }
+
+    fn section(&mut self, title: &str, bars: &[(Row, f64)]) {
+        if bars.is_empty() {
+            return;
+        }
+        self.y += ROW_HEIGHT;
+        self.text(MARGIN, "class='title'", title);
+        for nodes in self.columns.clone() {
+            let name = format!("{nodes} node{}", if nodes == 1 { "" } else { "s" });
+            self.text(
+                self.axis(nodes),
+                "class='title' text-anchor='middle'",
+                &name,
+            );
+        }
+        self.y += ROW_HEIGHT + 4.0;
+        let (top, mut drawn) = (self.y, BTreeSet::new());
+        let labels = bars.iter().map(|(row, _)| row.label());
+        for (index, label) in labels.filter(|it| drawn.insert(it.clone())).enumerate() {
+            if index % 2 == 0 {
+                let (y, width) = (self.y, self.width());
+                self.elements.push(format!(
+                    "<rect class='stripe' y='{y}' width='{width}' height='{ROW_HEIGHT}'/>"
+                ));
+            }
+            self.text(MARGIN, "", &label);
+            for (row, ratio) in bars.iter().filter(|(row, _)| row.label() == label) {
+                self.bar(*row, *ratio);
+            }
+            self.y += ROW_HEIGHT;
+        }
+        self.scale(top);
+    }
+
+    fn bar(&mut self, row: Row, ratio: f64) {
+        let (x, (width, tip)) = (self.axis(row.run.nodes), extent(ratio));
+        let is_ahead = (ratio > 1.0) == (row.metric == Metric::Rate);
+        self.shape(x, width, tip, if is_ahead { "ahead" } else { "behind" });
+        match ratio > 1.0 {
+            true => self.text(x - 5.0, "text-anchor='end'", &number(ratio)),
+            false => self.text(x + 5.0, "", &number(ratio)),
+        }
+    }
+
+    /// Draws the vertical lines from `top`, and their values below.
+    fn scale(&mut self, top: f64) {
+        for nodes in self.columns.clone() {
+            for (ratio, name) in [
+                (0.0625, "1/16"),
+                (0.25, "1/4"),
+                (1.0, "1"),
+                (4.0, "4"),
+                (16.0, "16"),
+            ] {
+                let (x, y) = (self.axis(nodes) + extent(ratio).0, self.y);
+                let class = if name == "1" { "axis" } else { "grid" };
+                self.elements
+                    .push(format!("<path class='{class}' d='M{x} {top}V{y}'/>"));
+                self.text(x, "text-anchor='middle' opacity='.7'", name);
+            }
+        }
+        self.y += ROW_HEIGHT;
+    }
+
+    fn shape(&mut self, x: f64, width: f64, tip: f64, class: &str) {
+        let (y, back) = (self.y + 3.0, 0.0 - tip);
+        self.elements.push(format!(
+            "<path class='{class}' d='M{x} {y}h{width:.1}l{tip} 5.5l{back} 5.5H{x}z'/>"
+        ));
+    }
+
+    fn text(&mut self, x: f64, attributes: &str, text: &str) {
+        let y = self.y + 13.0;
+        self.elements
+            .push(format!("<text x='{x}' y='{y}' {attributes}>{text}</text>"));
+    }
+
+    /// Returns the position of the ratio 1 in the column for a cluster size.
+    fn axis(&self, nodes: u16) -> f64 {
+        LABELS_WIDTH + (self.columns.range(..nodes).count() as f64 + 0.5) * COLUMN_WIDTH
+    }
+
+    fn width(&self) -> f64 {
+        LABELS_WIDTH + self.columns.len() as f64 * COLUMN_WIDTH + MARGIN
+    }
+}
+
+/// Returns the signed widths of a bar and of its tip, which is zero unless the bar is cut off.
+fn extent(ratio: f64) -> (f64, f64) {
+    let width = ratio.log2() * DOUBLING_WIDTH;
+    match width.abs() > BAR_WIDTH_MAX {
+        true => (BAR_WIDTH_MAX.copysign(width), 7_f64.copysign(width)),
+        false => (width, 0.0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Metric, Report, extent, svg};
+    use crate::run::{Kind, Load, Run};
+
+    #[test]
+    fn a_loss_is_as_long_as_the_same_win() {
+        let expected = [(30.0, 0.0), (-30.0, 0.0), (120.0, 7.0), (-120.0, -7.0)];
+        assert_eq!([2.0, 0.5, 100.0, 0.01].map(extent), expected);
+    }
+
+    #[test]
+    fn a_higher_rate_wins_and_a_higher_latency_loses() {
+        for (load, metric, class) in [
+            (Load::Produce, Metric::Rate, "'ahead'"),
+            (Load::Delivery, Metric::P50, "'behind'"),
+        ] {
+            let sample =
+                |kind, value| (Run::servers(kind, 1).with_load(load), vec![(metric, value)]);
+            let report = Report {
+                samples: vec![sample(Kind::HarkKafka, 2.0), sample(Kind::Kafka, 1.0)],
+                failures: Vec::new(),
+            };
+            // The legend has the other occurrence.
+            assert_eq!(svg(&report).matches(class).count(), 2);
+        }
+    }
+}

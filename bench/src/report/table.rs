@@ -1,0 +1,117 @@
+//! Formats the results as one Markdown table for each peer.
+
+use super::{Report, Row};
+use crate::figure::{Metric, number};
+use crate::run::{Peer, Run};
+
+const LEGEND: &str = "\
+Figures are medians of the rounds, ± half their range. Rates are messages per second. A ratio above 1 favours Hark for
+rates, and one below 1 for times and memory. The last four columns list the systems in the same order: the latency of an
+acknowledgement or take, and the processor time per message. Processor time and memory are summed over all nodes.
+";
+const DETAILS: [Metric; 4] = [
+    Metric::P50,
+    Metric::P99,
+    Metric::ServerCpu,
+    Metric::ClientCpu,
+];
+
+pub(crate) fn markdown(report: &Report) -> String {
+    let mut text = LEGEND.to_owned();
+    for peer in Peer::ALL {
+        let rows = report.rows(peer);
+        if !rows.is_empty() {
+            text += &head(peer);
+            text.extend(rows.into_iter().map(|row| line(report, row)));
+        }
+    }
+    text
+}
+
+fn head(peer: Peer) -> String {
+    let [peer, synced] = peer.kinds();
+    let details = DETAILS.map(|metric| format!("{},{}", metric.name(), metric.unit()));
+    format!(
+        "\n### Compared with {peer}\n\n\
+         | nodes | load | Hark | {peer} | {synced} | Hark ÷ {peer} | {} |\n\
+         |---|---|--:|--:|--:|--:|---|---|---|---|\n",
+        details.join(" | ")
+    )
+}
+
+fn line(report: &Report, row: Row) -> String {
+    let mut cells = vec![row.run.nodes.to_string(), row.label()];
+    let runs = row.runs();
+    cells.extend(
+        runs.map(|run| run.map_or_else(String::new, |run| headline(report, run, row.metric))),
+    );
+    cells.push(
+        report
+            .ratio(row)
+            .map_or_else(String::new, |ratio| format!("**{}**", number(ratio))),
+    );
+    cells.extend(DETAILS.map(|metric| match (row.metric, metric) {
+        (Metric::Rate, _) | (Metric::P50, Metric::ServerCpu | Metric::ClientCpu) => {
+            detail(report, row, metric)
+        }
+        _ => String::new(),
+    }));
+    format!("| {} |\n", cells.join(" | "))
+}
+
+fn headline(report: &Report, run: Run, metric: Metric) -> String {
+    let mut parts = Vec::new();
+    if let Some(summary) = report.summary(run, metric) {
+        parts.push(metric.format(summary.median));
+        parts.extend(
+            summary
+                .spread
+                .map(|spread| format!("±{:.0}%", spread * 100.0)),
+        );
+    }
+    if let Some(lost) = report.summary(run, Metric::Lost) {
+        parts.push(format!("({} lost)", lost.total));
+    }
+    if let (Metric::P50, Some(rate)) = (metric, report.summary(run, Metric::Background)) {
+        parts.push(format!("(at {:.0} MB/s)", rate.median));
+    }
+    match report.failures.iter().filter(|it| **it == run).count() {
+        0 => {}
+        failures => parts.push(format!("({failures} failed)")),
+    }
+    parts.join(" ")
+}
+
+fn detail(report: &Report, row: Row, metric: Metric) -> String {
+    let summaries = row.runs().map(|run| report.summary(run?, metric));
+    let texts = summaries.map(|it| it.map_or_else(|| "–".to_owned(), |it| number(it.median)));
+    texts
+        .join(" / ")
+        .trim_end_matches(['–', '/', ' '])
+        .to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Metric, Report, Run, markdown};
+    use crate::run::{Kind, Load};
+
+    #[test]
+    fn systems_share_a_row_with_ratio_spread_and_failures() {
+        let run = |kind| Run::servers(kind, 1).with_load(Load::Produce);
+        let sample = |(kind, rate)| (run(kind), vec![(Metric::Rate, rate), (Metric::P50, 1.0)]);
+        let samples = [
+            (Kind::Kafka, 400.0),
+            (Kind::HarkKafka, 180.0),
+            (Kind::HarkKafka, 220.0),
+        ];
+        let report = Report {
+            samples: samples.map(sample).into(),
+            failures: vec![run(Kind::KafkaSynced)],
+        };
+        let text = markdown(&report);
+        let expected = "---|\n| 1 | produce, 100 B, 1 partition | 200/s ±10% | 400/s | (1 failed) | **0.50** \
+                        | 1.00 / 1.00 |  |  |  |\n";
+        assert!(text.ends_with(expected), "{text}");
+    }
+}

@@ -1,0 +1,202 @@
+//! The workloads and systems, and their names.
+
+use std::fmt;
+
+use clap::ValueEnum;
+
+/// A workload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Load {
+    /// One idempotent Kafka producer with `acks=all` and 8 MB in flight.
+    Produce,
+    /// One Kafka consumer reads the records of `produce` from the page cache.
+    ConsumeNew,
+    /// The same, after the servers' files are evicted from the page cache.
+    ConsumeOld,
+    /// 16 publishers with 256 messages in flight each.
+    Batches,
+    /// 64 publishers with one message in flight each.
+    Singles,
+    /// One connection with 256 single messages in flight; HTTP/1.1 allows only one.
+    Stream,
+    /// One message every 5 ms, while another publisher sends 20 MB/s of 1 KB messages to another topic or stream.
+    Beside,
+    /// One message every 2 ms, timed until a waiting reader has it.
+    Delivery,
+    /// Single messages, and the leader is killed in the middle. Needs three nodes.
+    Crash,
+    /// 4 workers drain a work queue with takes of 100 jobs.
+    Queue,
+    /// 64 workers drain a work queue with takes of one job.
+    QueueSingles,
+    /// The start time and memory of a cluster that serves the Kafka protocol.
+    #[value(skip)]
+    Servers,
+}
+
+/// A system, with its protocol or durability setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Kind {
+    /// Hark over HTTP; acknowledges after fsync.
+    Hark,
+    /// Hark with single messages over a WebSocket.
+    HarkSocket,
+    /// Hark over gRPC streams, for both publishers and readers. Workers call `Take`.
+    HarkGrpc,
+    /// Hark over the Kafka protocol.
+    HarkKafka,
+    /// Apache Kafka with its defaults: acknowledges without a sync.
+    Kafka,
+    /// Apache Kafka with `flush.messages=1`, which syncs every write.
+    KafkaSynced,
+    /// NATS with its defaults: acknowledges after the write, and syncs every two minutes.
+    Nats,
+    /// NATS with `sync_interval: always`, which syncs every write.
+    NatsSynced,
+}
+
+/// One system under one load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Run {
+    pub nodes: u16,
+    pub load: Load,
+    /// Message size in bytes.
+    pub size: u32,
+    /// Number of partitions, or of NATS streams.
+    pub partitions: u32,
+    pub kind: Kind,
+}
+
+/// A broker with which Hark is compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Peer {
+    Kafka,
+    Nats,
+}
+
+impl Load {
+    pub(crate) const fn is_queue(self) -> bool {
+        matches!(self, Self::Queue | Self::QueueSingles)
+    }
+
+    pub(crate) const fn is_kafka_only(self) -> bool {
+        matches!(self, Self::Produce | Self::ConsumeNew | Self::ConsumeOld)
+    }
+}
+
+impl Kind {
+    pub(crate) const fn is_hark(self) -> bool {
+        matches!(
+            self,
+            Self::Hark | Self::HarkSocket | Self::HarkGrpc | Self::HarkKafka
+        )
+    }
+
+    /// Returns the comparison to which this system belongs.
+    pub(crate) const fn peer(self) -> Peer {
+        match self {
+            Self::HarkKafka | Self::Kafka | Self::KafkaSynced => Peer::Kafka,
+            _ => Peer::Nats,
+        }
+    }
+
+    pub(crate) const fn supports(self, load: Load) -> bool {
+        match self {
+            Self::HarkKafka | Self::Kafka | Self::KafkaSynced => {
+                load.is_kafka_only() || matches!(load, Load::Delivery | Load::Crash)
+            }
+            Self::Hark | Self::Nats | Self::NatsSynced => !load.is_kafka_only(),
+            Self::HarkSocket => matches!(load, Load::Singles | Load::Crash),
+            Self::HarkGrpc => {
+                load.is_queue() || matches!(load, Load::Singles | Load::Stream | Load::Delivery)
+            }
+        }
+    }
+}
+
+impl Run {
+    /// Returns the run under which a cluster's start time and memory are reported.
+    pub(crate) const fn servers(kind: Kind, nodes: u16) -> Self {
+        Self {
+            nodes,
+            load: Load::Servers,
+            size: 100,
+            partitions: 1,
+            kind,
+        }
+    }
+
+    pub(crate) const fn with_load(self, load: Load) -> Self {
+        Self { load, ..self }
+    }
+
+    pub(crate) const fn with_kind(self, kind: Kind) -> Self {
+        Self { kind, ..self }
+    }
+
+    /// Describes the load with its message size and partitions.
+    pub(crate) fn workload(&self) -> String {
+        let size = match self.size % 1000 {
+            0 => format!("{} KB", self.size / 1000),
+            _ => format!("{} B", self.size),
+        };
+        match (self.load, self.partitions) {
+            (Load::Servers, _) => self.load.to_string(),
+            (load, 1) if load.is_kafka_only() => format!("{load}, {size}, 1 partition"),
+            (load, 1) => format!("{load}, {size}"),
+            (load, count) => format!("{load}, {size}, {count} partitions"),
+        }
+    }
+}
+
+impl Peer {
+    pub(crate) const ALL: [Self; 2] = [Self::Kafka, Self::Nats];
+
+    /// Returns the broker with its default settings, and with a sync for every write.
+    pub(crate) const fn kinds(self) -> [Kind; 2] {
+        match self {
+            Self::Kafka => [Kind::Kafka, Kind::KafkaSynced],
+            Self::Nats => [Kind::Nats, Kind::NatsSynced],
+        }
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Hark => "Hark",
+            Self::HarkSocket => "Hark, WebSocket",
+            Self::HarkGrpc => "Hark, gRPC",
+            Self::HarkKafka => "Hark, Kafka protocol",
+            Self::Kafka => "Kafka",
+            Self::KafkaSynced => "Kafka, synced",
+            Self::Nats => "NATS",
+            Self::NatsSynced => "NATS, synced",
+        })
+    }
+}
+
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Produce => "produce",
+            Self::ConsumeNew => "consume new",
+            Self::ConsumeOld => "consume old",
+            Self::Servers => "servers",
+            Self::Batches => "batches",
+            Self::Singles => "single messages",
+            Self::Stream => "one stream",
+            Self::Beside => "ack beside 20 MB/s",
+            Self::Delivery => "publish to delivery",
+            Self::Crash => "leader killed",
+            Self::Queue => "work queue, takes of 100",
+            Self::QueueSingles => "work queue, takes of 1",
+        })
+    }
+}
+
+impl fmt::Display for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ×{}: {}", self.kind, self.nodes, self.workload())
+    }
+}
