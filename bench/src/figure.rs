@@ -20,9 +20,11 @@ pub(crate) enum Metric {
     ServerCpu,
     /// CPU time of this program per message.
     ClientCpu,
+    /// The share of the JIT compilers in the CPU time of client and servers.
+    Compiler,
     /// The rate that the background publisher achieved.
     Background,
-    /// The number of messages that a consumer or the workers of a queue drained.
+    /// The number of jobs that the workers of a queue drained.
     Backlog,
     /// The time from a consumer's assignment to its first message.
     FirstMessage,
@@ -61,6 +63,7 @@ impl Metric {
             Self::DiskReads => "from disk",
             Self::Outage => "outage",
             Self::Lost => "lost",
+            Self::Compiler => "JIT",
             Self::Start => "start to first ack",
             Self::IdleMemory => "idle memory",
             Self::PeakMemory => "peak memory",
@@ -75,7 +78,7 @@ impl Metric {
             Self::ServerCpu | Self::ClientCpu => " µs",
             Self::Background => " MB/s",
             Self::Backlog | Self::Lost => "",
-            Self::DiskReads => " %",
+            Self::DiskReads | Self::Compiler => " %",
             Self::Outage | Self::Start => " s",
             Self::IdleMemory | Self::PeakMemory => " MB",
         }
@@ -123,6 +126,14 @@ pub(crate) fn latency(times: &Histogram<u64>) -> [(Metric, f64); 3] {
         (Metric::P999, 0.999),
     ]
     .map(|(metric, quantile)| (metric, times.value_at_quantile(quantile) as f64 / 1e3))
+}
+
+/// Formats the figures of a run as one line.
+pub(crate) fn list(figures: &Figures) -> String {
+    let texts = figures
+        .iter()
+        .map(|(metric, value)| format!("{} {}", metric.name(), metric.format(*value)));
+    texts.collect::<Vec<_>>().join(", ")
 }
 
 /// Formats a non-negative number with three significant digits, or two below 1.

@@ -1,13 +1,14 @@
 //! Runs the workloads of the Kafka protocol, with librdkafka as the client of Hark and of Apache Kafka.
 //!
 //! A JVM is slow until it has compiled its hot paths. Each cluster is therefore started once and warmed up, and then
-//! serves all rounds, with a new topic for each run. Only one cluster runs at a time.
+//! serves all runs, each on a new topic that its rounds share. Only one cluster runs at a time.
 
 mod apache;
 mod cluster;
 mod consumer;
 mod crash;
 mod load;
+mod pool;
 mod producer;
 mod topic;
 
@@ -19,20 +20,21 @@ use anyhow::{Context as _, Result};
 use self::cluster::Cluster;
 use self::topic::Topic;
 use crate::disk;
-use crate::figure::{Figures, Metric};
+use crate::figure::{self, Figures, Metric};
 use crate::plan::Plan;
 use crate::report::{Report, note};
 use crate::run::{Kind, Load, Run};
 use crate::system::Programs;
 
 /// Duration of each workload during the warm-up.
-const WARM_UP_STEP: Duration = Duration::from_millis(500);
+const WARM_UP_STEP: Duration = Duration::from_secs(1);
 /// Client settings for many small requests. The JVM compiles a method after a number of calls, not of bytes.
-const SMALL_REQUESTS: [(&str, &str); 3] = [
-    ("batch.num.messages", "4"),
+const SMALL_REQUESTS: [(&str, &str); 2] = [
+    ("batch.num.messages", "10"),
     ("max.partition.fetch.bytes", "1024"),
-    ("linger.ms", "0"),
 ];
+/// A cluster is warm once JIT compilation takes less than this share of its CPU time.
+const WARM_COMPILER_SHARE: f64 = 0.05;
 
 /// Measures all runs of the plan that use the Kafka protocol.
 pub(crate) async fn compare(
@@ -71,15 +73,12 @@ async fn measure_all(
     warm_up(&mut cluster, servers, length)
         .await
         .context("warm up")?;
-    for round in 1..=plan.rounds {
-        note(&format!("round {round} of {}", plan.rounds));
-        for writing in writing_runs(runs) {
-            let topic = cluster.create_topic(&writing).await?;
-            if let Err(error) = measure(&cluster, &topic, runs, plan.length, report).await {
-                report.add(&writing, Err(error));
-            }
-            cluster.delete_topic(&topic).await?;
+    for writing in writing_runs(runs) {
+        let topic = cluster.create_topic(&writing).await?;
+        if let Err(error) = measure(&cluster, &topic, runs, plan, report).await {
+            report.add(&writing, Err(error));
         }
+        cluster.delete_topic(&topic).await?;
     }
     let peak = cluster.meter().peak_resident_bytes()?;
     report.add(servers, Ok(vec![(Metric::PeakMemory, peak as f64 / 1e6)]));
@@ -115,22 +114,35 @@ async fn measure(
     cluster: &Cluster,
     topic: &Topic,
     runs: &[Run],
-    length: Duration,
+    plan: &Plan,
     report: &mut Report,
 ) -> Result<()> {
-    cluster.settle().await?;
-    let figures = write(topic, length).await?;
-    if runs.contains(&topic.run) {
-        report.add(&topic.run, Ok(figures));
-    }
-    for load in [Load::ConsumeNew, Load::ConsumeOld] {
-        let run = topic.run.with_load(load);
-        if topic.run.load == Load::Produce && runs.contains(&run) {
+    topic.spawn(load::prime).await?;
+    let mut consumers = [Load::ConsumeNew, Load::ConsumeOld]
+        .map(|load| topic.run.with_load(load))
+        .to_vec();
+    consumers.retain(|run| topic.run.load == Load::Produce && runs.contains(run));
+    // Consumers come first, while the partitions have equal lengths.
+    if !consumers.is_empty() {
+        for _ in 0..plan.rounds {
+            let offsets = topic.spawn(load::fill).await?;
             cluster.settle().await?;
-            if load == Load::ConsumeOld {
-                disk::evict(cluster.dir())?;
+            for run in &consumers {
+                if run.load == Load::ConsumeOld {
+                    disk::evict(cluster.dir())?;
+                }
+                let offsets = offsets.clone();
+                report.add(
+                    run,
+                    topic.spawn(|topic| load::consume(topic, offsets)).await,
+                );
             }
-            report.add(&run, topic.spawn(load::consume).await);
+        }
+    }
+    if runs.contains(&topic.run) {
+        for _ in 0..plan.rounds {
+            cluster.settle().await?;
+            report.add(&topic.run, Ok(write(topic, plan.length).await?));
         }
     }
     Ok(())
@@ -144,45 +156,54 @@ async fn write(topic: &Topic, length: Duration) -> Result<Figures> {
     topic.spawn(move |topic| load(topic, length)).await
 }
 
-/// Cycles through the workloads for about `length`, and discards the results.
-async fn warm_up(cluster: &mut Cluster, servers: &Run, length: Duration) -> Result<()> {
-    let flushed = match servers.kind {
+/// Cycles through the workloads until the cluster is warm, or for about `limit`.
+async fn warm_up(cluster: &mut Cluster, servers: &Run, limit: Duration) -> Result<()> {
+    let synced = match servers.kind {
         Kind::Kafka => Kind::KafkaSynced,
         kind => kind,
     };
+    let produce = Run {
+        load: Load::Produce,
+        partitions: 16,
+        ..*servers
+    };
     let steps = [
+        (produce, &SMALL_REQUESTS[..], 4),
+        (produce.with_kind(synced), &[], 1),
+        (servers.with_load(Load::Delivery), &[], 1),
         (
-            servers.kind,
-            Load::Produce,
-            1000,
-            16,
-            &SMALL_REQUESTS[..],
-            6,
+            Run {
+                size: 1000,
+                partitions: 1,
+                ..produce
+            },
+            &[],
+            1,
         ),
-        (flushed, Load::Produce, 100, 16, &[], 1),
-        (servers.kind, Load::Delivery, 100, 1, &[], 1),
-        (servers.kind, Load::Produce, 1000, 1, &[], 1),
     ];
-    let began = Instant::now();
-    let steps = steps
-        .into_iter()
-        .cycle()
-        .take_while(|_| began.elapsed() < length);
-    for (kind, load, size, partitions, settings, weight) in steps {
-        let run = Run {
-            kind,
-            load,
-            size,
-            partitions,
-            ..*servers
-        };
-        let mut topic = cluster.create_topic(&run).await?;
-        topic.client = topic.config(settings);
-        write(&topic, WARM_UP_STEP * weight).await?;
-        topic.spawn(load::consume).await?;
-        cluster.delete_topic(&topic).await?;
+    let (meter, began) = (cluster.meter(), Instant::now());
+    loop {
+        let (compiler, cpu) = (meter.compiler_time(), meter.cpu_time()?);
+        for (run, settings, weight) in steps {
+            if began.elapsed() >= limit {
+                return Ok(());
+            }
+            let mut topic = cluster.create_topic(&run).await?;
+            topic.client = topic.config(settings);
+            if run == produce {
+                topic
+                    .spawn(|topic| load::consume(topic, load::fill(topic)?))
+                    .await?;
+            }
+            let figures = write(&topic, WARM_UP_STEP * weight).await?;
+            note(&format!("warm-up: {run}: {}", figure::list(&figures)));
+            cluster.delete_topic(&topic).await?;
+        }
+        let compiler = meter.compiler_time().saturating_sub(compiler);
+        if compiler.div_duration_f64(meter.cpu_time()?.since(cpu).servers) < WARM_COMPILER_SHARE {
+            return Ok(());
+        }
     }
-    Ok(())
 }
 
 #[cfg(test)]

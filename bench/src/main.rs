@@ -35,6 +35,10 @@ use crate::report::{Report, chart, note, table};
 use crate::run::{Peer, Run};
 use crate::system::Programs;
 
+/// Also replaces `malloc` for librdkafka, which allocates for every message and takes that time from the servers.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Compare Hark with Apache Kafka and NATS JetStream on this machine.
 #[derive(Debug, Parser)]
 #[command(args_override_self = true)]

@@ -1,5 +1,6 @@
 //! Reads the CPU time, memory and disk reads of processes.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -10,6 +11,8 @@ use nix::unistd::Pid;
 #[derive(Debug, Clone)]
 pub(crate) struct Meter {
     pids: Vec<u32>,
+    /// The `/proc` directories of JIT compiler threads.
+    compilers: Vec<PathBuf>,
 }
 
 /// CPU time used by the servers and the client.
@@ -20,8 +23,20 @@ pub(crate) struct CpuTime {
 }
 
 impl Meter {
-    pub(crate) const fn new(pids: Vec<u32>) -> Self {
-        Self { pids }
+    pub(crate) fn new(pids: Vec<u32>) -> Self {
+        let lists = pids
+            .iter()
+            .flat_map(|pid| std::fs::read_dir(format!("/proc/{pid}/task")));
+        let threads = lists.flatten().flatten().map(|thread| thread.path());
+        // Linux truncates the name "C2 CompilerThread0".
+        let compilers = threads.filter(|thread| {
+            std::fs::read_to_string(thread.join("comm"))
+                .is_ok_and(|name| name.contains("CompilerThre"))
+        });
+        Self {
+            compilers: compilers.collect(),
+            pids,
+        }
     }
 
     pub(crate) fn cpu_time(&self) -> Result<CpuTime> {
@@ -43,6 +58,15 @@ impl Meter {
     /// Returns the bytes read from storage, which excludes hits in the page cache.
     pub(crate) fn disk_read_bytes(&self) -> Result<u64> {
         self.sum("io", "read_bytes")
+    }
+
+    /// Returns the CPU time of the JVMs' compiler threads.
+    pub(crate) fn compiler_time(&self) -> Duration {
+        let times = self.compilers.iter().filter_map(|thread| {
+            let text = std::fs::read_to_string(thread.join("schedstat")).ok()?;
+            text.split(' ').next()?.parse().ok()
+        });
+        times.map(Duration::from_nanos).sum()
     }
 
     fn sum(&self, file: &str, key: &str) -> Result<u64> {

@@ -14,7 +14,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash and the queues].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, the queues and the synced peers].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
@@ -30,10 +30,10 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "SYSTEM,…", value_delimiter = ',', num_args = 1..)]
     systems: Vec<Kind>,
     /// Measured seconds per run, after half a second of warm-up. A queue gets a backlog that lasts about as long.
-    #[arg(long = "seconds", value_name = "N", default_value = "2", value_parser = parse_seconds)]
+    #[arg(long = "seconds", value_name = "N", default_value = "1.5", value_parser = parse_seconds)]
     pub length: Duration,
-    /// Seconds per node for which a cluster is warmed up before the loads of the Kafka protocol.
-    #[arg(long, value_name = "N", default_value_t = 15,
+    /// Longest warm-up before the loads of the Kafka protocol, in seconds per node. It ends once no JIT compiler is busy.
+    #[arg(long, value_name = "N", default_value_t = 40,
         value_parser = clap::value_parser!(u64).range(..=3600))]
     pub warm_up: u64,
     /// A librdkafka setting for all Kafka clients; can be repeated.
@@ -57,7 +57,7 @@ impl Plan {
         for &nodes in &self.nodes {
             for &load in or_default(&self.loads, Load::value_variants()) {
                 for kind in self.systems_under(load, peers) {
-                    for &size in self.sizes_under(load) {
+                    for &size in self.sizes_under(load, kind) {
                         for &partitions in self.partitions_under(load) {
                             runs.push(Run {
                                 nodes,
@@ -86,9 +86,12 @@ impl Plan {
             .collect()
     }
 
-    fn sizes_under(&self, load: Load) -> &[u32] {
+    fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
         match load {
             Load::Beside | Load::Crash | Load::Queue | Load::QueueSingles => {
+                or_default(&self.sizes, &[100])
+            }
+            _ if matches!(kind, Kind::KafkaSynced | Kind::NatsSynced) => {
                 or_default(&self.sizes, &[100])
             }
             _ => or_default(&self.sizes, &[100, 1000]),
@@ -117,9 +120,11 @@ fn is_redundant(kind: Kind, load: Load) -> bool {
         Kind::Hark => Kind::HarkGrpc.supports(load),
         Kind::HarkSocket => true,
         // Syncing changes neither reads nor failure detection.
-        Kind::KafkaSynced | Kind::NatsSynced => {
+        Kind::KafkaSynced => {
             matches!(load, Load::ConsumeNew | Load::ConsumeOld | Load::Crash)
         }
+        // A sync matters most where a client waits for each message.
+        Kind::NatsSynced => !matches!(load, Load::Singles | Load::Delivery),
         _ => false,
     }
 }
@@ -154,7 +159,7 @@ mod tests {
     #[test]
     fn explicit_lists_override_the_reduced_defaults() {
         for (line, peers, expected) in [
-            ("--loads produce", &Peer::ALL[..], 36),
+            ("--loads produce", &Peer::ALL[..], 30),
             ("--loads produce", &[Peer::Nats], 0),
             ("--loads consume-old", &Peer::ALL, 24),
             ("--loads crash", &Peer::ALL, 4),

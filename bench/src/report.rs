@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use crate::figure::{Figures, Metric, Summary};
+use crate::figure::{self, Figures, Metric, Summary};
 use crate::run::{Kind, Load, Peer, Run};
 
 #[derive(Debug, Default)]
@@ -31,10 +31,7 @@ impl Report {
     pub(crate) fn add(&mut self, run: &Run, outcome: Result<Figures>) {
         match outcome {
             Ok(figures) => {
-                let texts = figures
-                    .iter()
-                    .map(|(metric, value)| format!("{} {}", metric.name(), metric.format(*value)));
-                note(&format!("{run}: {}", texts.collect::<Vec<_>>().join(", ")));
+                note(&format!("{run}: {}", figure::list(&figures)));
                 self.samples.push((*run, figures));
             }
             Err(error) => {

@@ -7,9 +7,9 @@ use clap::ValueEnum;
 /// A workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Load {
-    /// One idempotent Kafka producer with `acks=all` and 8 MB in flight.
+    /// 8 idempotent Kafka producers with `acks=all` and batches of 1,000 messages, or at most 250 KB.
     Produce,
-    /// One Kafka consumer reads the records of `produce` from the page cache.
+    /// One Kafka consumer reads 1,000 such batches that were just written.
     ConsumeNew,
     /// The same, after the servers' files are evicted from the page cache.
     ConsumeOld,

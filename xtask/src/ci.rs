@@ -23,8 +23,9 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     say("ci: bench and fuzz");
     let target = std::env::var("CARGO_TARGET_DIR");
     let shared = format!("--target-dir={}", target.as_deref().unwrap_or("target"));
+    let (rdkafka, mimalloc) = (skip_library("rdkafka")?, skip_library("mimalloc")?);
     // Not `--locked`: their lock files contain the workspace's version, which may just have changed.
-    lint(root, &[COMPARISON, &shared, &without_librdkafka()?])?;
+    lint(root, &[COMPARISON, &shared, &rdkafka, &mimalloc])?;
     cargo(
         root,
         &["check", FUZZ, &shared, "--no-default-features"],
@@ -37,11 +38,10 @@ fn lint(root: &Path, what: &[&str]) -> Result<()> {
     cargo(root, &[&["clippy"], what, &lints].concat(), &[])
 }
 
-/// Returns the option that overrides the build script of `rdkafka-sys`. Lints do not need the C library, which takes
-/// minutes to compile.
-fn without_librdkafka() -> Result<String> {
+/// Returns the option that overrides the build script with this `links` name. Lints do not need its C library.
+fn skip_library(links: &str) -> Result<String> {
     let output = Command::new("rustc").arg("--print=host-tuple").output();
     let host = String::from_utf8(output.context("run rustc")?.stdout)?;
     let host = host.trim();
-    Ok(format!("--config=target.{host}.rdkafka.rustc-link-lib=[]"))
+    Ok(format!("--config=target.{host}.{links}.rustc-link-lib=[]"))
 }

@@ -27,7 +27,7 @@ use crate::{disk, hark};
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 /// The servers are idle once they use less than a fifth of a core for this long.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
-const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Disk space that a node without topics may keep, for its journal and metadata.
 const EMPTY_NODE_BYTES_MAX: u64 = 2 << 30;
 
@@ -207,8 +207,10 @@ impl Cluster {
         let topic = self.create_topic(run).await?;
         // An idempotent producer would add librdkafka's own delay before it requests a producer id.
         let settings = [&FAST_RETRIES[..], &[("enable.idempotence", "false")]].concat();
-        let acknowledged =
-            move |topic: &Topic| Producer::connect(topic, &settings).map(|_| began.elapsed());
+        let acknowledged = move |topic: &Topic| {
+            let mut producer = Producer::connect(topic, &settings)?;
+            producer.send_first().map(|()| began.elapsed())
+        };
         let took = topic.spawn(acknowledged).await?;
         self.settle().await?;
         let resident = self.meter().resident_bytes()?;

@@ -1,6 +1,6 @@
 //! A consumer of all partitions, without group membership or commits.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message as _, Offset};
@@ -24,10 +24,8 @@ const DEFAULTS: [(&str, &str); 4] = [
 
 pub(super) struct Consumer {
     client: BaseConsumer,
-    /// The next expected number in each partition.
-    expected: Vec<u64>,
     /// The number of messages in the topic when the consumer connected.
-    pub backlog: u64,
+    pub stored: u64,
 }
 
 impl Consumer {
@@ -36,51 +34,29 @@ impl Consumer {
         let config = topic.config(&[settings, &DEFAULTS].concat());
         let client = config.create().context("create a consumer")?;
         Ok(Self {
-            backlog: topic.stored(&client)?,
+            stored: topic.stored_through(&client)?,
             client,
-            expected: vec![0; topic.run.partitions as usize],
         })
     }
 
-    /// Starts fetching from the beginning.
-    pub(super) fn start(&self, topic: &Topic) -> Result<()> {
+    /// Starts fetching every partition at `offset`.
+    pub(super) fn start(&self, topic: &Topic, offset: u64) -> Result<()> {
         self.client
-            .assign(&topic.partitions_at(Offset::Offset(0))?)?;
+            .assign(&topic.partitions_at(Offset::Offset(offset.try_into()?))?)?;
         Ok(())
     }
 
-    /// Waits for a message, and checks that it is the next one of its partition.
-    pub(super) fn next_in_order(&mut self) -> Result<()> {
-        let (partition, number) = self.next()?;
-        let expected = self
-            .expected
-            .get_mut(partition)
-            .context("unknown partition")?;
-        ensure!(
-            number == *expected,
-            "partition {partition} has message {number} in place of {expected}"
-        );
-        *expected += 1;
-        Ok(())
-    }
-
-    /// Waits for a message, and returns its partition and number.
-    pub(super) fn next(&self) -> Result<(usize, u64)> {
+    /// Waits for a message, and returns its number.
+    pub(super) fn next(&self) -> Result<u64> {
         let message = loop {
-            match self
-                .client
-                .poll(TIMEOUT)
-                .context("a message was not delivered")?
-            {
+            let polled = self.client.poll(TIMEOUT);
+            match polled.context("a message was not delivered")? {
                 // A killed node is still among the bootstrap addresses.
                 Err(KafkaError::MessageConsumption(RDKafkaErrorCode::BrokerTransportFailure)) => {}
                 result => break result?,
             }
         };
-        let number = message
-            .payload()
-            .and_then(<[u8]>::first_chunk)
-            .context("not a message")?;
-        Ok((message.partition().try_into()?, u64::from_le_bytes(*number)))
+        let number = message.payload().and_then(<[u8]>::first_chunk);
+        Ok(u64::from_le_bytes(*number.context("not a message")?))
     }
 }

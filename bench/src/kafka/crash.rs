@@ -17,7 +17,10 @@ const SEND_INTERVAL: Duration = Duration::from_millis(1);
 /// Produces at a steady rate, and kills the leader halfway through.
 pub(super) async fn run(cluster: &mut Cluster, topic: &Topic, length: Duration) -> Result<Figures> {
     let producer = topic
-        .spawn(|topic| Producer::connect(topic, &FAST_RETRIES))
+        .spawn(|topic| {
+            let mut producer = Producer::connect(topic, &FAST_RETRIES)?;
+            producer.send_first().map(|()| producer)
+        })
         .await?;
     cluster.settle().await?;
     let leader = cluster.leader(topic).await?;
@@ -42,8 +45,10 @@ fn produce(mut producer: Producer, length: Duration) -> Result<(u64, Duration)> 
         longest = longest.max(last.elapsed());
         last = Instant::now();
     };
+    let mut sent = 1;
     while began.elapsed() < length {
-        producer.send(1)?;
+        producer.send(0, sent..sent + 1)?;
+        sent += 1;
         std::thread::sleep(SEND_INTERVAL);
         while producer.poll()?.is_some() {
             note();
@@ -52,16 +57,16 @@ fn produce(mut producer: Producer, length: Duration) -> Result<(u64, Duration)> 
     while producer.wait()?.is_some() {
         note();
     }
-    Ok((producer.sent(), longest))
+    Ok((sent, longest))
 }
 
 /// Reads the topic, and counts the acknowledged messages that are missing.
 fn lost(topic: &Topic, acknowledged: u64) -> Result<usize> {
     let consumer = Consumer::connect(topic, &BACKLOG)?;
-    consumer.start(topic)?;
+    consumer.start(topic, 0)?;
     let mut found = HashSet::new();
-    for _ in 0..consumer.backlog {
-        let (_, number) = consumer.next()?;
+    for _ in 0..consumer.stored {
+        let number = consumer.next()?;
         ensure!(found.insert(number), "message {number} was stored twice");
     }
     Ok((0..acknowledged)

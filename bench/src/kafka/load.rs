@@ -1,61 +1,78 @@
 //! The workloads for throughput and latency. They block their thread.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
 use super::consumer::{BACKLOG, Consumer};
+use super::pool::Pool;
 use super::producer::Producer;
 use super::topic::Topic;
 use crate::clock::{Clock, Tally};
 use crate::figure::{self, Figures, Metric};
 use crate::load::PAUSE;
+use crate::meter::CpuTime;
 
-/// Bytes for one partition before the producer moves to the next, about as with the Java client's sticky partitioner.
-const BURST_BYTES: u32 = 16_000;
-/// The limit on unacknowledged bytes.
-const WINDOW_BYTES: u32 = 8_000_000;
+const BATCH_BYTES: u32 = 250_000;
+const BACKLOG_BATCHES: u64 = 1000;
+/// More than Kafka's `index.interval.bytes`.
+const PRIMING_BATCH_BYTES: u32 = 5000;
+
+/// The clocks at the start of a measurement.
+struct Stopwatch<'a> {
+    topic: &'a Topic,
+    compiler: Duration,
+    cpu: CpuTime,
+    began: Instant,
+}
+
+/// Writes two batches to each partition, so that creating its files and its first index entry is not measured.
+pub(super) fn prime(topic: &Topic) -> Result<()> {
+    Pool::connect(topic, PRIMING_BATCH_BYTES)?.fill(2 * u64::from(topic.run.partitions))
+}
 
 /// Produces as fast as the window allows.
 pub(super) fn produce(topic: &Topic, length: Duration) -> Result<Figures> {
-    let burst = BURST_BYTES.div_ceil(topic.run.size);
-    let window = (WINDOW_BYTES / (burst * topic.run.size)) as usize;
-    let mut producer = Producer::connect(topic, &[])?;
+    let before = topic.stored()?;
+    let mut pool = Pool::connect(topic, BATCH_BYTES)?;
+    pool.initialise()?;
+    let batch = pool.batch;
     let (mut tally, mut figures) = repeat(topic, length, |tally| {
-        let acknowledged = match producer.bursts_in_flight < window {
-            true => producer.poll()?,
-            false => producer.wait()?,
-        };
-        match acknowledged {
-            Some(sent) => tally.note(sent, burst.into()),
-            None => producer.send(burst.into()),
-        }
+        pool.send(|sent| tally.note(sent, batch))
     })?;
-    while let Some(sent) = producer.wait()? {
-        tally.note(sent, burst.into())?;
-    }
-    check_count(topic, &producer)?;
+    pool.flush(|sent| tally.note(sent, batch))?;
+    check_count(topic, before + pool.sent)?;
     figures.extend(figure::latency(&tally.times));
     Ok(figures)
 }
 
-/// Reads the whole topic.
-pub(super) fn consume(topic: &Topic) -> Result<Figures> {
-    let mut consumer = Consumer::connect(topic, &BACKLOG)?;
+/// Appends a backlog, which has the same batches for every system, to partitions of equal length. Returns its offsets.
+pub(super) fn fill(topic: &Topic) -> Result<Range<u64>> {
+    let (before, partitions) = (topic.stored()?, u64::from(topic.run.partitions));
+    let mut pool = Pool::connect(topic, BATCH_BYTES)?;
+    pool.fill(BACKLOG_BATCHES)?;
+    Ok(before / partitions..(before + pool.sent) / partitions)
+}
+
+/// Reads a backlog, and checks that each of its messages arrives exactly once.
+pub(super) fn consume(topic: &Topic, offsets: Range<u64>) -> Result<Figures> {
+    let consumer = Consumer::connect(topic, &BACKLOG)?;
+    let count = (offsets.end - offsets.start) * u64::from(topic.run.partitions);
+    let (mut seen, mut first) = (vec![false; count.try_into()?], None);
     let read_before = topic.meter.disk_read_bytes()?;
-    let (before, began) = (topic.meter.cpu_time()?, Instant::now());
-    consumer.start(topic)?;
-    let mut first = None;
-    for _ in 0..consumer.backlog {
-        consumer.next_in_order()?;
-        first.get_or_insert_with(|| began.elapsed());
+    let stopwatch = Stopwatch::start(topic)?;
+    consumer.start(topic, offsets.start)?;
+    for _ in 0..count {
+        let number = usize::try_from(consumer.next()?)?;
+        let was_seen = seen.get_mut(number).map(|it| std::mem::replace(it, true));
+        ensure!(was_seen == Some(false), "unexpected message {number}");
+        first.get_or_insert_with(|| stopwatch.began.elapsed());
     }
-    let (took, used) = (began.elapsed(), topic.meter.cpu_time()?.since(before));
+    let mut figures = stopwatch.figures(count, stopwatch.began.elapsed())?;
     let read = topic.meter.disk_read_bytes()? - read_before;
-    let bytes = consumer.backlog * u64::from(topic.run.size);
-    let mut figures = figure::throughput(consumer.backlog, took, used);
+    let bytes = count * u64::from(topic.run.size);
     figures.extend([
-        (Metric::Backlog, consumer.backlog as f64),
         (
             Metric::FirstMessage,
             first.unwrap_or_default().as_secs_f64() * 1e3,
@@ -68,18 +85,19 @@ pub(super) fn consume(topic: &Topic) -> Result<Figures> {
 /// Produces one message at a time, and measures the latency until a waiting consumer has it.
 pub(super) fn deliver(topic: &Topic, length: Duration) -> Result<Figures> {
     let mut producer = Producer::connect(topic, &[("linger.ms", "0")])?;
-    let mut consumer = Consumer::connect(topic, &[])?;
-    consumer.start(topic)?;
-    consumer.next_in_order()?;
+    producer.send_first()?;
+    let consumer = Consumer::connect(topic, &[])?;
+    consumer.start(topic, consumer.stored)?;
     let (tally, mut figures) = repeat(topic, length, |tally| {
         let sent = Instant::now();
-        producer.send(1)?;
-        consumer.next_in_order()?;
+        producer.send(0, tally.total..tally.total + 1)?;
+        let number = consumer.next()?;
+        ensure!(number == tally.total, "message {number} is out of order");
         tally.note(sent, 1)?;
         std::thread::sleep(PAUSE);
         producer.wait().map(drop)
     })?;
-    check_count(topic, &producer)?;
+    check_count(topic, consumer.stored + tally.total)?;
     figures.extend(figure::latency(&tally.times));
     Ok(figures)
 }
@@ -95,18 +113,42 @@ fn repeat(
     while Instant::now() < clock.begins {
         step(&mut tally)?;
     }
-    let before = topic.meter.cpu_time()?;
+    let stopwatch = Stopwatch::start(topic)?;
     while !clock.is_over() {
         step(&mut tally)?;
     }
-    let used = topic.meter.cpu_time()?.since(before);
-    ensure!(tally.counted > 0, "nothing was acknowledged in time");
-    let figures = figure::throughput(tally.counted, length, used);
+    let figures = stopwatch.figures(tally.counted, length)?;
     Ok((tally, figures))
 }
 
-fn check_count(topic: &Topic, producer: &Producer) -> Result<()> {
-    let (stored, sent) = (topic.stored(&topic.client.create()?)?, producer.sent());
+fn check_count(topic: &Topic, sent: u64) -> Result<()> {
+    let stored = topic.stored()?;
     ensure!(stored == sent, "{stored} stored of {sent}");
     Ok(())
+}
+
+impl<'a> Stopwatch<'a> {
+    fn start(topic: &'a Topic) -> Result<Self> {
+        Ok(Self {
+            topic,
+            compiler: topic.meter.compiler_time(),
+            cpu: topic.meter.cpu_time()?,
+            began: Instant::now(),
+        })
+    }
+
+    /// Returns the rate and the CPU time. JIT compilation is reported separately, because it ends eventually.
+    fn figures(&self, messages: u64, took: Duration) -> Result<Figures> {
+        let mut used = self.topic.meter.cpu_time()?.since(self.cpu);
+        let compiler = self
+            .topic
+            .meter
+            .compiler_time()
+            .saturating_sub(self.compiler);
+        let share = 100.0 * compiler.div_duration_f64(used.servers + used.client);
+        used.servers = used.servers.saturating_sub(compiler);
+        let mut figures = figure::throughput(messages, took, used);
+        figures.extend((!compiler.is_zero()).then_some((Metric::Compiler, share)));
+        Ok(figures)
+    }
 }

@@ -1,16 +1,18 @@
 //! An idempotent producer with `acks=all`.
 //!
-//! It sends bursts of messages to the partitions in turn. A partition acknowledges in order, so only the last message
-//! of a burst is timed. Each message starts with the offset that it should get.
+//! Each message starts with its number. A partition acknowledges in order, so only the last message of a batch is
+//! tracked.
 
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use rdkafka::ClientContext;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext};
+use rdkafka::{ClientContext, Message as _};
 
 use super::topic::{TIMEOUT, Topic};
 
@@ -24,38 +26,25 @@ pub(super) const FAST_RETRIES: [(&str, &str); 7] = [
     ("topic.metadata.refresh.fast.interval.ms", "10"),
     ("topic.metadata.refresh.interval.ms", "100"),
 ];
-const DEFAULTS: [(&str, &str); 3] = [
-    ("acks", "all"),
-    ("enable.idempotence", "true"),
-    // Unlimited: the caller bounds the messages in flight.
-    ("queue.buffering.max.messages", "0"),
-];
+const DEFAULTS: [(&str, &str); 2] = [("acks", "all"), ("enable.idempotence", "true")];
 /// `BaseProducer::poll` always waits for its whole timeout, so the producer polls without one and sleeps instead.
-const POLL_INTERVAL: Duration = Duration::from_micros(500);
-/// The delivery tag of a message that does not end a burst. Other tags are send times in microseconds.
-const UNTIMED: usize = usize::MAX;
+pub(super) const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 pub(super) struct Producer {
     client: BaseProducer<DeliveryReports>,
-    acknowledgements: Receiver<usize>,
+    acknowledgements: Receiver<i32>,
     topic: Topic,
     payload: Vec<u8>,
-    /// The next offset of each partition.
-    offsets: Vec<u64>,
-    /// The round-robin position.
-    partition: usize,
-    /// The origin of send times.
-    epoch: Instant,
-    pub bursts_in_flight: usize,
+    /// The partition and send time of each unacknowledged batch, oldest first.
+    in_flight: VecDeque<(i32, Instant)>,
 }
 
 struct DeliveryReports {
-    acknowledgements: Sender<usize>,
+    acknowledgements: Sender<i32>,
     first_error: OnceLock<KafkaError>,
 }
 
 impl Producer {
-    /// Connects, and waits until every partition has acknowledged one message.
     pub(super) fn connect(topic: &Topic, settings: &[(&str, &str)]) -> Result<Self> {
         let (sender, acknowledgements) = channel();
         let reports = DeliveryReports {
@@ -63,66 +52,58 @@ impl Producer {
             first_error: OnceLock::new(),
         };
         let config = topic.config(&[settings, &DEFAULTS].concat());
-        let mut producer = Self {
+        let producer = Self {
             client: config
                 .create_with_context(reports)
                 .context("create a producer")?,
             acknowledgements,
             topic: topic.clone(),
             payload: vec![b'x'; topic.run.size as usize],
-            offsets: vec![0; topic.run.partitions as usize],
-            partition: 0,
-            epoch: Instant::now(),
-            bursts_in_flight: 0,
+            in_flight: VecDeque::new(),
         };
         // Otherwise librdkafka may look up the topic only at its next periodic scan, a second later.
         producer
             .client
             .client()
             .fetch_metadata(Some(&topic.name), TIMEOUT)?;
-        for _ in 0..topic.run.partitions {
-            producer.send(1)?;
-        }
-        while producer.wait()?.is_some() {}
         Ok(producer)
     }
 
-    /// Sends a burst of `count` messages to the next partition.
-    pub(super) fn send(&mut self, count: u64) -> Result<()> {
-        let sent = usize::try_from(self.epoch.elapsed().as_micros())?;
+    /// Sends message 0 to the first partition, and waits for its acknowledgement.
+    pub(super) fn send_first(&mut self) -> Result<()> {
+        self.send(0, 0..1)?;
+        self.wait().map(drop)
+    }
+
+    /// Sends a batch with a message for each number.
+    pub(super) fn send(&mut self, partition: i32, numbers: Range<u64>) -> Result<()> {
+        self.in_flight.push_back((partition, Instant::now()));
         let timestamp = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
-        let partition = i32::try_from(self.partition)?;
-        let offset = self
-            .offsets
-            .get_mut(self.partition)
-            .context("no partition")?;
-        for n in 1..=count {
-            *self
-                .payload
-                .first_chunk_mut()
-                .context("the message is too short")? = offset.to_le_bytes();
-            *offset += 1;
-            let tag = if n == count { sent } else { UNTIMED };
-            let record = BaseRecord::<(), _, _>::with_opaque_to(&self.topic.name, tag)
+        for number in numbers.clone() {
+            let head = self.payload.first_chunk_mut();
+            *head.context("the message is too short")? = number.to_le_bytes();
+            let remaining = usize::try_from(numbers.end - number - 1)?;
+            let record = BaseRecord::<(), _, _>::with_opaque_to(&self.topic.name, remaining)
                 .partition(partition)
                 .timestamp(timestamp)
                 .payload(&self.payload);
             self.client.send(record).map_err(|(error, _)| error)?;
         }
-        self.partition = (self.partition + 1) % self.offsets.len();
-        self.bursts_in_flight += 1;
         Ok(())
     }
 
-    /// Returns the send time of a newly acknowledged burst, if there is one.
+    /// Returns the send time of a newly acknowledged batch, if there is one.
     pub(super) fn poll(&mut self) -> Result<Option<Instant>> {
         loop {
             if let Some(error) = self.client.context().first_error.get() {
                 bail!("a message was refused: {error}");
             }
-            if let Ok(micros) = self.acknowledgements.try_recv() {
-                self.bursts_in_flight -= 1;
-                return Ok(Some(self.epoch + Duration::from_micros(micros as u64)));
+            if let Ok(partition) = self.acknowledgements.try_recv() {
+                let index = self.in_flight.iter().position(|(it, _)| *it == partition);
+                let batch = self
+                    .in_flight
+                    .remove(index.context("unexpected acknowledgement")?);
+                return Ok(batch.map(|(_, sent)| sent));
             }
             // A call handles only one event. The count includes pending events.
             let before = self.client.in_flight_count();
@@ -133,10 +114,10 @@ impl Producer {
         }
     }
 
-    /// Waits until a burst is acknowledged, and returns its send time. Returns `None` if none is in flight.
+    /// Waits until a batch is acknowledged, and returns its send time. Returns `None` if none is in flight.
     pub(super) fn wait(&mut self) -> Result<Option<Instant>> {
         let began = Instant::now();
-        while self.bursts_in_flight > 0 {
+        while self.in_flight() > 0 {
             if let Some(sent) = self.poll()? {
                 return Ok(Some(sent));
             }
@@ -146,23 +127,32 @@ impl Producer {
         Ok(None)
     }
 
-    /// Returns the number of messages sent so far.
-    pub(super) fn sent(&self) -> u64 {
-        self.offsets.iter().sum()
+    /// Returns the number of unacknowledged batches.
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    pub(super) fn is_sending_to(&self, partition: i32) -> bool {
+        self.in_flight.iter().any(|(it, _)| *it == partition)
     }
 }
 
 impl ClientContext for DeliveryReports {}
 
 impl ProducerContext for DeliveryReports {
+    /// The number of later messages in the batch.
     type DeliveryOpaque = usize;
 
-    fn delivery(&self, result: &DeliveryResult<'_>, tag: usize) {
-        if let Err((error, _)) = result {
-            self.first_error.get_or_init(|| error.clone());
-        } else if tag != UNTIMED {
-            // The receiver outlives the client.
-            let _ = self.acknowledgements.send(tag);
+    fn delivery(&self, result: &DeliveryResult<'_>, remaining: usize) {
+        match result {
+            Ok(message) if remaining == 0 => {
+                // The receiver outlives the client.
+                let _ = self.acknowledgements.send(message.partition());
+            }
+            Ok(_) => {}
+            Err((error, _)) => {
+                self.first_error.get_or_init(|| error.clone());
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A handle to the topic of one run.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
@@ -11,6 +11,7 @@ use crate::run::Run;
 
 /// Timeout for a response, an acknowledgement or the next message.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone)]
 pub(super) struct Topic {
@@ -54,7 +55,23 @@ impl Topic {
     }
 
     /// Returns the number of stored messages, as the sum of the end offsets.
-    pub(super) fn stored(&self, client: &BaseConsumer) -> Result<u64> {
+    pub(super) fn stored(&self) -> Result<u64> {
+        self.stored_through(&self.client.create()?)
+    }
+
+    /// Returns the same as [`Self::stored`], and leaves `client` connected to all leaders.
+    pub(super) fn stored_through(&self, client: &BaseConsumer) -> Result<u64> {
+        let began = Instant::now();
+        loop {
+            match self.sum_end_offsets(client) {
+                // The metadata can name a leader before that has opened the partition.
+                Err(_) if began.elapsed() < TIMEOUT => std::thread::sleep(RETRY_INTERVAL),
+                result => return result,
+            }
+        }
+    }
+
+    fn sum_end_offsets(&self, client: &BaseConsumer) -> Result<u64> {
         let ends = client.offsets_for_times(self.partitions_at(Offset::End)?, TIMEOUT);
         let mut stored = 0;
         for end in ends.context("list the end offsets")?.elements() {

@@ -78,7 +78,7 @@ impl Canvas {
         self.text(
             LABELS_WIDTH,
             "",
-            "Log scale. Only Hark syncs before it acknowledges.",
+            "Log scale. Only Hark syncs before an ack.",
         );
         self.y += ROW_HEIGHT;
     }

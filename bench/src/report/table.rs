@@ -8,7 +8,9 @@ const LEGEND: &str = "\
 Figures are medians of the rounds, ± half their range. Rates are messages per second. A ratio above 1 favours Hark for
 rates, and one below 1 for times and memory. The last four columns list the systems in the same order: the latency of an
 acknowledgement or take, and the processor time per message. Processor time and memory are summed over all nodes.
+Kafka's processor time excludes JIT compilation; a cell shows its share of all processor time if that is 20% or more.
 ";
+const COMPILER_PERCENT_SHOWN: f64 = 20.0;
 const DETAILS: [Metric; 4] = [
     Metric::P50,
     Metric::P99,
@@ -74,6 +76,10 @@ fn headline(report: &Report, run: Run, metric: Metric) -> String {
     }
     if let (Metric::P50, Some(rate)) = (metric, report.summary(run, Metric::Background)) {
         parts.push(format!("(at {:.0} MB/s)", rate.median));
+    }
+    let compiler = report.summary(run, Metric::Compiler);
+    if let Some(share) = compiler.filter(|it| it.median >= COMPILER_PERCENT_SHOWN) {
+        parts.push(format!("(JIT {:.0}%)", share.median));
     }
     match report.failures.iter().filter(|it| **it == run).count() {
         0 => {}
