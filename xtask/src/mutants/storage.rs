@@ -10,6 +10,7 @@ const CONTROL: &str = "storage/seglog/src/log/control.rs";
 const RECOVER: &str = "storage/seglog/src/log/recover.rs";
 const TAIL: &str = "storage/seglog/src/log/recover/tail.rs";
 const FLUSH: &str = "storage/seglog/src/log/flush.rs";
+const IN_PLACE: &str = "storage/seglog/src/log/in_place.rs";
 const QUEUE: &str = "storage/seglog/src/log/queue.rs";
 const REPLACE: &str = "storage/seglog/src/log/replace.rs";
 
@@ -59,6 +60,46 @@ pub(super) const MUTANTS: &[Mutant] = &[
                   journal.write(&items) }",
         caught_by: &["S2", "S3"],
         why: "a reader acts on a record that the next power cut removes",
+    },
+    Mutant {
+        name: "run-not-synced",
+        file: IN_PLACE,
+        find: "self.disk.sync_files(&files, SYNCS_AT_ONCE);",
+        replace: "std::io::Result::Ok(());",
+        caught_by: &["S1", "S2", "S3"],
+        why: "the journal's sync seems to cover the whole group",
+    },
+    Mutant {
+        name: "failed-run-sync-falls-back",
+        file: IN_PLACE,
+        find: "Failure::fatal(\"cannot sync a segment\", error)",
+        replace: "{ let _ = error; Failure::Full }",
+        caught_by: &["S1", "S2", "S3", "S4"],
+        why: "the journal can still take the run",
+    },
+    Mutant {
+        name: "run-in-an-unlisted-segment",
+        file: IN_PLACE,
+        find: "segment.is_checkpointed();",
+        replace: "true;",
+        caught_by: &["S1", "S2", "S3"],
+        why: "the segment exists, although no checkpoint lists it",
+    },
+    Mutant {
+        name: "runs-truncated-at-recovery",
+        file: RECOVER,
+        find: "tail.apply_extents(&mut table)?;",
+        replace: "",
+        caught_by: &["S1", "S2", "S3"],
+        why: "all other data beyond the checkpoint is in the journal",
+    },
+    Mutant {
+        name: "old-extent-applied-again",
+        file: TAIL,
+        find: "row.flushed < segment.extent.end",
+        replace: "row.flushed != segment.extent.end",
+        caught_by: &["S1", "S2", "S3"],
+        why: "a checkpoint seems to be older than all groups after it",
     },
     Mutant {
         name: "journal-name-not-synced",

@@ -9,7 +9,8 @@
 //! 3. [`Log::checkpoint_step`] syncs the segments and records their ends in a checkpoint. The journal files that the
 //!    checkpoint covers can then be reused.
 //!
-//! A fourth step, [`Log::make_journal_step`], adds files to the journal's ring ahead of need.
+//! A fourth step, [`Log::make_journal_step`], adds files to the journal's ring ahead of need. Large appends skip
+//! the second step: the commit writes them straight to their segments (`in_place.rs`).
 //!
 //! Lock order: `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's state, then
 //! `garbage` or one segment's state. The first four are held across disk I/O, so readers and `append` never take them.
@@ -27,6 +28,7 @@ mod files;
 mod flush;
 mod full;
 mod group;
+mod in_place;
 mod index;
 mod journal;
 mod options;
@@ -93,6 +95,8 @@ pub struct Log {
     queue: Mutex<Queue>,
     /// The next journal file, while it is being preallocated.
     making: Mutex<Option<Preallocation>>,
+    /// A copy of [`Journal::bytes_due_ahead`], because a busy commit step nearly always holds the journal lock.
+    preallocation_due: AtomicU64,
     journal: Mutex<Journal>,
     backlog: Mutex<Backlog>,
     flushing: Mutex<FlushState>,
@@ -103,6 +107,8 @@ pub struct Log {
     covered: AtomicU64,
     /// The first sequence number after recovery. The journal accepts no writes until `covered` reaches it.
     begins_at: AtomicU64,
+    /// True after the first large append. From then on, checkpoints allow extent entries in the journal.
+    wants_extents: AtomicBool,
     poison: Poison,
     /// True after the reserve file was deleted. Some of its space may still be free.
     reserve_released: AtomicBool,

@@ -16,6 +16,7 @@ use super::flush::{FlushState, write_index};
 use super::partition::{Partition, State};
 use super::poison::Failure;
 use super::retain::RemovableFiles;
+use super::segment::Segment;
 use super::{Log, Progress};
 
 pub(super) use table::{PartitionRow, SegmentRow, Table};
@@ -62,6 +63,8 @@ struct Snapshot {
     warm: Vec<CachedFile>,
     names: BTreeSet<String>,
     removable: RemovableFiles,
+    /// The segments that may be written in place once the checkpoint is durable.
+    extensible: Vec<Arc<Segment>>,
 }
 
 impl Log {
@@ -82,6 +85,10 @@ impl Log {
         let Some(snapshot) = self.snapshot(last, save) else {
             return Progress::Idle;
         };
+        // A group that failed meanwhile may be on disk, and extend a segment that retention has removed since.
+        if self.poison.is_set() {
+            return Progress::Idle;
+        }
         if let Err(error) = self.sync(&snapshot, save) {
             return self.fail(format!("cannot sync the segments: {error}"));
         }
@@ -100,6 +107,9 @@ impl Log {
                 return self.enter_full();
             }
             Err(Failure::Fatal(reason)) => return self.fail(reason),
+        }
+        for segment in snapshot.extensible {
+            segment.mark_checkpointed();
         }
         last.generation = snapshot.table.generation;
         last.next_sequence = snapshot.table.next_sequence;
@@ -148,15 +158,23 @@ impl Log {
         });
         let warm = warm.collect();
         let files = dirty.into_values().map(|dirty| dirty.file).collect();
+        let clean = save == CheckpointMode::Closing;
+        let allows_extents = !clean && self.wants_extents.load(Ordering::Relaxed);
+        let partitions = self.all_partitions();
+        let (partitions, active): (Vec<_>, Vec<_>) = partitions.iter().map(|it| row(it)).unzip();
+        let active = active.into_iter().flatten();
+        let extensible = active.filter(|it| allows_extents && !it.needs_directory_sync());
         Some(Snapshot {
             table: Table {
                 generation: last.generation + 1,
                 journal: last.journal,
                 next_sequence,
                 end: *end,
-                clean: save == CheckpointMode::Closing,
-                partitions: self.all_partitions().iter().map(|p| row(p)).collect(),
+                clean,
+                allows_extents,
+                partitions,
             },
+            extensible: extensible.collect(),
             files,
             warm,
             names: std::mem::take(names),
@@ -204,20 +222,19 @@ impl Log {
     }
 }
 
-fn row(partition: &Partition) -> PartitionRow {
+/// Returns a partition's row, and its active segment.
+fn row(partition: &Partition) -> (PartitionRow, Option<Arc<Segment>>) {
     let state: &State = &partition.state.lock();
-    let segments = state.segments.iter().map(|(base, segment)| SegmentRow {
-        base: *base,
-        generation: segment.generation,
-        extent: segment.extent(),
-    });
-    PartitionRow {
+    let segments = state.segments.values();
+    let segments = segments.map(|it| SegmentRow::new(it, it.extent()));
+    let row = PartitionRow {
         id: partition.id,
         settings: state.settings,
         start: state.start,
         flushed: state.flushed,
         segments: segments.collect(),
-    }
+    };
+    (row, state.segments.values().next_back().cloned())
 }
 
 fn write_copies(log: &Log, bytes: &[u8]) -> Result<(), Failure> {

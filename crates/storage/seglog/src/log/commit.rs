@@ -1,6 +1,7 @@
 //! The commit step: writes queued changes to the journal as one group (group commit).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::backlog::CommittedGroup;
 use super::group::group_bytes;
@@ -40,12 +41,15 @@ impl Log {
             Ok(limits) => limits,
             Err(blocker) => return self.blocked_by(blocker),
         };
-        let items = self.queue.lock().take_group(limits.room, limits.frames);
+        let mut items = self.queue.lock().take_group(limits.room, limits.frames);
         if items.is_empty() {
             // Another thread has rejected the queued changes in the meantime.
             return Progress::Idle;
         }
-        self.commit(&mut journal, items)
+        match self.write_in_place(&mut items) {
+            Ok(()) => self.commit(&mut journal, items),
+            Err(reason) => self.fail_group(&journal, items, reason),
+        }
     }
 
     /// Writes an empty group after the last non-empty one, so that recovery can distinguish later corruption of that
@@ -123,6 +127,8 @@ impl Log {
         if written.begins_file && journal.is_checkpoint_due(self.covered()) {
             self.wakes.checkpoint.notify();
         }
+        self.preallocation_due
+            .store(journal.bytes_due_ahead(), Ordering::Relaxed);
         if written.needs_next_file {
             self.wakes.journal.notify();
         }
@@ -165,6 +171,7 @@ impl Log {
     pub(super) fn apply_change(&self, sequence: u64, partition: &Arc<Partition>, change: Change) {
         match change {
             Change::Append(stored) => partition.state.lock().commit(sequence, stored),
+            Change::Extend(extension) => partition.state.lock().extend(extension),
             Change::Create(settings) => {
                 let known = Arc::clone(
                     self.partitions

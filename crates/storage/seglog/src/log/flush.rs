@@ -120,7 +120,7 @@ impl Log {
         Ok(Progress::Worked)
     }
 
-    fn flush_partition(
+    pub(super) fn flush_partition(
         &self,
         flushing: &mut FlushState,
         partition: &Partition,
@@ -178,11 +178,20 @@ impl Log {
         let Some(segment) = &run.segment else {
             return Ok(None);
         };
-        let file = match flushing.dirty.get(&(segment.partition, segment.base)) {
-            Some(dirty) => Some(Arc::clone(&dirty.file)),
-            None => self.file_of(segment)?,
-        };
+        let file = self.file_to_append(flushing, segment)?;
         Ok(file.map(|file| (Arc::clone(segment), file)))
+    }
+
+    /// Like [`Self::file_of`], but prefers the descriptor that has the segment's unsynced writes.
+    pub(super) fn file_to_append(
+        &self,
+        flushing: &FlushState,
+        segment: &Arc<Segment>,
+    ) -> Result<Option<Arc<dyn DiskFile>>, Failure> {
+        match flushing.dirty.get(&(segment.partition, segment.base)) {
+            Some(dirty) => Ok(Some(Arc::clone(&dirty.file))),
+            None => self.file_of(segment),
+        }
     }
 
     /// Returns the segment's file. If it is missing, marks the segment as damaged and returns `None`, so that the

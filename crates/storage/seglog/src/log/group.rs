@@ -22,7 +22,7 @@
 //!
 //! | bytes | field | |
 //! |---|---|---|
-//! | 0 | kind | 1 append, 2 create, 3 drop, 4 start offset |
+//! | 0 | kind | 1 append, 2 create, 3 drop, 4 start offset, 5 extent |
 //! | 1..4 | | 0 |
 //! | 4..20 | topic | 16 bytes, the topic id |
 //! | 20..24 | partition | u32 |
@@ -31,12 +31,14 @@
 //! - Append: the stored header (see `stored.rs`) of a frame that follows the table.
 //! - Create: segment bytes u64, retention in milliseconds i64 or −1, retention bytes i64 or −1.
 //! - Start offset: the new start offset, i64.
+//! - Extent: the active segment with its new durable end, encoded as in the checkpoint.
 
 use bytes::{Buf, BufMut};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use crate::PartitionSettings;
 
+use super::checkpoint::SegmentRow;
 use super::queue::Change;
 use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
 
@@ -54,6 +56,7 @@ const APPEND: u8 = 1;
 const CREATE: u8 = 2;
 const DROP: u8 = 3;
 const START: u8 = 4;
+const EXTENT: u8 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct JournalPosition {
@@ -81,6 +84,7 @@ pub(super) enum EntryChange {
     Create(PartitionSettings),
     Drop,
     Start(Offset),
+    Extent(SegmentRow),
 }
 
 pub(super) const fn group_bytes(entries: usize, frames: usize) -> u64 {
@@ -168,6 +172,7 @@ impl GroupEntry {
             Change::Create(settings) => EntryChange::Create(*settings),
             Change::Drop => EntryChange::Drop,
             Change::Start(offset) => EntryChange::Start(*offset),
+            Change::Extend(it) => EntryChange::Extent(SegmentRow::new(&it.segment, it.extent)),
         };
         Self { partition, change }
     }
@@ -185,6 +190,7 @@ impl GroupEntry {
             EntryChange::Create(_) => CREATE,
             EntryChange::Drop => DROP,
             EntryChange::Start(_) => START,
+            EntryChange::Extent(_) => EXTENT,
         };
         out.put_slice(&[kind, 0, 0, 0]);
         out.put_slice(self.partition.topic.as_bytes());
@@ -199,6 +205,7 @@ impl GroupEntry {
             EntryChange::Create(settings) => put_settings(settings, &mut body.as_mut_slice()),
             EntryChange::Drop => {}
             EntryChange::Start(offset) => body.as_mut_slice().put_i64(offset.to_wire()),
+            EntryChange::Extent(row) => row.encode(&mut body.as_mut_slice()),
         }
         body
     }
@@ -214,6 +221,7 @@ impl GroupEntry {
             CREATE => EntryChange::Create(get_settings(&mut rest)),
             DROP => EntryChange::Drop,
             START => EntryChange::Start(Offset::from_wire(rest.get_i64())?),
+            EXTENT => EntryChange::Extent(SegmentRow::decode(&mut rest)?),
             _ => return None,
         };
         Some(Self { partition, change })

@@ -17,8 +17,6 @@ use super::queue::{Change, Item};
 pub(super) use making::{Preallocation, remove_unfinished};
 
 pub(super) const JOURNAL_DIR: &str = "journal";
-/// Groups of at least this size bypass the page cache.
-const STREAM_FROM_BYTES: u64 = 256 * 1024;
 
 /// The fraction (1/n) of each file that is reserved for metadata changes. On a full disk, no file may become free
 /// until a topic is dropped.
@@ -214,6 +212,12 @@ impl Journal {
         position >= self.file_bytes / AHEAD_SHARE
     }
 
+    /// Returns the part of the next file that should be ready by now, in bytes. It grows twice as fast as the journal,
+    /// so the file is complete when a quarter of the current one is left.
+    pub(super) const fn bytes_due_ahead(&self) -> u64 {
+        2 * self.position.saturating_sub(self.file_bytes / AHEAD_SHARE)
+    }
+
     fn add(&mut self, made: RingFile) {
         self.files.push(made);
     }
@@ -351,9 +355,5 @@ fn write_group(
             .ok()
             .and_then(|padding| PADDING.get(..padding)),
     );
-    if bytes >= STREAM_FROM_BYTES {
-        file.stream_at(&parts, position)
-    } else {
-        file.write_at(&parts, position)
-    }
+    file.stream_at(&parts, position)
 }

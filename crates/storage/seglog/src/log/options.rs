@@ -15,6 +15,8 @@ pub struct LogOptions {
     pub journal_files_max: usize,
     /// The maximum size of a group with more than one batch.
     pub group_commit_bytes: usize,
+    /// The size from which a partition's appends in a group may be written straight to its segment.
+    pub in_place_from_bytes: usize,
     /// The maximum size of the flush backlog. Commits wait above it.
     pub unflushed_bytes_max: usize,
     /// Writeback of a segment is started whenever this many bytes have been flushed to it. Leaving all writeback to the
@@ -37,6 +39,7 @@ impl Default for LogOptions {
             journal_file_bytes: limits::JOURNAL_FILE_BYTES,
             journal_files_max: limits::JOURNAL_FILES_MAX,
             group_commit_bytes: limits::GROUP_COMMIT_BYTES_MAX,
+            in_place_from_bytes: 128 * 1024,
             unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
             send_from_bytes: 256 * 1024,
             idle_mark_after: Duration::from_millis(20),

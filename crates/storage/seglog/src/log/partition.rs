@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::{AppendError, Bounds, PartitionSettings, StoreError};
 
 use super::queue::Change;
-use super::segment::Segment;
+use super::segment::{Extension, Segment};
 use super::stored::{StoredBatch, StoredHeader};
 
 pub(super) const PARTITIONS_DIR: &str = "partitions";
@@ -149,17 +149,18 @@ impl Partition {
 
     /// Reverts [`Self::taken`]. Call it for the changes in reverse order.
     pub(super) fn put_back(&self, change: &Change) {
-        if let Change::Append(stored) = change {
-            self.queued
-                .taken
-                .store(stored.header.base.get(), Ordering::Relaxed);
-        }
+        let base = match change {
+            Change::Append(stored) => stored.header.base,
+            Change::Extend(extension) => extension.base(),
+            Change::Create(_) | Change::Drop | Change::Start(_) => return,
+        };
+        self.queued.taken.store(base.get(), Ordering::Relaxed);
     }
 
     /// Undoes the queueing of a failed change, so that the next append must continue from the last journaled record.
     pub(super) fn roll_back(&self, change: &Change) {
         match change {
-            Change::Append(_) => {
+            Change::Append(_) | Change::Extend(_) => {
                 let taken = self.queued.taken.load(Ordering::Relaxed);
                 self.queued.end.store(taken, Ordering::Relaxed);
             }
@@ -183,6 +184,11 @@ impl State {
         }
         self.end = stored.header.next();
         self.tail.push_back(TailEntry { sequence, stored });
+    }
+
+    pub(super) fn extend(&mut self, extension: Extension) {
+        (self.end, self.flushed) = (extension.extent.end, extension.extent.end);
+        extension.apply();
     }
 
     /// Removes the first `count` batches from the tail after they were written to segments.

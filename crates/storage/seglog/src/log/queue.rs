@@ -10,6 +10,7 @@ use crate::{AppendError, Appender, Done, Frame, PartitionSettings};
 
 use super::group::{GROUP_ENTRY_BYTES, group_bytes};
 use super::partition::Partition;
+use super::segment::Extension;
 use super::stored::StoredBatch;
 use super::{Log, LogStore};
 
@@ -61,6 +62,8 @@ pub(super) struct Item {
 #[derive(Debug)]
 pub(super) enum Change {
     Append(StoredBatch),
+    /// Appends that are already durable in their segment; see `in_place.rs`.
+    Extend(Extension),
     Create(PartitionSettings),
     Drop,
     Start(Offset),
@@ -75,7 +78,7 @@ impl Item {
     }
 
     pub(super) const fn is_append(&self) -> bool {
-        matches!(self.change, Change::Append(_))
+        matches!(self.change, Change::Append(_) | Change::Extend(_))
     }
 }
 

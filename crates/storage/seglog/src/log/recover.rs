@@ -3,7 +3,8 @@
 //! 1. Load the checkpoint, which has the durable segment ends and the first group to replay. Segments are not read.
 //! 2. Scan the journal (`recover/tail.rs`) to find its end, and to distinguish a torn write from corruption. Corruption
 //!    aborts the startup before anything is changed.
-//! 3. Truncate the segments to their checkpointed ends. The data beyond was never synced, and the journal still has it.
+//! 3. Truncate the segments to their durable ends, from the checkpoint or from later extent entries. The journal has
+//!    all acknowledged data beyond those.
 //! 4. Replay the journal, flush, and write a checkpoint. So all recovered data is synced again before it is relied on,
 //!    and the ring starts empty.
 
@@ -62,8 +63,9 @@ pub(super) fn open(
             .as_ref()
             .is_some_and(|table| !table.partitions.is_empty())
         || !numbers.is_empty();
-    let table = found.unwrap_or_else(|| Table::fresh(options.new_journal_id));
+    let mut table = found.unwrap_or_else(|| Table::fresh(options.new_journal_id));
     let tail = Tail::find(&*disk, &table, &numbers)?;
+    tail.apply_extents(&mut table)?;
     let show = |visit: seal::Visit<'_>| samples::show(&disk, &table, &tail, visit);
     seal::check_or_create(&*disk, sealer.as_deref(), has_records, show)?;
     make_directories(&*disk)
@@ -150,6 +152,7 @@ fn assemble(
         partitions: RwLock::new(partitions),
         queue: Mutex::new(Queue::default()),
         making: Mutex::default(),
+        preallocation_due: AtomicU64::new(0),
         journal: Mutex::new(journal),
         backlog: Mutex::new(Backlog::default()),
         flushing: Mutex::new(flushing),
@@ -157,6 +160,7 @@ fn assemble(
         garbage: Mutex::new(Garbage::default()),
         covered: AtomicU64::new(table.next_sequence),
         begins_at: AtomicU64::new(first_sequence),
+        wants_extents: AtomicBool::new(tail.has_extents()),
         poison: Poison::default(),
         reserve_released: AtomicBool::new(false),
         closed: AtomicBool::new(false),
@@ -297,6 +301,7 @@ impl Log {
                 }
                 Change::Append(StoredBatch::read_back(header, frame))
             }
+            EntryChange::Extent(_) => return Ok(None),
             EntryChange::Drop => Change::Drop,
             EntryChange::Start(offset) => Change::Start(offset),
             EntryChange::Create(settings) => Change::Create(settings),

@@ -233,7 +233,8 @@ fn changed(offsets: &Range<Offset>) -> StoreError {
 
 fn is_finished(state: &State, segment: &Segment) -> bool {
     let newest = state.segments.last_key_value();
-    newest.is_some_and(|(newest, _)| segment.base < *newest) || segment.has_ended()
+    newest.is_some_and(|(newest, _)| segment.base < *newest)
+        || segment.has_ended() && !segment.is_claimed()
 }
 
 /// Returns the finished segments that cover exactly these offsets, or `None` if there are no such segments.

@@ -53,7 +53,8 @@ impl Log {
         let Some(base) = stored.first().map(|stored| stored.header.base) else {
             return Ok(());
         };
-        // The flush lock excludes other writes to the segment.
+        // These locks exclude other syncs of the segment, and other writes to it.
+        let _checkpointing = self.checkpointing.lock();
         let flushing = self.flushing.lock();
         if let Some(reason) = self.poison.reason() {
             return Err(StoreError::Stopped(reason));

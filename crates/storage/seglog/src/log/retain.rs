@@ -148,6 +148,7 @@ fn take_too_old(state: &mut State, too_old: Offset) -> Vec<Arc<Segment>> {
     while state.segments.len() > keep
         && let Some(first) = state.segments.first_entry()
         && first.get().extent().end <= too_old
+        && !first.get().is_claimed()
     {
         taken.push(first.remove());
     }

@@ -1,5 +1,6 @@
 //! A segment: a file of one partition's batches, each preceded by its stored header.
 
+mod extension;
 mod lookup;
 
 use std::fmt;
@@ -17,7 +18,9 @@ use super::files::Files;
 use super::index::{FIRST_BATCH, Index};
 use super::partition::directory;
 use super::scan::Scan;
-use super::stored::{Seed, StoredBatch, StoredHeaderBytes};
+use super::stored::{Seed, StoredBatch, StoredHeader, StoredHeaderBytes};
+
+pub(super) use extension::Extension;
 
 /// Preallocation doubles the file's space, in steps within these bounds.
 const RESERVE_STEP_MIN: u64 = 128 * 1024;
@@ -42,6 +45,10 @@ pub(super) struct Segment {
     ended: AtomicBool,
     /// True after crash recovery, when the file's directory entry may not be durable.
     needs_directory_sync: AtomicBool,
+    /// True once a checkpoint that allows extent entries has listed the segment as the active one.
+    checkpointed: AtomicBool,
+    /// True while an [`Extension`] exists.
+    claimed: AtomicBool,
 }
 
 struct SegmentState {
@@ -68,6 +75,16 @@ pub(super) struct Extent {
 pub(super) struct SegmentName {
     pub(super) base: Offset,
     pub(super) generation: u16,
+}
+
+impl Extent {
+    fn with(self, batch: &StoredHeader) -> Self {
+        Self {
+            bytes: self.bytes + batch.stored_bytes(),
+            end: batch.next(),
+            max_timestamp: self.max_timestamp.max(batch.max_timestamp),
+        }
+    }
 }
 
 impl SegmentName {
@@ -110,6 +127,8 @@ impl Segment {
             damaged: AtomicBool::new(false),
             ended: AtomicBool::new(false),
             needs_directory_sync: AtomicBool::new(false),
+            checkpointed: AtomicBool::new(false),
+            claimed: AtomicBool::new(false),
         }
     }
 
@@ -126,6 +145,22 @@ impl Segment {
     /// Returns true, once, if the directory must be synced along with the next write to the segment.
     pub(super) fn take_directory_sync(&self) -> bool {
         self.needs_directory_sync.swap(false, Ordering::Relaxed)
+    }
+
+    pub(super) fn needs_directory_sync(&self) -> bool {
+        self.needs_directory_sync.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark_checkpointed(&self) {
+        self.checkpointed.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_checkpointed(&self) -> bool {
+        self.checkpointed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_claimed(&self) -> bool {
+        self.claimed.load(Ordering::Relaxed)
     }
 
     pub(super) fn empty(base: Offset) -> Extent {
@@ -225,6 +260,15 @@ impl Segment {
         batches: &[StoredBatch],
         position: u64,
     ) -> io::Result<()> {
+        let bytes: u64 = batches.iter().map(|it| it.header.stored_bytes()).sum();
+        self.with_parts(batches, |parts| match bytes >= STREAM_FROM_BYTES {
+            true => file.stream_at(parts, position),
+            false => file.write_at(parts, position),
+        })
+    }
+
+    /// Calls `write` with the stored header and the frame of each batch.
+    fn with_parts<T>(&self, batches: &[StoredBatch], write: impl FnOnce(&[&[u8]]) -> T) -> T {
         let heads: Vec<StoredHeaderBytes> = batches
             .iter()
             .map(|stored| stored.header.encode(self.seed))
@@ -234,12 +278,7 @@ impl Segment {
             .zip(batches)
             .flat_map(|(head, stored)| [head.as_slice(), stored.bytes().as_ref()])
             .collect();
-        let bytes: u64 = parts.iter().map(|part| part.len() as u64).sum();
-        if bytes >= STREAM_FROM_BYTES {
-            file.stream_at(&parts, position)
-        } else {
-            file.write_at(&parts, position)
-        }
+        write(&parts)
     }
 
     /// Releases the space preallocated beyond the end, once the segment receives no more appends.
@@ -294,10 +333,7 @@ impl Segment {
         for stored in batches {
             let position = state.extent.bytes;
             state.index.note(&stored.header, position);
-            state.extent.bytes += stored.header.stored_bytes();
-            state.extent.end = stored.header.next();
-            state.extent.max_timestamp =
-                state.extent.max_timestamp.max(stored.header.max_timestamp);
+            state.extent = state.extent.with(&stored.header);
         }
     }
 }

@@ -3,6 +3,7 @@
 mod copy_on_write;
 mod damage;
 mod failure;
+mod in_place;
 mod lifecycle;
 mod recovery;
 mod threads;
@@ -26,6 +27,7 @@ fn options() -> LogOptions {
         journal_file_bytes: 32 * 1024,
         journal_files_max: 3,
         group_commit_bytes: 8 * 1024,
+        in_place_from_bytes: usize::MAX,
         unflushed_bytes_max: 32 * 1024,
         send_from_bytes: 1024,
         idle_mark_after: Duration::from_millis(1),

@@ -24,8 +24,9 @@ const FLUSH_DELAY: Duration = Duration::from_millis(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum interval between checkpoints, if anything has changed.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
-/// Throttles preallocation: unless a commit is blocked, the pause after each piece is this multiple of its write time.
+/// Throttles preallocation: unless it is late, the pause after each piece is this multiple of its write time.
 const PREALLOCATION_PAUSE_FACTOR: u32 = 3;
+const PREALLOCATION_PAUSE_MAX: Duration = Duration::from_millis(20);
 const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
@@ -292,9 +293,11 @@ fn run_journal(log: &Log, stopping: &StopFlags) {
             return;
         }
         let started = Instant::now();
-        let pause = match log.make_journal_step() {
+        let (progress, took) = (log.make_journal_step(), started.elapsed());
+        let pause = match progress {
             Progress::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
-            Progress::Worked => started.elapsed() * PREALLOCATION_PAUSE_FACTOR,
+            Progress::Worked if log.is_preallocation_late() => continue,
+            Progress::Worked => PREALLOCATION_PAUSE_MAX.min(took * PREALLOCATION_PAUSE_FACTOR),
             _ => UNTIL_WOKEN,
         };
         log.wakes.journal.wait(seen, pause);

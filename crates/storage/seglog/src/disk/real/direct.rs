@@ -1,6 +1,6 @@
 //! Direct I/O, which bypasses the page cache.
 //!
-//! A large buffered write is copied page by page, and its sync competes with the writeback of segments. A direct write
+//! A buffered write allocates and fills pages, and its sync competes with the writeback of segments. A direct write
 //! starts at once, and its sync only flushes the drive's cache. This makes the slowest seconds of a long run a third
 //! faster.
 
@@ -16,7 +16,7 @@ use super::shortage::with_descriptor;
 
 /// The alignment of file positions, lengths and buffers, sufficient for all known disks.
 const ALIGN: usize = 4096;
-const PIECE_BYTES: usize = 4 << 20;
+const PIECE_BYTES_MAX: usize = 2 << 20;
 
 /// A lazily opened `O_DIRECT` handle for a file.
 #[derive(Debug, Default)]
@@ -36,36 +36,42 @@ pub(super) fn fits(parts: &[&[u8]], position: u64) -> bool {
     bytes.is_multiple_of(ALIGN) && position.is_multiple_of(ALIGN as u64)
 }
 
-/// An aligned buffer, allocated on first use and shared by all files of a disk.
+/// The idle staging buffers of a disk. Concurrent writes get one each, so that a commit never waits for another write.
 #[derive(Debug, Default)]
-pub(super) struct Staging(Mutex<Vec<u8>>);
+pub(super) struct Staging(Mutex<Vec<Vec<u8>>>);
 
 impl Staging {
     /// Writes all parts back to back from `position`. An error may leave a partial write.
     pub(super) fn write(&self, file: &File, parts: &[&[u8]], position: u64) -> io::Result<()> {
-        let mut memory = self.0.lock();
-        let piece = aligned_piece(&mut memory).ok_or(io::ErrorKind::OutOfMemory)?;
+        let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        let mut memory = self.0.lock().pop().unwrap_or_default();
+        let piece = aligned_piece(&mut memory, bytes.min(PIECE_BYTES_MAX));
+        let piece = piece.ok_or(io::ErrorKind::OutOfMemory)?;
         let (mut at, mut filled) = (position, 0);
         for part in parts {
             let mut rest = *part;
             while !rest.is_empty() {
-                let (now, later) = rest.split_at(rest.len().min(PIECE_BYTES - filled));
+                let (now, later) = rest.split_at(rest.len().min(piece.len() - filled));
                 if let Some(room) = piece.get_mut(filled..filled + now.len()) {
                     room.copy_from_slice(now);
                 }
                 (rest, filled) = (later, filled + now.len());
-                if filled == PIECE_BYTES {
+                if filled == piece.len() {
                     file.write_all_at(piece, at)?;
                     (at, filled) = (at + filled as u64, 0);
                 }
             }
         }
-        file.write_all_at(piece.get(..filled).unwrap_or_default(), at)
+        file.write_all_at(piece.get(..filled).unwrap_or_default(), at)?;
+        self.0.lock().push(memory);
+        Ok(())
     }
 }
 
-fn aligned_piece(memory: &mut Vec<u8>) -> Option<&mut [u8]> {
-    memory.resize(PIECE_BYTES + ALIGN, 0);
+fn aligned_piece(memory: &mut Vec<u8>, bytes: usize) -> Option<&mut [u8]> {
+    if memory.len() < bytes + ALIGN {
+        *memory = vec![0; bytes.next_power_of_two() + ALIGN];
+    }
     let from = memory.as_ptr().align_offset(ALIGN);
-    memory.get_mut(from..from.checked_add(PIECE_BYTES)?)
+    memory.get_mut(from..from.checked_add(bytes)?)
 }

@@ -5,7 +5,7 @@
 //! | bytes | field | |
 //! |---|---|---|
 //! | 0..8 | magic | `HARKCKPT` |
-//! | 8..10 | version | u16, 1; 2 once segments were rewritten |
+//! | 8..10 | version | u16, 1; 2 once segments were rewritten; 3 if the journal may have extent entries |
 //! | 10..12 | flags | u16; bit 0: clean, nothing was written after it |
 //! | 12..16 | partitions | u32 |
 //! | 16..24 | generation | u64, one more than the checkpoint before |
@@ -31,12 +31,14 @@ use super::super::group::{
     JournalPosition, SETTINGS_BYTES, get_partition, get_settings, put_settings,
 };
 use super::super::index::FIRST_BATCH;
-use super::super::segment::{Extent, SegmentName};
+use super::super::segment::{Extent, Segment, SegmentName};
 
 const MAGIC: &[u8; 8] = b"HARKCKPT";
 const VERSION: u16 = 1;
 /// The version for a store with compacted segments.
 const VERSION_OF_GENERATIONS: u16 = 2;
+/// Keeps out the releases that would take a group with an extent entry for a torn write, and drop its records.
+const VERSION_OF_EXTENTS: u16 = 3;
 /// A segment's size takes the lower 48 bits of a field, and its generation the upper 16.
 const SIZE_BITS: u32 = 48;
 const CLEAN_BIT: u16 = 1;
@@ -53,6 +55,8 @@ pub(in super::super) struct Table {
     pub(in super::super) next_sequence: u64,
     pub(in super::super) end: JournalPosition,
     pub(in super::super) clean: bool,
+    /// True if the groups after the checkpoint may have extent entries.
+    pub(in super::super) allows_extents: bool,
     pub(in super::super) partitions: Vec<PartitionRow>,
 }
 
@@ -84,6 +88,7 @@ impl Table {
                 position: 0,
             },
             clean: false,
+            allows_extents: false,
             partitions: Vec::new(),
         }
     }
@@ -122,9 +127,9 @@ impl Table {
             return Err(damaged());
         }
         let version = input.get_u16();
-        if !(VERSION..=VERSION_OF_GENERATIONS).contains(&version) {
+        if !(VERSION..=VERSION_OF_EXTENTS).contains(&version) {
             let message = format!(
-                "{name} has version {version}; this program reads versions {VERSION} to {VERSION_OF_GENERATIONS}"
+                "{name} has version {version}; this program reads versions {VERSION} to {VERSION_OF_EXTENTS}"
             );
             return Err(StoreError::Format(message));
         }
@@ -139,6 +144,7 @@ impl Table {
                 position: input.get_u32(),
             },
             clean,
+            allows_extents: version == VERSION_OF_EXTENTS,
             partitions: Vec::new(),
         };
         input.advance(RESERVED_BYTES);
@@ -160,6 +166,7 @@ impl Table {
     fn version(&self) -> u16 {
         let segments = self.partitions.iter().flat_map(|row| &row.segments);
         match segments.map(|segment| segment.generation).max() {
+            _ if self.allows_extents => VERSION_OF_EXTENTS,
             None | Some(0) => VERSION,
             Some(_) => VERSION_OF_GENERATIONS,
         }
@@ -175,11 +182,7 @@ impl PartitionRow {
         out.put_i64(self.start.to_wire());
         out.put_i64(self.flushed.to_wire());
         for segment in &self.segments {
-            let extent = &segment.extent;
-            out.put_i64(segment.base.to_wire());
-            out.put_i64(extent.end.to_wire());
-            out.put_u64(u64::from(segment.generation) << SIZE_BITS | extent.bytes);
-            out.put_i64(extent.max_timestamp.as_millis());
+            segment.encode(out);
         }
     }
 
@@ -206,6 +209,14 @@ impl PartitionRow {
 }
 
 impl SegmentRow {
+    pub(in super::super) const fn new(segment: &Segment, extent: Extent) -> Self {
+        Self {
+            base: segment.base,
+            generation: segment.generation,
+            extent,
+        }
+    }
+
     pub(in super::super) const fn name(&self) -> SegmentName {
         SegmentName {
             base: self.base,
@@ -213,7 +224,14 @@ impl SegmentRow {
         }
     }
 
-    fn decode(input: &mut &[u8]) -> Option<Self> {
+    pub(in super::super) fn encode(&self, out: &mut impl BufMut) {
+        out.put_i64(self.base.to_wire());
+        out.put_i64(self.extent.end.to_wire());
+        out.put_u64(u64::from(self.generation) << SIZE_BITS | self.extent.bytes);
+        out.put_i64(self.extent.max_timestamp.as_millis());
+    }
+
+    pub(in super::super) fn decode(input: &mut &[u8]) -> Option<Self> {
         if input.len() < SEGMENT_BYTES {
             return None;
         }
@@ -271,6 +289,7 @@ mod tests {
                 position: 8192,
             },
             clean: true,
+            allows_extents: false,
             partitions: vec![
                 row(
                     0,

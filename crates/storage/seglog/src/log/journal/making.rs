@@ -1,6 +1,7 @@
 //! Preallocates the next journal file in the background, so that commits do not wait for it to be zero-filled.
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use crate::{Disk, DiskFile, Progress};
 
@@ -63,6 +64,12 @@ impl Log {
             Err(Failure::Fatal(reason)) => return self.fail(reason),
         }
         Progress::Worked
+    }
+
+    /// Returns true if the journal is filling so fast that a pause could leave the next file unfinished.
+    pub(in super::super) fn is_preallocation_late(&self) -> bool {
+        let written = self.making.lock().as_ref().map(|it| it.written);
+        written.is_some_and(|written| written < self.preallocation_due.load(Ordering::Relaxed))
     }
 }
 

@@ -4,7 +4,7 @@
 //! number exists, the break is a torn write that was never acknowledged. If a higher number exists, the missing group
 //! was once durable and is now corrupt.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
@@ -12,9 +12,9 @@ use model::PartitionId;
 
 use crate::{Disk, DiskFile, StoreError};
 
-use super::super::checkpoint::Table;
+use super::super::checkpoint::{SegmentRow, Table};
 use super::super::group::{
-    EntryChange, GROUP_ALIGN, GROUP_HEADER_BYTES, GroupHead, JournalPosition,
+    EntryChange, GROUP_ALIGN, GROUP_HEADER_BYTES, GroupEntry, GroupHead, JournalPosition,
 };
 use super::super::journal;
 use super::super::stored::check;
@@ -29,6 +29,8 @@ pub(super) struct Tail {
     pub(super) groups: Vec<GroupHead>,
     pub(super) next_sequence: u64,
     pub(super) dropped: BTreeSet<PartitionId>,
+    /// The extent entries, oldest first, each with its group.
+    extents: Vec<(GroupHead, PartitionId, SegmentRow)>,
     journal: u64,
     /// Number and length of every journal file.
     files: Vec<(u32, u64)>,
@@ -50,7 +52,7 @@ struct SearchFile {
 
 struct ValidGroup {
     head: GroupHead,
-    dropped: Vec<PartitionId>,
+    entries: Vec<GroupEntry>,
 }
 
 pub(super) fn damaged(place: JournalPosition, what: &str) -> StoreError {
@@ -77,6 +79,7 @@ impl Tail {
             groups: Vec::new(),
             next_sequence: table.next_sequence,
             dropped: BTreeSet::new(),
+            extents: Vec::new(),
             journal: table.journal,
             files: search
                 .files
@@ -88,7 +91,13 @@ impl Tail {
         while let Some(group) = search.next(place, tail.next_sequence).map_err(failed)? {
             place = group.head.end();
             tail.next_sequence += 1;
-            tail.dropped.extend(group.dropped);
+            for GroupEntry { partition, change } in group.entries {
+                match change {
+                    EntryChange::Drop => drop(tail.dropped.insert(partition)),
+                    EntryChange::Extent(row) => tail.extents.push((group.head, partition, row)),
+                    _ => {}
+                }
+            }
             tail.groups.push(group.head);
         }
         if let Some(later) = search.later(place, tail.next_sequence).map_err(failed)? {
@@ -101,6 +110,29 @@ impl Tail {
         }
         tail.drop_torn(disk)?;
         Ok(tail)
+    }
+
+    pub(super) const fn has_extents(&self) -> bool {
+        !self.extents.is_empty()
+    }
+
+    /// Advances the checkpoint's durable ends over the runs that were written in place.
+    pub(super) fn apply_extents(&self, table: &mut Table) -> Result<(), StoreError> {
+        let rows = table.partitions.iter_mut();
+        let mut rows: BTreeMap<_, _> = rows.map(|row| (row.id, row)).collect();
+        for (group, partition, segment) in &self.extents {
+            // The checkpoint may be ahead of the groups that it covers, and already have the run or lack the partition.
+            let row = rows.get_mut(partition);
+            let Some(row) = row.filter(|row| row.flushed < segment.extent.end) else {
+                continue;
+            };
+            match row.segments.last_mut() {
+                Some(active) if active.name() == segment.name() => *active = *segment,
+                _ => return Err(damaged(group.place, "an extent of an unknown segment")),
+            }
+            row.flushed = segment.extent.end;
+        }
+        Ok(())
     }
 
     pub(super) fn read(&self, disk: &dyn Disk, head: &GroupHead) -> Result<Group, StoreError> {
@@ -171,6 +203,7 @@ impl Tail {
         let group = self.read(disk, &last)?;
         if !frames_are_valid(&last, &group) {
             self.groups.pop();
+            self.extents.retain(|(group, ..)| *group != last);
             // `next_sequence` is not lowered, so no new group gets the torn group's number.
         }
         Ok(())
@@ -288,15 +321,7 @@ impl<'a> Search<'a> {
             return Ok(None);
         };
         let bytes = read_exact(&*file.file, position, head.table_end())?;
-        let Some(entries) = head.decode_table(&bytes) else {
-            return Ok(None);
-        };
-        let drops = entries
-            .iter()
-            .filter(|entry| entry.change == EntryChange::Drop);
-        Ok(Some(ValidGroup {
-            head,
-            dropped: drops.map(|entry| entry.partition).collect(),
-        }))
+        let entries = head.decode_table(&bytes);
+        Ok(entries.map(|entries| ValidGroup { head, entries }))
     }
 }

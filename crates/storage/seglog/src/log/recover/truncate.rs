@@ -1,4 +1,4 @@
-//! Truncates segments to their checkpointed ends. The data beyond was never synced, and the journal still has it.
+//! Truncates segments to their durable ends. The journal has all acknowledged data beyond those.
 
 use std::collections::BTreeMap;
 use std::io;

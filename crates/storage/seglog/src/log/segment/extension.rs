@@ -1,0 +1,89 @@
+//! Batches that are written beyond a segment's extent, and join it once the journal has recorded that.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use model::Offset;
+
+use crate::DiskFile;
+
+use super::super::stored::StoredBatch;
+use super::{Extent, Segment};
+
+/// A claim on the end of a segment. Until it is dropped, retention and compaction leave the segment alone.
+#[derive(Debug)]
+pub(in super::super) struct Extension {
+    pub(in super::super) segment: Arc<Segment>,
+    /// The segment's extent with the batches.
+    pub(in super::super) extent: Extent,
+    before: Extent,
+    batches: Vec<StoredBatch>,
+    segment_bytes: u64,
+}
+
+impl Extension {
+    /// Returns `None` unless the batches continue the segment and fit into it. The caller holds the partition's state
+    /// lock.
+    pub(in super::super) fn claim(
+        segment: &Arc<Segment>,
+        batches: Vec<StoredBatch>,
+        segment_bytes: u64,
+    ) -> Option<Self> {
+        let before = segment.extent();
+        let extent = batches.iter().try_fold(before, |extent, stored| {
+            (stored.header.base == extent.end).then(|| extent.with(&stored.header))
+        })?;
+        if extent.bytes > segment_bytes || segment.has_ended() || segment.is_damaged() {
+            return None;
+        }
+        segment.claimed.store(true, Ordering::Relaxed);
+        Some(Self {
+            segment: Arc::clone(segment),
+            extent,
+            before,
+            batches,
+            segment_bytes,
+        })
+    }
+
+    pub(in super::super) const fn base(&self) -> Offset {
+        self.before.end
+    }
+
+    /// Writes the batches to the page cache, where followers and consumers will find them. Writeback starts after
+    /// every `piece_bytes`, so that the disk works while the rest is copied.
+    pub(in super::super) fn write(&self, file: &dyn DiskFile, piece_bytes: u64) -> io::Result<()> {
+        let segment = &self.segment;
+        segment.reserve(file, self.extent.bytes, self.segment_bytes)?;
+        let (mut position, mut filled) = (self.before.bytes, 0);
+        let pieces = self.batches.split_inclusive(|stored| {
+            filled += stored.header.stored_bytes();
+            let is_full = filled >= piece_bytes;
+            if is_full {
+                filled = 0;
+            }
+            is_full
+        });
+        for piece in pieces {
+            let bytes: u64 = piece.iter().map(|it| it.header.stored_bytes()).sum();
+            segment.with_parts(piece, |parts| file.write_at(parts, position))?;
+            file.begin_sending(position..position + bytes);
+            position += bytes;
+        }
+        Ok(())
+    }
+
+    /// Makes the batches part of the segment.
+    pub(in super::super) fn apply(self) {
+        self.segment.extend(&self.batches);
+        // Starting writeback again would evict the pages, which are clean now.
+        self.segment.take_unsent(0);
+    }
+}
+
+impl Drop for Extension {
+    fn drop(&mut self) {
+        self.segment.claimed.store(false, Ordering::Relaxed);
+    }
+}

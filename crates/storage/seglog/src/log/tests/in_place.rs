@@ -1,0 +1,171 @@
+//! Large appends, which are written straight to their segments.
+
+mod faults;
+
+use super::*;
+
+const LARGE: usize = 3000;
+
+fn in_place_options() -> LogOptions {
+    LogOptions {
+        in_place_from_bytes: 512,
+        ..options()
+    }
+}
+
+/// Returns a log with one large record, whose segment is ready for writes in place.
+fn rig() -> Rig {
+    let rig = Rig::with(SimDisk::new(1), in_place_options()).unwrap();
+    rig.create(&[partition(0)], settings(64 * 1024));
+    rig.append(0..1, LARGE);
+    rig.flush_and_save();
+    rig
+}
+
+fn contents(rig: &Rig, path: &str) -> Vec<u8> {
+    rig.disk.contents(path).unwrap()
+}
+
+fn checkpoint_version(rig: &Rig) -> u8 {
+    contents(rig, "checkpoint")[9]
+}
+
+fn is_journaled(rig: &Rig, base: u64) -> bool {
+    let frame = batch(base, LARGE).bytes().clone();
+    let files = rig.disk.files().into_iter();
+    let mut journal = files.filter(|(path, _)| path.ends_with(".journal"));
+    journal.any(|(path, _)| {
+        contents(rig, &path)
+            .windows(frame.len())
+            .any(|it| it == frame)
+    })
+}
+
+#[test]
+fn a_large_append_is_written_once_and_survives_a_power_failure() {
+    let rig = rig();
+    rig.append(1..4, LARGE);
+    let journaled = [0, 1, 2, 3].map(|base| is_journaled(&rig, base));
+    assert_eq!(journaled, [true, false, false, false]);
+    rig.check_records(0..4, LARGE);
+    let rig = rig.crash(Crash::LoseAll);
+    rig.append(4..5, LARGE);
+    rig.crash(Crash::LoseAll).check_records(0..5, LARGE);
+}
+
+#[test]
+fn small_and_large_appends_keep_their_order() {
+    let rig = rig();
+    let sizes = [(1, 10), (2, LARGE), (3, 10), (4, LARGE), (5, 10)];
+    for (base, bytes) in sizes {
+        rig.append(base..base + 1, bytes);
+    }
+    assert!(!is_journaled(&rig, 2) && !is_journaled(&rig, 4));
+    let rig = rig.crash(Crash::LoseAll);
+    let found = rig.log.read(partition(0), offset(1), 1 << 20).unwrap();
+    assert_eq!(found, sizes.map(|(base, bytes)| batch(base, bytes)));
+}
+
+#[test]
+fn segments_still_roll_at_their_size() {
+    let rig = rig();
+    rig.append(1..50, LARGE);
+    let rig = rig.crash(Crash::LoseAll);
+    rig.check_records(0..50, LARGE);
+    assert_eq!(rig.log.stats().segments, 3);
+}
+
+#[test]
+fn a_truncated_run_does_not_return_after_a_crash() {
+    let rig = rig();
+    rig.append(1..5, LARGE);
+    rig.log.set_end(partition(0), offset(2)).unwrap();
+    rig.append(2..3, LARGE);
+    rig.crash(Crash::KeepAll).check_records(0..3, LARGE);
+}
+
+#[test]
+fn retention_and_compaction_spare_a_segment_while_a_run_is_written() {
+    let rig = rig();
+    rig.queue(0, 1, LARGE).unwrap();
+    let mut items = rig.log.queue.lock().take_group(u64::MAX, usize::MAX);
+    rig.log.write_in_place(&mut items).unwrap();
+    assert_eq!(rig.end(), 1, "the run is not readable yet");
+    rig.log.retain(&aged_and_ending(1, 1));
+    assert!(rig.log.finished(partition(0)).unwrap().is_empty());
+    let written = rig.log.journal.lock().write(&items).unwrap();
+    rig.log.apply(&written, items);
+    assert_eq!(rig.log.finished(partition(0)).unwrap().len(), 1);
+    rig.check_records(0..2, LARGE);
+}
+
+#[test]
+fn older_releases_are_kept_out_only_from_a_large_append_to_a_clean_stop() {
+    let small = Rig::with(SimDisk::new(1), in_place_options()).unwrap();
+    small.create(&[partition(0)], settings(64 * 1024));
+    small.append(0..3, 10);
+    small.flush_and_save();
+    small.append(3..4, LARGE);
+    assert!(is_journaled(&small, 3));
+    assert_eq!(checkpoint_version(&small), 1);
+
+    let rig = rig();
+    assert_eq!(checkpoint_version(&rig), 3);
+    rig.append(1..2, LARGE);
+    let rig = rig.crash(Crash::LoseAll);
+    rig.log.close();
+    assert_eq!(checkpoint_version(&rig), 1);
+}
+
+#[test]
+fn the_bytes_of_version_3_do_not_change() {
+    let hex = |bytes: &[u8]| -> String { bytes.iter().map(|it| format!("{it:02x}")).collect() };
+    let rig = rig();
+    rig.append(1..2, LARGE);
+    let group = &contents(&rig, &journal::path(0))[2 * 4096..][..120];
+    assert_eq!(
+        [hex(&contents(&rig, "checkpoint")), hex(group)],
+        [CHECKPOINT, GROUP]
+    );
+    rig.crash(Crash::LoseAll).check_records(0..2, LARGE);
+}
+
+const CHECKPOINT: &str = "\
+    4841524b434b505400030000000000010000000000000002000000000000000700000000000000040000000000002000\
+    000000000000000000000000000000000505050505050505050505050505050500000000000000010000000000010000\
+    ffffffffffffffffffffffffffffffff0000000000000000000000000000000100000000000000000000000000000001\
+    0000000000000c5e00000000000003e8206961c8";
+const GROUP: &str = "\
+    4841524b4752503100000000000000070000000000000004000000000000200000001000000000010000000000000000\
+    0000000000000000000000009124c3330500000005050505050505050505050505050505000000000000000000000000\
+    0000000000000002000000000000187c00000000000003e9";
+
+#[test]
+fn concurrent_steps_lose_and_reorder_nothing() {
+    let disk = SimDisk::new(1);
+    let store = LogStore::open(Arc::new(disk.another_process()), in_place_options(), None).unwrap();
+    let ids = [0, 1, 2].map(partition);
+    store.create_partitions(&ids, settings(64 * 1024)).unwrap();
+    let nth = |base: u64| batch(base, if base % 3 == 1 { 10 } else { LARGE });
+    std::thread::scope(|scope| {
+        for id in ids {
+            let store = &store;
+            scope.spawn(move || {
+                for base in 0..300 {
+                    let (sender, acked) = std::sync::mpsc::channel();
+                    let done = Box::new(move |result| sender.send(result).unwrap());
+                    store.append(id, nth(base), done).unwrap();
+                    assert_eq!(acked.recv_timeout(Duration::from_secs(60)), Ok(Ok(())));
+                    assert_eq!(store.read(id, offset(base), 1).unwrap(), [nth(base)]);
+                }
+            });
+        }
+    });
+    let rig = Rig::on(disk.crash(Crash::LoseAll, 0));
+    for (id, base) in ids
+        .into_iter()
+        .flat_map(|id| (0..300).map(move |base| (id, base)))
+    {
+        assert_eq!(rig.log.read(id, offset(base), 1).unwrap(), [nth(base)]);
+    }
+}
