@@ -75,10 +75,12 @@ impl ReadService {
             }
             let is_over = poll.max_records == 0 || Instant::now() >= until || self.node.is_closed();
             if is_over || !topics.is_empty() {
+                let mut unavailable = outages.merged(backoff.outages).into_list();
+                unavailable.retain(|(topic, _)| may_read(topic));
                 return Ok(MultiPolled {
                     ids: self.ids_in(&cursor, &topics, may_read),
                     topics,
-                    unavailable: outages.merged(backoff.outages).into_list(),
+                    unavailable,
                     cursor,
                     assignment: None,
                 });

@@ -29,8 +29,9 @@ pub(crate) async fn take(
     _: NoQuery,
     Json(request, memory): Json<TakeRequest>,
 ) -> Reply {
-    let take = take_of(request, door.client().now())?;
+    let mut take = take_of(request, door.client().now())?;
     // A take may wait for minutes, and keeps little of the body.
+    take.shrink();
     drop(memory);
     reader.connection.allow_parking();
     let earliest_cancel = Instant::now() + CANCEL_DELAY;

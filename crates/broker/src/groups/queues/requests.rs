@@ -22,6 +22,13 @@ use crate::remote::message::{GroupRequest, GroupResponse};
 /// Longer than any lease. A longer text is replaced before it is forwarded.
 const LEASE_BYTES_MAX: usize = 64;
 
+impl Take {
+    /// Empties the acks that are too long to be leases, so that a waiting take holds little memory.
+    pub fn shrink(&mut self) {
+        free_oversized(&mut self.acks);
+    }
+}
+
 impl Groups {
     pub(crate) async fn take_for_client(&self, mut take: Take) -> Result<Taken, GroupError> {
         if !take.consumer.is_empty() {
@@ -161,11 +168,14 @@ fn limit_leases(leases: &mut [String]) -> Result<(), QueueError> {
     if leases.len() > TAKE_RECORDS_MAX {
         return Err(QueueError::TooManyLeases);
     }
-    leases
-        .iter_mut()
-        .filter(|it| it.len() > LEASE_BYTES_MAX)
-        .for_each(String::clear);
+    free_oversized(leases);
     Ok(())
+}
+
+fn free_oversized(leases: &mut [String]) {
+    for lease in leases.iter_mut().filter(|it| it.len() > LEASE_BYTES_MAX) {
+        *lease = String::new();
+    }
 }
 
 /// Truncates a reason instead of refusing it: a worker that sends a stack trace must still be able to answer.
