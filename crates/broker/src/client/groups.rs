@@ -36,10 +36,18 @@ impl Client {
     /// Reads as a member of a group. The options may be just [`MemberOptions::after`].
     pub fn group_poll(
         &self,
-        mut poll: GroupPoll,
+        poll: GroupPoll,
         options: impl Into<MemberOptions>,
     ) -> GroupCall<'_, GroupPolled> {
-        let options = options.into();
+        self.poll_as_member(poll, options.into())
+    }
+
+    /// Has no type parameter, or each door would compile its own copy of the group code.
+    fn poll_as_member(
+        &self,
+        mut poll: GroupPoll,
+        options: MemberOptions,
+    ) -> GroupCall<'_, GroupPolled> {
         poll.wait = self.caller().limit(poll.wait);
         let (topic, group) = (poll.topic.clone(), poll.group.clone());
         let granted = move || {
