@@ -186,10 +186,10 @@ pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishErro
 /// door calls this once before appending a client's batch. Costs as much as decompressing the batch.
 pub fn check_records(batch: &Batch) -> Result<(), PublishError> {
     let records = compress::records(batch);
-    let mut records = records.map_err(|error| PublishError::Undecodable {
+    let records = records.map_err(|error| PublishError::Undecodable {
         why: error.to_string(),
     })?;
-    let fault = records.find_map(Result::err);
+    let fault = records.without_contents().find_map(Result::err);
     fault.map_or(Ok(()), |error| {
         Err(PublishError::Undecodable {
             why: error.to_string(),

@@ -199,19 +199,21 @@ pub(crate) fn check(
 /// kilobyte in every waiting request.
 pub(crate) fn label(path: &str) -> &'static str {
     let matches = |pattern: &str| {
-        let mut parts = path.split('/');
-        let mut patterns = pattern.split('/');
+        let mut parts = path.as_bytes().split(|byte| *byte == b'/');
+        let mut patterns = pattern.as_bytes().split(|byte| *byte == b'/');
         loop {
             match (patterns.next(), parts.next()) {
                 (None, None) => return true,
                 (Some(pattern), Some(part)) if pattern == part => {}
-                (Some(pattern), Some(part)) if pattern.starts_with('{') && !part.is_empty() => {}
+                (Some(pattern), Some(part)) if pattern.starts_with(b"{") && !part.is_empty() => {}
                 _ => return false,
             }
         }
     };
     ROUTES
         .iter()
+        // No route starts with a parameter, so the first letter rules out most.
+        .filter(|route| route.path.as_bytes().get(1) == path.as_bytes().get(1))
         .find(|route| matches(route.path))
         .map_or(UNMATCHED, |route| route.path)
 }

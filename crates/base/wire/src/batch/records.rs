@@ -37,6 +37,7 @@ pub struct Records {
     at: usize,
     index: u32,
     ended: bool,
+    has_contents: bool,
 }
 
 impl Records {
@@ -47,12 +48,21 @@ impl Records {
             at: 0,
             index: 0,
             ended: false,
+            has_contents: true,
         }
     }
 
     /// Returns the size of the payload. Each record is a slice that keeps the whole payload in memory.
     pub const fn payload_len(&self) -> usize {
         self.payload.len()
+    }
+
+    /// Yields empty keys, values and headers in place of the actual ones, which validates the records faster: every
+    /// slice of the payload costs two atomic operations.
+    #[must_use]
+    pub const fn without_contents(mut self) -> Self {
+        self.has_contents = false;
+        self
     }
 
     /// Skips the records before `offset`, reading only their lengths.
@@ -99,8 +109,8 @@ impl Records {
             return Err(RecordFault::OffsetDelta(delta));
         }
         Ok(Record {
-            key: self.slice(body.nullable()?),
-            value: self.slice(body.nullable()?),
+            key: body.nullable()?.map(|place| self.slice(place)),
+            value: body.nullable()?.map(|place| self.slice(place)),
             headers: self.read_headers(body)?,
             timestamp: Some(timestamp),
         })
@@ -124,15 +134,18 @@ impl Records {
         let mut headers = Vec::with_capacity(fitting);
         for _ in 0..fitting {
             headers.push(Header {
-                name: self.payload.slice(body.sized()?),
-                value: self.slice(body.nullable()?),
+                name: self.slice(body.sized()?),
+                value: body.nullable()?.map(|place| self.slice(place)),
             });
         }
         Ok(headers)
     }
 
-    fn slice(&self, place: Option<Range<usize>>) -> Option<Bytes> {
-        place.map(|place| self.payload.slice(place))
+    fn slice(&self, place: Range<usize>) -> Bytes {
+        match self.has_contents {
+            true => self.payload.slice(place),
+            false => Bytes::new(),
+        }
     }
 
     /// Ends the iteration, with an error if bytes follow the last record.

@@ -118,7 +118,7 @@ fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
 /// Also corrects the largest timestamp in the header, on which searches by time rely.
 fn check_records(batch: Batch, rules: Rules) -> Result<Batch, Rejection> {
     let (mut newest, mut lacks_keys, mut keyless) = (None, false, Vec::new());
-    for (index, record) in (0..).zip(compress::records(&batch)?) {
+    for (index, record) in (0..).zip(compress::records(&batch)?.without_contents()) {
         let (_, record) = record?;
         newest = newest.max(record.timestamp);
         if rules.needs_keys && record.key.is_none() {
