@@ -7,6 +7,7 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("ack-after-a-failed-sync", "chaos --seed 8 --seeds 1"),
     ("failed-sync-tried-again", "chaos --seed 8 --seeds 1"),
     ("readable-before-sync", "chaos --seed 1 --seeds 1"),
+    ("failed-run-sync-falls-back", "chaos --seed 253 --seeds 1"),
     ("served-from-the-page-cache", "chaos --seed 2844 --seeds 1"),
     ("damage-cut-as-a-torn-tail", "flip --seed 1 --steps 150 --per-page 4"),
     ("written-before-the-first-checkpoint", "chaos --seed 1003915 --seeds 1"),
