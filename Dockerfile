@@ -5,7 +5,7 @@ ARG RUST_IMAGE=rust:1.95-bookworm
 FROM $RUST_IMAGE AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked && deploy/image-root target/release/hark /root-of-image
+RUN cargo build --profile dist --locked && deploy/image-root target/dist/hark /root-of-image
 
 FROM scratch
 COPY --from=build /root-of-image/system /

@@ -12,7 +12,7 @@ use super::printed::{files, joined};
 
 /// Options of gpg, of cargo and of the comparison in `bench/`.
 const FOREIGN_OPTIONS: &[&str] = &[
-    "batch", "locked", "release", "loads", "seconds", "sizes", "systems",
+    "batch", "locked", "profile", "release", "loads", "seconds", "sizes", "systems",
 ];
 /// Parts of paths whose strings are not messages of the program.
 const NOT_MESSAGES: [&str; 6] = [

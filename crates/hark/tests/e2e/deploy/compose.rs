@@ -10,7 +10,7 @@ const NODES: [&str; 4] = ["a", "b", "c", "d"];
 /// Builds a fake Rust image whose `cargo` installs the binary under test, which avoids a release build.
 const BUILDER: &str = r#"
 strip -o hark "$PROGRAM"
-printf '#!/bin/sh\ntest -f Cargo.lock && install -D /hark target/release/hark\n' >cargo
+printf '#!/bin/sh\ntest -f Cargo.lock && install -D /hark target/dist/hark\n' >cargo
 chmod +x cargo
 "$ROOT"/deploy/licenses >licenses
 printf 'FROM hark-test-base\nENV HARK_LICENSES=/licenses\nCOPY hark licenses /\nCOPY cargo /usr/bin/\n' >Dockerfile

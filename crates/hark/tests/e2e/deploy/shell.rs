@@ -195,5 +195,5 @@ fn the_scripts_pass_shellcheck() {
     let Some(shell) = Shell::with("shellcheck", "shellcheck --version") else {
         return;
     };
-    shell.ok("cd \"$ROOT\"; shellcheck .ci/run crates/doors/console/update-vendor deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/e2e/deploy/systemctl tests/kafka/{install,lint,drivers/go/run}");
+    shell.ok("cd \"$ROOT\"; shellcheck .ci/run bench/run crates/doors/console/update-vendor deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/e2e/deploy/systemctl tests/kafka/{install,lint,drivers/go/run}");
 }
