@@ -85,7 +85,7 @@ impl Log {
         }
         segment.restored();
         if let Some(last) = stored.last() {
-            let bytes: u64 = stored.iter().map(|it| it.header.stored_bytes()).sum();
+            let bytes = StoredBatch::total_bytes(&stored);
             // Point the read hint past the restored batches, where the next `restore` call usually continues.
             segment.set_hint(last.header.next(), hole.bytes.start + bytes);
         }

@@ -61,6 +61,7 @@ struct SegmentState {
     index_from_file: bool,
     /// The offset and position at which the last read ended. The next read usually starts there.
     hint: Option<(Offset, u64)>,
+    length_at_last_read: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,6 +116,7 @@ impl Segment {
             index: Index::from(extent.bytes, extent.max_timestamp),
             index_from_file: false,
             hint: None,
+            length_at_last_read: None,
         };
         Self {
             partition,
@@ -231,7 +233,7 @@ impl Segment {
         segment_bytes: u64,
     ) -> io::Result<()> {
         let from = self.extent().bytes;
-        let bytes: u64 = batches.iter().map(|it| it.header.stored_bytes()).sum();
+        let bytes = StoredBatch::total_bytes(batches);
         self.reserve(file, from + bytes, segment_bytes)?;
         self.write_at(file, batches, from)?;
         self.extend(batches);
@@ -260,7 +262,7 @@ impl Segment {
         batches: &[StoredBatch],
         position: u64,
     ) -> io::Result<()> {
-        let bytes: u64 = batches.iter().map(|it| it.header.stored_bytes()).sum();
+        let bytes = StoredBatch::total_bytes(batches);
         self.with_parts(batches, |parts| match bytes >= STREAM_FROM_BYTES {
             true => file.stream_at(parts, position),
             false => file.write_at(parts, position),

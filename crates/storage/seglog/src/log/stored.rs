@@ -131,6 +131,11 @@ enum Payload {
 }
 
 impl StoredBatch {
+    /// Returns the space that these batches take in a segment.
+    pub(super) fn total_bytes(batches: &[Self]) -> u64 {
+        batches.iter().map(|it| it.header.stored_bytes()).sum()
+    }
+
     pub(super) fn sound(frame: Frame) -> Self {
         Self {
             header: StoredHeader::of(&frame),
