@@ -2,7 +2,7 @@
 
 use wire::Batch;
 
-use super::{RequestKind, Response};
+use super::{NextStep, RequestKind, Response};
 
 impl RequestKind {
     pub(super) fn bytes_guess(&self) -> usize {
@@ -29,6 +29,13 @@ impl Response {
             Self::Fetched(parts) => {
                 let batches = parts.iter().flat_map(|part| part.batches.iter().flatten());
                 64 + parts.len() * 32 + batches.map(sized).sum::<usize>()
+            }
+            Self::ReplicaUpdate(updates) => {
+                let batches = updates.iter().flat_map(|update| match &update.next {
+                    NextStep::Batches(batches) => batches.as_slice(),
+                    _ => &[],
+                });
+                64 + updates.len() * 40 + batches.map(sized).sum::<usize>()
             }
             _ => 256,
         }
