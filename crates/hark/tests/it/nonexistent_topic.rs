@@ -40,7 +40,10 @@ fn a_mistyped_topic_is_named_at_the_end() {
     // Retry: the timeout may pass before the node's first response.
     eventually("the timeout names the topic", TIMEOUT, || {
         let answer = run(&mut node.hark(&["sub", "typo", "-n", "1", "--timeout", "300ms"]));
-        answer.code == Some(7) && answer.stderr.contains("; topic 'typo' does not exist")
+        answer
+            .exits(7)
+            .stderr
+            .contains("; topic 'typo' does not exist")
     });
     run(&mut node.hark(&["sub", "typo", "--until", "end"])).exits(4);
     drop((node, data));

@@ -132,7 +132,7 @@ fn unmatched_patterns_and_invalid_options_are_reported() {
     // Retry: the timeout may pass before the node's first response.
     eventually("the pattern is reported", TIMEOUT, || {
         let answer = run(&mut sub(&node, "x.* -n 1 -t 200ms", &[]));
-        answer.code == Some(7) && answer.stderr.contains("no topic matches yet")
+        answer.exits(7).stderr.contains("no topic matches yet")
     });
     let cases = [
         ("x.* --until end", 0, "no topic matches"),
