@@ -160,8 +160,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "half-a-round-covered",
         file: FLUSH,
-        find: "if flushed == Progress::Blocked { return Ok(flushed); }",
-        replace: "if flushed == Progress::Blocked { flushing.sequence = round.sequence; return Ok(flushed); }",
+        find: "flushing.interrupted = Some(round);",
+        replace: "flushing.sequence = round.sequence; flushing.interrupted = Some(round);",
         caught_by: &["S2", "S3"],
         why: "a group looks flushed when only some of its partitions are",
     },

@@ -30,6 +30,9 @@ pub(super) struct FlushState {
     pub(super) held: usize,
     /// Directories with unsynced entries.
     pub(super) names: BTreeSet<String>,
+    /// The rest of a round that reached the open-file limit. It is finished first, because a new round would start with
+    /// the same partitions again and starve the others.
+    pub(super) interrupted: Option<Round>,
 }
 
 impl FlushState {
@@ -52,7 +55,7 @@ pub(super) struct DirtySegment {
 
 type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
 
-struct Round {
+pub(super) struct Round {
     sequence: u64,
     end: JournalPosition,
     partitions: BTreeMap<PartitionId, Arc<Partition>>,
@@ -81,15 +84,15 @@ impl Log {
         if self.poison.is_set() {
             return Progress::Idle;
         }
-        let Some(round) = round_of(&self.backlog.lock()) else {
+        if self.unflushed().is_none() {
             drop(flushing);
             return if self.is_full() {
                 self.try_leave_full()
             } else {
                 Progress::Idle
             };
-        };
-        let flushed = self.flush_round(&mut flushing, round);
+        }
+        let flushed = self.flush_backlog(&mut flushing);
         drop(flushing);
         match flushed {
             Ok(Progress::Blocked) => {
@@ -103,14 +106,32 @@ impl Log {
         }
     }
 
+    fn flush_backlog(&self, flushing: &mut FlushState) -> Result<Progress, Failure> {
+        if let Some(rest) = flushing.interrupted.take()
+            && self.flush_round(flushing, rest)? == Progress::Blocked
+        {
+            return Ok(Progress::Blocked);
+        }
+        let Some(round) = round_of(&self.backlog.lock()) else {
+            return Ok(Progress::Worked);
+        };
+        self.flush_round(flushing, round)
+    }
+
     /// Writes the round's batches to their segments. Returns `Blocked` partway through if the open-file limit is
     /// reached.
-    fn flush_round(&self, flushing: &mut FlushState, round: Round) -> Result<Progress, Failure> {
-        for partition in round.partitions.values() {
-            let flushed = self.flush_partition(flushing, partition, round.sequence)?;
+    fn flush_round(
+        &self,
+        flushing: &mut FlushState,
+        mut round: Round,
+    ) -> Result<Progress, Failure> {
+        while let Some(partition) = round.partitions.first_entry() {
+            let flushed = self.flush_partition(flushing, partition.get(), round.sequence)?;
             if flushed == Progress::Blocked {
+                flushing.interrupted = Some(round);
                 return Ok(flushed);
             }
+            partition.remove();
         }
         flushing.sequence = round.sequence;
         flushing.end = round.end;

@@ -132,6 +132,7 @@ fn assemble(
         dirty: BTreeMap::new(),
         held: 0,
         names: BTreeSet::new(),
+        interrupted: None,
     };
     let checkpointing = CheckpointState {
         generation: table.generation,
@@ -351,6 +352,8 @@ impl Log {
     /// Resumes the journal after the recovered groups without a checkpoint. Dropping a topic needs the journal, and may
     /// be the only way to free a full disk. Appends still wait for the checkpoint.
     fn resume_after(&self, tail: &Tail) {
+        // An interrupted round may end with the empty group that is removed here, whose sequence number is then reused.
+        self.flushing.lock().interrupted = None;
         let mut journal = self.journal.lock();
         let mut backlog = self.backlog.lock();
         // With nothing to flush, there is no need to resume: the next checkpoint makes the journal writable.

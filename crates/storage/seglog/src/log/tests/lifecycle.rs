@@ -261,3 +261,29 @@ fn however_many_partitions_there_are_few_files_are_open() {
         check("after a read");
     }
 }
+
+#[test]
+fn new_appends_do_not_starve_a_flush_at_the_open_file_limit() {
+    let few = LogOptions {
+        open_files_max: 4,
+        ..options()
+    };
+    let rig = Rig::with(SimDisk::new(1), few).unwrap();
+    let ids: Vec<PartitionId> = (0..6).map(partition).collect();
+    rig.create(&ids, settings(4096));
+    // Each flush can write two of the six partitions.
+    for base in 0..3 {
+        (0..6).for_each(|index| rig.queue(index, base, 10).unwrap());
+        while rig.log.commit_step() == Progress::Worked {}
+        assert_eq!(rig.log.flush_step(), Progress::Blocked);
+        assert_eq!(rig.log.checkpoint_step(), Progress::Worked);
+    }
+    for partition in rig.log.all_partitions() {
+        assert_eq!(partition.state.lock().flushed, offset(1));
+    }
+    let rig = rig.crash(Crash::LoseAll);
+    for id in ids {
+        let read = rig.log.read(id, offset(0), 10_000).unwrap();
+        assert_eq!(read, [batch(0, 10), batch(1, 10), batch(2, 10)]);
+    }
+}
