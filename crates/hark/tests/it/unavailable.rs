@@ -7,17 +7,17 @@ use test_support::eventually;
 use crate::cluster_commands::{cluster, until_formed};
 use crate::support::{Node, TIMEOUT, hark, run};
 
-/// Starts three nodes and kills node 2. `t` has one message in each of six partitions, two of which are now
+/// Starts three nodes and sends `signal` to node 2. `t` has one message in each of six partitions, two of which are now
 /// unavailable.
-fn without_one() -> (TempDir, Vec<Node>) {
-    let (directory, mut nodes) = cluster();
+fn without_one(signal: &str) -> (TempDir, Vec<Node>) {
+    let (directory, nodes) = cluster();
     until_formed(&nodes);
     nodes[0].ok(&["topic", "create", "t", "--partitions", "6", "--rf", "1"]);
     for partition in 0..6 {
         let text = partition.to_string();
         nodes[0].ok(&["pub", "t", &text, "--partition", &text]);
     }
-    nodes.pop().unwrap().signal("KILL");
+    nodes[2].signal(signal);
     eventually("its partitions are known to be away", TIMEOUT, || {
         nodes[0].json(&["status"])["partitions_unavailable"] == 2
     });
@@ -33,7 +33,7 @@ fn named(answer: &Value) -> Vec<u64> {
 
 #[test]
 fn incomplete_results_are_never_shown_as_complete() {
-    let (_directory, nodes) = without_one();
+    let (_directory, nodes) = without_one("KILL");
     let node = &nodes[0];
     let described = node.json(&["topic", "describe", "t"]);
     let away = named(&described);
@@ -56,6 +56,19 @@ fn incomplete_results_are_never_shown_as_complete() {
     let status = node.ok(&["status"]);
     let says = "2 partitions of 6 cannot be read or written: node 2 is down";
     assert!(status.contains(says), "{status}");
+}
+
+#[test]
+fn reading_until_the_end_waits_for_a_leader() {
+    let (_directory, nodes) = without_one("STOP");
+    let read = ["sub", "t", "-f", "earliest", "--until", "end"];
+    let mut retrying = nodes[0].hark(&read);
+    let retrying = std::thread::spawn(move || run(retrying.args(["--retry-for", "60s"])));
+    run(&mut nodes[0].hark(&read))
+        .exits(6)
+        .warns("leader_unavailable");
+    nodes[2].signal("CONT");
+    assert_eq!(retrying.join().unwrap().exits(0).stdout.lines().count(), 6);
 }
 
 #[test]

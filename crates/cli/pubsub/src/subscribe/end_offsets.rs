@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hark_client::consumer::{Positions, Topics};
-use hark_client::{Backoff, Client, Request};
+use hark_client::{Backoff, CallError, Client, Request};
 use http_api::{GroupAnswer, TopicAnswer, UnavailableAnswer};
-use model::{PartitionId, PartitionIndex, TopicId, TopicName};
-use terminal::exit::{Exit, Failure, Outcome};
+use model::{ErrorCode, PartitionId, PartitionIndex, TopicId, TopicName};
+use reqwest::StatusCode;
+use terminal::exit::Outcome;
 use wire::cursor::Cursor;
 
 /// A group's committed offsets, by topic and partition.
@@ -36,26 +37,40 @@ enum Phase {
 }
 
 impl Ends {
-    /// Fetches the end offsets of these partitions, or of all if `partitions` is empty.
+    /// Fetches the end offsets of these partitions, or of all if `partitions` is empty. Retries while one of them has no
+    /// leader.
     pub async fn ask(
         client: &Client,
-        backoff: Backoff,
+        mut backoff: Backoff,
         topic: &TopicName,
         partitions: &[u32],
     ) -> Outcome<Self> {
         let request = Request::get(&["admin", "topics", topic.as_str()]);
-        let described: TopicAnswer = client.call_with(&request, backoff).await?;
+        loop {
+            let described = client.ask(&request).await;
+            match described.and_then(|described| Self::of(described, partitions)) {
+                Err(error) if error.may_retry(&request) && backoff.pause(&error).await => {}
+                ends => return Ok(ends?),
+            }
+        }
+    }
+
+    fn of(described: TopicAnswer, partitions: &[u32]) -> Result<Self, CallError> {
         let mut ends = BTreeMap::new();
         for part in described.partitions {
             if !partitions.is_empty() && !partitions.contains(&part.partition) {
                 continue;
             }
             let (Some(start), Some(end)) = (part.start, part.end) else {
-                let why = format!(
+                let message = format!(
                     "partition {} has no leader that answers, so its end is not known; try again later",
                     part.partition
                 );
-                return Err(Failure::new(Exit::Busy, why));
+                return Err(CallError::Refused {
+                    status: StatusCode::SERVICE_UNAVAILABLE,
+                    code: ErrorCode::LeaderUnavailable.as_str().to_owned(),
+                    message,
+                });
             };
             if start < end {
                 ends.insert(part.partition, end);
