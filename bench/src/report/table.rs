@@ -34,7 +34,7 @@ fn head(peer: Peer) -> String {
     let [peer, synced] = peer.kinds();
     let details = DETAILS.map(|metric| format!("{},{}", metric.name(), metric.unit()));
     format!(
-        "\n### Compared with {peer}\n\n\
+        "\n## Compared with {peer}\n\n\
          | nodes | load | Hark | {peer} | {synced} | Hark ÷ {peer} | {} |\n\
          |---|---|--:|--:|--:|--:|---|---|---|---|\n",
         details.join(" | ")
