@@ -11,9 +11,7 @@ use super::Cli;
 use super::printed::{files, joined};
 
 /// Options of gpg, of cargo and of the comparison in `bench/`.
-const FOREIGN_OPTIONS: &[&str] = &[
-    "batch", "locked", "profile", "release", "loads", "seconds", "sizes", "systems",
-];
+const FOREIGN_OPTIONS: &[&str] = &["batch", "locked", "profile", "release", "loads"];
 /// Parts of paths whose strings are not messages of the program.
 const NOT_MESSAGES: [&str; 6] = [
     "test",

@@ -61,7 +61,7 @@ fn runs_stay_cached_only_while_the_segment_is_read() {
         rig.append(base..base + 1, LARGE);
         rig.disk.evictions() > before
     };
-    assert!(evicts(1), "nobody has read the segment");
+    assert!(evicts(1), "an unread segment is evicted");
     rig.check_records(0..2, LARGE);
     assert!(!evicts(2) && !evicts(3));
     assert!((4..20).any(evicts), "the reader has left");
