@@ -106,8 +106,8 @@ pub struct PublishArgs {
     /// 60s; a server that is not there at the start is not waited for].
     #[arg(long, env = "HARK_PUB_RETRY_FOR", value_name = "DURATION")]
     retry_for: Option<Span>,
-    /// File to which `FIRST LAST` is appended whenever these input lines, counted from 1, and all
-    /// before them are acknowledged.
+    /// Append `FIRST LAST` to this file for each acknowledged range of input lines, counted from 1. After a failure, the
+    /// ranges can have gaps.
     #[arg(long, env = "HARK_PUB_ACKS_FILE", value_name = "FILE")]
     acks_file: Option<PathBuf>,
 }
