@@ -6,6 +6,7 @@ mod chain;
 mod classic;
 mod configuration;
 mod diagnosis;
+mod failed_copies;
 mod groups;
 mod health;
 mod ids;
@@ -44,6 +45,8 @@ pub use self::chain::*;
 pub use self::classic::*;
 pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
+pub use self::failed_copies::FailedCopies;
+pub(crate) use self::failed_copies::{COPY_SOURCES_MAX, CopySource, FAILURE_PREFIX, failure_fact};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
 pub use self::ids::{ID_HEADER, ID_WINDOW, has_id, set_id};
@@ -66,6 +69,8 @@ use crate::error::{InvalidSetting, PublishError, TopicError};
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
     pub node_name: Option<String>,
+    /// True if this broker supplies the names for [`with_node_names`](crate::with_node_names). At most one in a process may.
+    pub names_nodes_in_messages: bool,
     pub auto_create_topics: bool,
     pub default_partitions: u32,
     /// The default replication factor, capped by the number of nodes.
@@ -91,6 +96,7 @@ impl Default for BrokerOptions {
     fn default() -> Self {
         Self {
             node_name: None,
+            names_nodes_in_messages: false,
             auto_create_topics: true,
             default_partitions: 1,
             default_copies: 3,
@@ -191,7 +197,8 @@ pub struct TopicDescription {
     pub is_compacted: bool,
     /// Applies only while the topic is in gossip mode.
     pub is_signed: bool,
-    /// The number of assigned replicas of a gossip topic: nodes that store it even without a subscription.
+    /// The number of replicas that the settings ask for, capped by the nodes that can hold one. In gossip mode these are
+    /// the assigned replicas, which store the topic even without a subscription.
     pub homes: usize,
     pub partitions: Vec<PartitionDescription>,
     /// The topic's predecessors, oldest first. Filled in only if the other nodes were queried.
@@ -203,14 +210,9 @@ pub struct TopicDescription {
 }
 
 impl TopicDescription {
-    /// Returns the replication factor. Some partitions may not have all their replicas yet.
+    /// Returns the replication factor. Partitions have more or fewer replicas until they have been moved.
     pub fn replication_factor(&self) -> u16 {
-        let placed = self.partitions.iter().map(|it| it.replicas.len()).max();
-        let copies = match self.mode {
-            Mode::Leader => placed.unwrap_or(1),
-            Mode::Gossip => self.homes,
-        };
-        u16::try_from(copies).unwrap_or(u16::MAX)
+        u16::try_from(self.homes).unwrap_or(u16::MAX)
     }
 
     /// Returns the minimum ISR size. `None` for a gossip topic, where each publisher chooses its durability.
@@ -374,6 +376,8 @@ pub struct NodeStatus {
     pub waits_for: Option<String>,
     /// The topics that the node subscribes to, sorted by name.
     pub subscriptions: Vec<TopicName>,
+    /// The entries of `subscriptions` that are listed only because a client has read them here recently.
+    pub recent_reads: Vec<TopicName>,
     /// Nodes with wrong clocks, and their skew in milliseconds: positive if ahead of the other nodes.
     pub clocks_off: Vec<(NodeId, i64)>,
 }
@@ -398,6 +402,8 @@ pub struct TopicSubscribers {
     pub mode: Option<Mode>,
     /// The nodes that subscribe, explicitly or because a client reads the topic there.
     pub nodes: Vec<NodeId>,
+    /// The entries of `nodes` that are listed only because a client has read the topic there recently.
+    pub readers: Vec<NodeId>,
     /// The assigned replicas, which store the topic even without a subscription.
     pub homes: Vec<NodeId>,
 }

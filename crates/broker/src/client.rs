@@ -7,6 +7,7 @@ mod access;
 mod classic;
 mod cluster;
 mod configuration;
+mod failed_copies;
 mod gate;
 mod groups;
 mod multi_topic;

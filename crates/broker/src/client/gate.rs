@@ -133,6 +133,12 @@ impl Client {
         }
     }
 
+    pub(super) fn may_on_every_topic(&self, operation: Operation) -> Result<bool, Denied> {
+        let rules = || self.services.access.rules(&self.services.node.catalog());
+        let user = self.caller.principal.user();
+        Ok(self.has_all_rights()? || rules().allow_every_topic(user, operation))
+    }
+
     /// Authorizes against an up-to-date catalog. Used for destructive changes that are not catalog commands.
     pub(super) async fn authorize_confirmed(
         &self,
@@ -368,6 +374,12 @@ impl Client {
         self.services.node.catalog().cluster()
     }
 
+    /// Returns a warning if only some nodes encrypt their records.
+    pub fn encryption_warning(&self) -> Option<String> {
+        let nodes = self.services.node.catalog().unencrypted_nodes();
+        nodes.map(|nodes| nodes.to_string())
+    }
+
     pub fn default_mode(&self) -> Mode {
         self.services.node.options.default_mode
     }
@@ -392,6 +404,12 @@ impl Client {
     pub fn resolve_node(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
         self.has_all_rights()?;
         self.node_names().resolve(text, syntax)
+    }
+
+    /// Resolves the node whose replicas a reader prefers. Needs a valid login where one is required.
+    pub fn resolve_replica(&self, text: &str) -> Result<NodeId, NodeError> {
+        self.has_all_rights()?;
+        self.node_names().resolve_known(text, NodeSyntax::Lenient)
     }
 
     /// Waits until this node has applied every change of a topic that was acknowledged before this call. Needs a valid

@@ -7,7 +7,9 @@ use super::Operation::{IdempotentWrite, Write};
 use super::Resource::{Cluster, Topic};
 use super::{Call, Client, call};
 use crate::access::{Permit, Right};
-use crate::api::{Acks, ProducerGrant, Publish, Published, Receipt, TopicDescription};
+use crate::api::{
+    Acks, FailedCopies, ProducerGrant, Publish, Published, Receipt, TopicDescription,
+};
 use crate::error::PublishError;
 use crate::publish::sources::Source;
 use crate::services::Services;
@@ -26,6 +28,8 @@ impl<'a> Client {
         call(
             self.authorize(Write, Topic(&topic)),
             |services| async move {
+                let copies = FailedCopies::among(&publish.records);
+                self.check_failed_copies(&topic, &copies).await?;
                 let receipts = services
                     .publish
                     .publish(publish, acks, self.creation_permit(&topic))
@@ -46,6 +50,8 @@ impl<'a> Client {
         call(
             self.authorize(Write, Topic(&topic)),
             |services| async move {
+                let copies = FailedCopies::among(&publish.records);
+                self.check_failed_copies(&topic, &copies).await?;
                 let published = services
                     .publish
                     .publish_each(publish, acks, self.creation_permit(&topic))

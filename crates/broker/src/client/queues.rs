@@ -10,7 +10,7 @@ use crate::api::{
     GroupDescription, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue, QueueSettings,
     QueueSettingsChange, Redriven, Take, Taken,
 };
-use crate::error::{FetchError, GroupError, QueueError, TopicError};
+use crate::error::{FetchError, GroupError, PermissionError, QueueError, TopicError};
 use crate::remote::GroupRequest;
 use crate::remote::message::queues::QueueRequest;
 use crate::services::Services;
@@ -61,16 +61,7 @@ impl Client {
         Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&group)).await?;
             if matches!(change.failed_topic, Some(Some(_))) {
-                // The failed topic receives the contents of the queue's topic, so the caller must be able to read that.
-                let request = GroupRequest::Describe {
-                    group: group.clone(),
-                };
-                let queue = services
-                    .groups
-                    .call_group(request)
-                    .await?
-                    .described()?
-                    .queue;
+                let queue = services.groups.queue_description(&group).await?;
                 let topic = queue.ok_or(QueueError::NotQueue)?.topic;
                 self.check_queue_topic(topic.as_ref())?;
                 self.prepare_settings(services, &change, topic.as_ref())
@@ -137,6 +128,10 @@ impl Client {
         else {
             return Ok(());
         };
+        // The failed topic receives the contents of the queue's topic. Without one, the first take may choose any.
+        if topic.is_none() && !self.may_on_every_topic(Read)? {
+            return Err(FetchError::Denied(PermissionError::QueueWithoutTopic).into());
+        }
         self.check(Write, Topic(name))?;
         let permit = self.permit(Right::ToCreateByPublishing(name));
         match services.topics.topic_found_or_created(name, permit).await {
@@ -151,7 +146,7 @@ impl Client {
     fn check_queue_topic(&self, topic: Option<&TopicName>) -> Result<(), GroupError> {
         match topic {
             Some(topic) if !self.may(Read, Topic(topic)) && !self.may(Describe, Topic(topic)) => {
-                Err(FetchError::Denied(crate::error::PermissionError::QueueTopic).into())
+                Err(FetchError::Denied(PermissionError::QueueTopic).into())
             }
             Some(topic) => Ok(self.check(Read, Topic(topic))?),
             None => Ok(()),

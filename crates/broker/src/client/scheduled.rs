@@ -6,7 +6,7 @@ use super::Operation::{Read, Write};
 use super::Resource::Topic;
 use super::{Call, Client, call};
 use crate::access::Right;
-use crate::api::{Acks, Delayed, ScheduleReceipt, ScheduledPage};
+use crate::api::{Acks, Delayed, FailedCopies, ScheduleReceipt, ScheduledPage};
 use crate::error::ScheduleError;
 
 impl<'a> Client {
@@ -19,6 +19,8 @@ impl<'a> Client {
         acks: Acks,
     ) -> Call<'a, Vec<ScheduleReceipt>, ScheduleError> {
         call(self.authorize(Write, Topic(topic)), |services| async move {
+            let copies = FailedCopies::among(messages.iter().map(|it| &it.record));
+            self.check_delayed_copies(&copies)?;
             let permit = self.permit(Right::ToCreateByPublishing(topic));
             let scheduled = services.scheduler.schedule(topic, messages, acks, permit);
             let receipts = scheduled.await?;

@@ -6,7 +6,7 @@ use model::{Offset, PartitionIndex, TopicId, TopicName};
 use super::Operation::Write;
 use super::Resource::Topic;
 use super::{Call, Client};
-use crate::api::{PartitionRoute, Receipt};
+use crate::api::{FailedCopies, PartitionRoute, Receipt};
 use crate::error::{PublishError, TopicError};
 use crate::publish::chain::ChainAppend;
 use crate::services::Services;
@@ -66,6 +66,12 @@ impl TopicWriter<'_> {
             max if size > max => Err(PublishError::TooLarge { size, max }),
             _ => Ok(()),
         }
+    }
+
+    /// See [`Client::check_failed_copies`].
+    pub async fn check_failed_copies(&self, copies: &FailedCopies) -> Result<(), PublishError> {
+        let topic = &self.chain.current().name;
+        self.client.check_failed_copies(topic, copies).await
     }
 
     pub fn is_compacted(&self) -> bool {

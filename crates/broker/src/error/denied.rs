@@ -67,6 +67,18 @@ pub enum PermissionError {
     #[error("this request needs the right to read the queue's topic")]
     QueueTopic,
     #[error(
+        "the queue has no topic yet, so setting its failed_topic needs the right 'read' on every topic; name the topic when you create the queue"
+    )]
+    QueueWithoutTopic,
+    #[error(
+        "a redrive would deliver a record with these hark-failed-* headers as a message of topic '{0}', so it needs the right 'write' on that topic too"
+    )]
+    FailedCopy(Box<TopicName>),
+    #[error(
+        "the hark-failed-* headers of one request may name at most {max} queues; send fewer records at once", max = crate::api::COPY_SOURCES_MAX
+    )]
+    TooManyFailedCopies,
+    #[error(
         "a token cannot set the password of its own user; log in with the password, or ask another administrator"
     )]
     PasswordByToken,

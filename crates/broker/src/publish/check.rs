@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use wire::{Batch, BatchError, Spread};
 
 use super::PublishService;
-use crate::api::{Acks, id_of};
+use crate::api::{Acks, FailedCopies, id_of};
 use crate::error::{InvalidSetting, PublishError, TopicError};
 use crate::gossip::RequiredDisks;
 use crate::partition::Partition;
@@ -184,13 +184,14 @@ pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishErro
 
 /// Checks that every record of a batch decodes within the limits, which the batch's own validation does not cover. A
 /// door calls this once before appending a client's batch. Costs as much as decompressing the batch.
-pub fn check_records(batch: &Batch) -> Result<(), PublishError> {
+pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
     let records = compress::records(batch);
     let records = records.map_err(|error| PublishError::Undecodable {
         why: error.to_string(),
     })?;
+    let copies = FailedCopies::in_batch(&records);
     let fault = records.without_contents().find_map(Result::err);
-    fault.map_or(Ok(()), |error| {
+    fault.map_or(Ok(copies), |error| {
         Err(PublishError::Undecodable {
             why: error.to_string(),
         })

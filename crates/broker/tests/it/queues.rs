@@ -2,6 +2,7 @@
 
 mod cluster;
 mod failed;
+mod rights;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 //! gets a response. The node detects duplicates, even after a crash, and responds with the offset of the original.
 
 use axum::extract::Request;
-use broker::{PublishError, check_records};
+use broker::{FailedCopies, PublishError, check_records};
 use http_api::ProducerAnswer;
 use listener_http::BodyReader;
 use model::limits::BATCH_BYTES_MAX;
@@ -79,7 +79,8 @@ pub(crate) async fn append(
     let limit = door.limits().body_bytes_max.min(BATCH_BYTES_MAX);
     let (bytes, _memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
     let batch = Batch::parse_of_client(bytes, door.client().now());
-    let batch = checked(&door, batch.map_err(PublishError::from)?).await?;
+    let (batch, copies) = checked(&door, batch.map_err(PublishError::from)?).await?;
+    door.client().check_failed_copies(&topic, &copies).await?;
     let records = batch.header().record_count;
     let partition = PartitionIndex(query.partition);
     let acks = query.acks.into();
@@ -90,12 +91,12 @@ pub(crate) async fn append(
     }
 }
 
-async fn checked(door: &Door, batch: Batch) -> Result<Batch, HttpError> {
-    if batch.header().compression == Compression::None {
-        check_records(&batch)?;
-        return Ok(batch);
+async fn checked(door: &Door, batch: Batch) -> Result<(Batch, FailedCopies), HttpError> {
+    let is_compressed = batch.header().compression != Compression::None;
+    let check = move || check_records(&batch).map(|copies| (batch, copies));
+    if !is_compressed {
+        return Ok(check()?);
     }
-    let check = move || check_records(&batch).map(|()| batch);
     let checked = door.budget().decompress(check).await;
     let checked = checked.map_err(|error| {
         tracing::error!(%error, "a batch could not be checked");

@@ -57,6 +57,11 @@ impl Records {
         self.payload.len()
     }
 
+    /// Returns the encoded records, for a search that need not decode them.
+    pub fn payload(&self) -> &[u8] {
+        &self.payload
+    }
+
     /// Yields empty keys, values and headers in place of the actual ones, which validates the records faster: every
     /// slice of the payload costs two atomic operations.
     #[must_use]

@@ -1,14 +1,12 @@
 //! The form of a message in a failed topic: the original record, with headers that describe the failure.
 
-use std::str::FromStr;
-
 use bytes::Bytes;
 use model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use queue::OpenMessage;
 
-use crate::api::{Delivered, ID_HEADER, MessageState, QueueMessage};
-
-const PREFIX: &str = "hark-failed-";
+use crate::api::{
+    CopySource, Delivered, FAILURE_PREFIX, ID_HEADER, MessageState, QueueMessage, failure_fact,
+};
 
 /// Returns the copy of a failed message. Its id is the last lease, so that a copy repeated after a failover is stored once.
 pub(super) fn copy(
@@ -25,8 +23,8 @@ pub(super) fn copy(
     // The headers of an earlier failure are replaced, so that a message that fails repeatedly does not grow.
     record
         .headers
-        .retain(|it| !it.name.starts_with(PREFIX.as_bytes()));
-    rename(&mut record, ID_HEADER, &format!("{PREFIX}id"));
+        .retain(|it| !it.name.starts_with(FAILURE_PREFIX.as_bytes()));
+    rename(&mut record, ID_HEADER, &format!("{FAILURE_PREFIX}id"));
     let facts = [
         ("topic", Some(topic.to_string())),
         ("partition", Some(partition.to_string())),
@@ -49,7 +47,7 @@ pub(super) fn copy(
     ];
     let facts = facts
         .into_iter()
-        .filter_map(|(name, value)| Some((format!("{PREFIX}{name}"), value?)));
+        .filter_map(|(name, value)| Some((format!("{FAILURE_PREFIX}{name}"), value?)));
     let added = facts.chain([(ID_HEADER.to_owned(), failed.lease.to_string())]);
     record.headers.extend(added.map(|(name, value)| Header {
         name: name.into(),
@@ -58,10 +56,10 @@ pub(super) fn copy(
     record
 }
 
-/// Returns true if this queue wrote the copy. Several queues may share a failed topic.
+/// Returns true if the copy belongs to this queue. Several queues may share a failed topic. A client can publish such a
+/// record only if it may also write to the queue's topic.
 pub(super) fn is_of(queue: &str, topic: &TopicName, copy: &Record) -> bool {
-    fact::<String>(copy, "queue").is_some_and(|it| it == queue)
-        && fact(copy, "topic").as_ref() == Some(topic)
+    CopySource::of(copy).is_some_and(|it| it.queue == queue && it.topic == *topic)
 }
 
 pub(super) fn original(copy: Delivered) -> Delivered {
@@ -70,18 +68,18 @@ pub(super) fn original(copy: Delivered) -> Delivered {
         offset,
         mut record,
     } = copy;
-    let partition = fact(&record, "partition").map_or(partition, PartitionIndex);
-    let offset = fact(&record, "offset")
+    let partition = failure_fact(&record, "partition").map_or(partition, PartitionIndex);
+    let offset = failure_fact(&record, "offset")
         .and_then(Offset::new)
         .unwrap_or(offset);
-    record.timestamp = fact(&record, "timestamp")
+    record.timestamp = failure_fact(&record, "timestamp")
         .and_then(Timestamp::from_millis)
         .or(record.timestamp);
     record.headers.retain(|it| it.name != ID_HEADER);
-    rename(&mut record, &format!("{PREFIX}id"), ID_HEADER);
+    rename(&mut record, &format!("{FAILURE_PREFIX}id"), ID_HEADER);
     record
         .headers
-        .retain(|it| !it.name.starts_with(PREFIX.as_bytes()));
+        .retain(|it| !it.name.starts_with(FAILURE_PREFIX.as_bytes()));
     Delivered {
         partition,
         offset,
@@ -90,8 +88,11 @@ pub(super) fn original(copy: Delivered) -> Delivered {
 }
 
 pub(super) fn describe(copy: Delivered) -> QueueMessage {
-    let attempts = fact(&copy.record, "attempts").unwrap_or_default();
-    let (consumer, reason) = (fact(&copy.record, "consumer"), fact(&copy.record, "reason"));
+    let attempts = failure_fact(&copy.record, "attempts").unwrap_or_default();
+    let (consumer, reason) = (
+        failure_fact(&copy.record, "consumer"),
+        failure_fact(&copy.record, "reason"),
+    );
     let Delivered {
         partition,
         offset,
@@ -108,12 +109,6 @@ pub(super) fn describe(copy: Delivered) -> QueueMessage {
         remaining: None,
         is_in_failed_topic: true,
     }
-}
-
-fn fact<T: FromStr>(copy: &Record, name: &str) -> Option<T> {
-    let is_named = |it: &&Header| it.name.strip_prefix(PREFIX.as_bytes()) == Some(name.as_bytes());
-    let value = copy.headers.iter().rfind(is_named)?.value.as_ref()?;
-    str::from_utf8(value).ok()?.parse().ok()
 }
 
 fn rename(record: &mut Record, from: &str, to: &str) {

@@ -8,7 +8,8 @@ use queue::{Verdict, check_delay, check_lease};
 
 use super::{QueueHost, random};
 use crate::api::{
-    LeaseAnswer, LeaseResult, MessagePage, MessageQuery, Redriven, Take, Taken, deadline,
+    LeaseAnswer, LeaseResult, MessagePage, MessageQuery, QueueDescription, Redriven, Take, Taken,
+    deadline,
 };
 use crate::error::{GroupError, QueueError};
 use crate::groups::Groups;
@@ -85,6 +86,17 @@ impl Groups {
             QueueResponse::Redriven(redriven) => Ok(redriven),
             _ => Err(wrong_response()),
         }
+    }
+
+    /// Describes a queue without its lags. Returns `None` for a consumer group.
+    pub(crate) async fn queue_description(
+        &self,
+        group: &str,
+    ) -> Result<Option<Box<QueueDescription>>, GroupError> {
+        name::<GroupName>(group)?;
+        let group = group.to_owned();
+        let response = self.call_group(GroupRequest::Describe { group }).await?;
+        Ok(response.described()?.queue)
     }
 
     async fn call_queue(&self, request: QueueRequest) -> Result<QueueResponse, GroupError> {

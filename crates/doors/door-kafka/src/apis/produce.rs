@@ -232,7 +232,9 @@ impl Appends<'_> {
             keyless_max: self.messages_left.load(Ordering::Relaxed),
             now: self.cx.client().now(),
         };
-        let batch = batch::check(records, rules, self.cx.door.budget()).await?;
+        let (batch, copies) = batch::check(records, rules, self.cx.door.budget()).await?;
+        let allowed = writer.check_failed_copies(&copies).await;
+        allowed.map_err(KafkaError::from)?;
         Ok((writer, batch, acks))
     }
 

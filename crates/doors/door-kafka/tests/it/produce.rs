@@ -1,5 +1,6 @@
 //! Produce and InitProducerId.
 
+mod failed_copies;
 mod idempotence;
 mod validation;
 

@@ -1,4 +1,4 @@
-//! Decides whether the rules allow an operation on at least one topic name.
+//! Decides whether the rules allow an operation on some topic name, or on all.
 
 use model::TopicName;
 
@@ -17,6 +17,15 @@ impl Rules {
         let mut prefixes = prefixes.map(String::as_str).chain([""]);
         exact.any(|name| self.allow_name(user, operation, name))
             || prefixes.any(|prefix| self.allow_extension(user, operation, prefix))
+    }
+
+    /// Returns whether a rule allows the operation on `*`, and none denies it on any topic.
+    #[must_use]
+    pub fn allow_every_topic(&self, user: Option<&str>, operation: Operation) -> bool {
+        let indexes = || self.rights_of(user).map(|rights| &rights.topics);
+        let mut verdicts = indexes().flat_map(|it| it.exact.values().chain(it.prefixes.values()));
+        indexes().any(|index| index.prefix_verdict("").allowed & bit(operation) != 0)
+            && verdicts.all(|verdict| verdict.denied & bit(operation) == 0)
     }
 
     fn allow_name(&self, user: Option<&str>, operation: Operation, name: &str) -> bool {
@@ -79,6 +88,23 @@ mod tests {
         ];
         for (rules, expected) in cases {
             assert_eq!(may_create(rules), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn one_denial_is_enough_to_lack_a_right_on_every_topic() {
+        let cases = [
+            ("+ ann read topic *", true),
+            ("+ * all topic *; - ann write topic a", true),
+            ("+ ann read topic a*", false),
+            ("+ ann write topic *", false),
+            ("+ ann read topic *; - ann read topic a", false),
+            ("+ ann read topic *; - * all topic a*", false),
+        ];
+        for (text, expected) in cases {
+            let rules = Rules::new(&Vec::from_iter(text.split(';').map(rule)));
+            let is_allowed = rules.allow_every_topic(Some("ann"), Operation::Read);
+            assert_eq!(is_allowed, expected, "{text}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use broker::FailedCopies;
 use bytes::Bytes;
 use compress::DecompressError;
 use kafka_protocol::ResponseError::{
@@ -66,7 +67,7 @@ pub(super) async fn check(
     records: Bytes,
     rules: Rules,
     budget: &Budget,
-) -> Result<Batch, Rejection> {
+) -> Result<(Batch, FailedCopies), Rejection> {
     let batch = check_header(records, rules)?;
     if batch.header().compression == Compression::None {
         return check_records(batch, rules);
@@ -116,9 +117,11 @@ fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
 }
 
 /// Also corrects the largest timestamp in the header, on which searches by time rely.
-fn check_records(batch: Batch, rules: Rules) -> Result<Batch, Rejection> {
+fn check_records(batch: Batch, rules: Rules) -> Result<(Batch, FailedCopies), Rejection> {
+    let records = compress::records(&batch)?;
+    let copies = FailedCopies::in_batch(&records);
     let (mut newest, mut lacks_keys, mut keyless) = (None, false, Vec::new());
-    for (index, record) in (0..).zip(compress::records(&batch)?.without_contents()) {
+    for (index, record) in (0..).zip(records.without_contents()) {
         let (_, record) = record?;
         newest = newest.max(record.timestamp);
         if rules.needs_keys && record.key.is_none() {
@@ -136,9 +139,9 @@ fn check_records(batch: Batch, rules: Rules) -> Result<Batch, Rejection> {
     match newest.filter(|it| *it != batch.header().max_timestamp) {
         Some(newest) => {
             let corrected = with_max_timestamp(batch.bytes(), newest.as_millis());
-            Ok(Batch::parse(corrected)?)
+            Ok((Batch::parse(corrected)?, copies))
         }
-        None => Ok(batch),
+        None => Ok((batch, copies)),
     }
 }
 
@@ -218,7 +221,7 @@ mod tests {
             let bytes = with_max_timestamp(&bytes, max_timestamp);
             prop_assert_eq!(mark(&bytes).is_some(), bytes.len() >= HEADER_BYTES);
             let rules = Rules { allows_zstd: true, needs_keys: false, keyless_max: 0, now };
-            if let Ok(batch) = check_header(bytes, rules).and_then(|it| check_records(it, rules)) {
+            if let Ok((batch, _)) = check_header(bytes, rules).and_then(|it| check_records(it, rules)) {
                 let records = compress::records(&batch).unwrap();
                 let newest = records.filter_map(|it| it.unwrap().1.timestamp).max();
                 prop_assert_eq!(newest, Some(batch.header().max_timestamp));

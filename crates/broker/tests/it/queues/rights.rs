@@ -1,0 +1,135 @@
+//! A queue's failed topic gives no access to the queue's topic.
+
+use std::time::Duration;
+
+use broker::{Acks, Client, Delayed, Due, NewQueue, Publish, QueueSettingsChange, Start};
+use model::{Header, Record};
+
+use super::{create, take};
+use crate::access::ann;
+use crate::node::{Engine, Node, error_code, record, topic};
+
+const SUPPORT: [&str; 4] = [
+    "allow ann alter group q",
+    "allow ann read topic dead",
+    "allow ann write topic dead",
+    "allow ann write topic archive",
+];
+
+fn with_failed_topic() -> QueueSettingsChange {
+    QueueSettingsChange {
+        failed_topic: Some(Some(topic("dead"))),
+        ..QueueSettingsChange::default()
+    }
+}
+
+async fn support(node: &Node, more: &[&str]) -> Client {
+    ann(&node.broker, &node.broker, &[&SUPPORT, more].concat()).await
+}
+
+/// Returns a record with the headers of a failed message of `queue`, whose topic is "t".
+fn copy_for(queue: &str) -> Record {
+    let header = |(name, value): (&str, &str)| Header {
+        name: format!("hark-failed-{name}").into(),
+        value: Some(value.to_owned().into()),
+    };
+    Record {
+        headers: [("queue", queue), ("topic", "t")].map(header).into(),
+        ..record("copy")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_without_a_topic_gets_a_failed_topic_only_from_a_reader_of_every_topic() {
+    let cases: [(&[&str], bool); 4] = [
+        (&[], false),
+        (&["allow ann read topic t"], false),
+        (&["allow ann read topic *", "deny ann read topic t"], false),
+        (&["allow ann read topic *"], true),
+    ];
+    for (rules, is_allowed) in cases {
+        let node = Node::new(Engine::Log).await;
+        let ann = support(&node, rules).await;
+        let new = |settings| NewQueue {
+            name: "q".to_owned(),
+            topic: None,
+            settings,
+        };
+        if is_allowed {
+            ann.create_queue(new(with_failed_topic())).await.unwrap();
+            ann.configure_queue("q", with_failed_topic()).await.unwrap();
+            continue;
+        }
+        let created = ann.create_queue(new(with_failed_topic()));
+        assert_eq!(error_code!(created), "not_authorized", "{rules:?}");
+        ann.create_queue(new(QueueSettingsChange::default()))
+            .await
+            .unwrap();
+        let configured = ann.configure_queue("q", with_failed_topic());
+        assert_eq!(error_code!(configured), "not_authorized", "{rules:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_writer_of_the_failed_topic_cannot_add_a_message_to_the_queue() {
+    let node = Node::new(Engine::Log).await;
+    node.topic("t", 1).await;
+    create(&node.broker, with_failed_topic()).await;
+    let ann = support(&node, &[]).await;
+    let publish =
+        |to: &str, queue| Publish::new(&topic(to), vec![record("other"), copy_for(queue)]);
+
+    assert_eq!(
+        error_code!(ann.publish(publish("dead", "q"), Acks::Usual)),
+        "not_authorized"
+    );
+    assert_eq!(
+        error_code!(ann.publish_each(publish("dead", "q"), Acks::None)),
+        "not_authorized"
+    );
+    for target in ["dead", "archive"].map(topic) {
+        let delayed = Delayed {
+            due: Due::After(Duration::from_millis(1)),
+            partition: None,
+            record: copy_for("q"),
+        };
+        assert_eq!(
+            error_code!(ann.schedule(&target, vec![delayed], Acks::Usual)),
+            "not_authorized"
+        );
+    }
+    // The queue is hidden behind more sources than are checked.
+    let decoys = (0..300).map(|n| copy_for(&format!("decoy-{n}")));
+    let hidden = Publish::new(&topic("dead"), decoys.chain([copy_for("q")]).collect());
+    assert_eq!(
+        error_code!(ann.publish(hidden, Acks::Usual)),
+        "not_authorized"
+    );
+
+    for (to, queue) in [("archive", "q"), ("dead", "unknown"), ("dead", "")] {
+        ann.publish(publish(to, queue), Acks::Usual).await.unwrap();
+    }
+    assert_eq!(ann.redrive("q", None).await.unwrap().count, 0);
+    take(&node.broker, []).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_writer_of_both_topics_may_publish_a_corrected_copy() {
+    let node = Node::new(Engine::Log).await;
+    node.topic("t", 1).await;
+    let ann = support(
+        &node,
+        &["allow ann read topic t", "allow ann write topic t"],
+    )
+    .await;
+    let new = NewQueue {
+        name: "q".to_owned(),
+        topic: Some((topic("t"), Start::Earliest)),
+        settings: with_failed_topic(),
+    };
+    ann.create_queue(new).await.unwrap();
+    let copy = Publish::new(&topic("dead"), vec![copy_for("q")]);
+    ann.publish(copy, Acks::Usual).await.unwrap();
+    assert_eq!(ann.redrive("q", None).await.unwrap().count, 1);
+    take(&node.broker, ["copy"]).await;
+}
