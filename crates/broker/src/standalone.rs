@@ -154,7 +154,7 @@ fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalo
         id: Some(ME),
         site: Site::EVERYWHERE,
         storage: StorageId::from_bytes(storage),
-        boot: catalog::new_boot_id(boot),
+        boot: catalog::new_boot_id(boot, catalog::Encryption::Off),
         known_boots: Vec::new(),
         addresses: Addresses::default(),
         rack: None,

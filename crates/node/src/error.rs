@@ -75,7 +75,7 @@ pub enum StartError {
     /// The handshake with a member showed that this process cannot take part in the cluster.
     #[error("{}", .0.reason)]
     Rejected(Rejection),
-    /// A member permanently denied the join request, with this message.
+    /// The node may not join its peers, for this reason.
     #[error("{0}")]
     JoinDenied(String),
     #[error(

@@ -31,6 +31,7 @@ use self::search::{Search, SearchOutcome};
 use self::sources::PeerSources;
 use crate::PeerAddress;
 use crate::discovery;
+use crate::encryption;
 use crate::error::{Result, StartError};
 use crate::plan::ClusterPlan;
 use crate::ports::NodeAddresses;
@@ -205,6 +206,9 @@ impl Join {
     }
 
     async fn found(&self) -> Result<JoinOutcome> {
+        let peers = self.configured_peers();
+        let checked = encryption::check_founder(&self.control, self.links.peers(), peers).await;
+        checked.map_err(|why| StartError::JoinDenied(why.to_string()))?;
         let mut reported = String::new();
         let mut founded = self.control.found(&self.introduction).await;
         while let Err(ControlError::Unavailable(why)) = founded {

@@ -9,6 +9,7 @@ mod access;
 mod client_ports;
 mod cluster;
 pub mod discovery;
+mod encryption;
 mod error;
 mod join;
 mod kafka;

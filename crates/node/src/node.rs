@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
+use catalog::Encryption;
 use control::{Control, ControlDeps, Loaded, Member};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
@@ -91,7 +92,7 @@ impl Node {
         let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
 
         // Load the node's identity, then start outgoing connections and Raft.
-        let loaded = storage::load_control(&plan.data).await?;
+        let loaded = storage::load_control(plan).await?;
         let state = loaded.observer();
         let id = state.member().map(|member| member.raft_id.node());
         let security = plan.cluster.load_security(id)?;
@@ -100,8 +101,10 @@ impl Node {
         let control = start_control(loaded, &links, clock).await?;
         storage::record_boot(plan, &control).await?;
 
-        // The store recovers while the node joins its cluster.
-        let store = storage::recover(plan, disk);
+        // The store recovers while the node joins its cluster. A new node without a key waits until it is admitted,
+        // because opening the store would make its data directory unencrypted for good.
+        let may_be_refused = id.is_none() && plan.encryption() == Encryption::Off;
+        let store = (!may_be_refused).then(|| storage::recover(plan, Arc::clone(&disk)));
         let join = Join::new(&plan.cluster, &own, &control, &links, clock, on_wait);
         let join = Arc::new(join);
         let opened = services::serve(ports.peer, &join)?;
@@ -126,6 +129,7 @@ impl Node {
             links: links.clone(),
             progress: join.progress.clone(),
         });
+        let store = store.unwrap_or_else(|| storage::recover(plan, disk));
         let store = registration.unless_failed(store).await?;
         let store = store.map_err(StartError::during("open the store"))??;
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
@@ -144,6 +148,7 @@ impl Node {
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
         tasks.spawn(notices::run(cluster));
+        tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
         let following = membership::follow_member_list(control.clone(), links.clone());
         tasks.spawn(following);
         tasks.spawn(async move { join.announce_to_fenced().await });
@@ -308,6 +313,7 @@ fn handler(
         hosts: plan.hosts.clone(),
         origins: plan.origins.clone(),
         serves_console: plan.serves_console,
+        shared_settings: plan.shared_settings.clone(),
         cluster_dir: plan
             .cluster
             .directory

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker::BrokerOptions;
+use catalog::Encryption;
 use door::TrustedProxy;
 use door_http::{HostName, Origin};
 use listener::Tls;
@@ -34,11 +35,23 @@ pub struct NodePlan {
     pub engine: Engine,
     pub name: String,
     pub sealer: Option<Arc<Sealer>>,
+    /// True if the node may join without `sealer` although other nodes encrypt.
+    pub allows_unencrypted: bool,
+    /// The settings that a new node should share, for `/status`.
+    pub shared_settings: Vec<String>,
     pub cluster: ClusterPlan,
     pub broker: BrokerOptions,
 }
 
 impl NodePlan {
+    pub(crate) const fn encryption(&self) -> Encryption {
+        match (&self.sealer, self.allows_unencrypted) {
+            (Some(_), _) => Encryption::On,
+            (None, true) => Encryption::Waived,
+            (None, false) => Encryption::Off,
+        }
+    }
+
     /// Returns the plan of a single node on free loopback ports, for running a node inside a test.
     pub fn standalone(data: &Path) -> Self {
         let any_port = ListenAddress::Ip(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
@@ -55,6 +68,8 @@ impl NodePlan {
             engine: Engine::Log,
             name: "node".to_owned(),
             sealer: None,
+            allows_unencrypted: false,
+            shared_settings: Vec::new(),
             cluster: ClusterPlan {
                 wanted: None,
                 site: Site::EVERYWHERE,

@@ -58,14 +58,15 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
 }
 
 /// Reads this node's identity and its last known catalog from `control.db`.
-pub(crate) async fn load_control(data: &Path) -> Result<Loaded> {
-    let path = control::SqliteStore::path_in(data);
+pub(crate) async fn load_control(plan: &NodePlan) -> Result<Loaded> {
+    let path = control::SqliteStore::path_in(&plan.data);
     let store = spawn_blocking(move || control::SqliteStore::open(&path)).await;
     let store = store.map_err(StartError::during("open the control database"))?;
     let options = ControlOptions {
         store: Arc::new(store.map_err(StartError::control)?),
         timings: Timings::product(),
         snapshot_after: None,
+        encryption: plan.encryption(),
     };
 
     let loaded = Control::load(options, &OsEntropy).await;

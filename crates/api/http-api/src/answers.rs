@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::admin::known_settings;
 use crate::lists::{
     AllPartitions, AllTopics, AssignedReplicas, Followers, InSync, Names, Nodes, Predecessors,
-    Publishers, Replicas, SkewedClocks, Subscriptions, UnavailableEntries, Warnings, assignment,
-    list, operations,
+    Publishers, Replicas, SharedSettings, SkewedClocks, Subscriptions, UnavailableEntries,
+    Warnings, assignment, list, operations,
 };
 use crate::{
     ClusterAnswer, ModeName, NodeNameMap, PredecessorAnswer, TopicConfig, UnavailableAnswer,
@@ -61,7 +61,7 @@ pub struct TopicAnswer {
     /// The topic id, 32 hexadecimal digits.
     pub id: String,
     pub mode: ModeName,
-    /// The number of replicas of each partition.
+    /// The number of replicas of each partition, once replicas that are being added or removed have settled.
     pub replication_factor: u16,
     /// The creation time.
     #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
@@ -288,6 +288,15 @@ pub struct TopicSubscribersAnswer {
     /// The ids of the nodes that are subscribed, explicitly or because a client reads the topic there.
     #[serde(deserialize_with = "list::<Nodes, _, _>")]
     pub nodes: Vec<u16>,
+    /// The entries of `nodes` that have subscribed. Omitted by earlier releases.
+    #[serde(default, deserialize_with = "list::<Nodes, _, _>")]
+    #[cfg_attr(feature = "schema", schemars(!default))]
+    pub subscribed: Vec<u16>,
+    /// The other entries of `nodes`: they store a gossip topic because a client has read it there recently. Omitted by
+    /// earlier releases.
+    #[serde(default, deserialize_with = "list::<Nodes, _, _>")]
+    #[cfg_attr(feature = "schema", schemars(!default))]
+    pub readers: Vec<u16>,
     /// The ids of the topic's assigned replicas, which store it even without a subscription.
     #[serde(deserialize_with = "list::<AssignedReplicas, _, _>")]
     pub homes: Vec<u16>,
@@ -336,6 +345,11 @@ pub struct StatusAnswer {
     #[serde(deserialize_with = "list::<Subscriptions, _, _>")]
     #[cfg_attr(feature = "schema", schemars(!default))]
     pub subscriptions: Vec<String>,
+    /// The entries of `subscriptions` that are listed only because a client has read them here recently. Omitted if
+    /// there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<Subscriptions, _, _>")]
+    pub recent_reads: Vec<String>,
     /// The current time according to the majority of the nodes' clocks. Omitted by earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
@@ -358,6 +372,10 @@ pub struct StatusAnswer {
     /// The absolute path of the node's `--cluster-dir`. Omitted if connections between nodes are not protected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_dir: Option<String>,
+    /// The settings of this node that a new node should have too, each as `NAME=VALUE`, or as `NAME` for a switch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<SharedSettings, _, _>")]
+    pub shared_settings: Vec<String>,
     /// The earliest expiry time among the node's client-facing certificate chain and the client CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<i64>,

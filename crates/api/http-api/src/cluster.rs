@@ -84,6 +84,9 @@ pub struct NodeAnswer {
     /// The node's disk usage, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskAnswer>,
+    /// True if the node encrypts the records that it stores. Omitted if its release does not announce that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
     /// True if this node is the controller.
     pub controller: bool,
     /// The node's Raft role.

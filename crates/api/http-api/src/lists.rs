@@ -72,6 +72,7 @@ list_fields! {
     Findings, "diagnosis", 1 << 10;
     Operations, "allowed", 1 << 10;
     Warnings, "warnings", 1 << 10;
+    SharedSettings, "shared_settings", 1 << 16;
     Nodes, "nodes", NODES;
     Leaders, "leaders", NODES;
     Names, "names", NODES;

@@ -166,7 +166,9 @@ impl Hub {
     }
 
     pub(crate) fn register(&self, id: NodeId) {
-        self.register_with(id, catalog::new_boot_id);
+        self.register_with(id, |random| {
+            catalog::new_boot_id(random, catalog::Encryption::Off)
+        });
     }
 
     /// Registers a node of a release that announces no version.

@@ -87,6 +87,10 @@ pub struct ServeOptions {
     /// as `ID:64 hexadecimal digits`). HARK_STORAGE_KEY can hold the same text instead.
     #[arg(long, env = "HARK_ENCRYPTION_KEY_FILE", value_name = "FILE")]
     pub encryption_key_file: Option<PathBuf>,
+    /// Join a cluster whose nodes encrypt their records, although this node has no key and stores
+    /// them in the clear.
+    #[arg(long, env = "HARK_ALLOW_UNENCRYPTED", value_parser = BoolishValueParser::new())]
+    pub allow_unencrypted: bool,
     /// Certificate for clients (PEM, followed by intermediate ones). The files for TLS are read again
     /// when they change.
     #[arg(help_heading = SECURITY, long, env = "HARK_TLS_CERT", value_name = "FILE")]
@@ -229,6 +233,7 @@ impl ServeOptions {
             store: self.store.or(fallback.store),
             node_name: self.node_name.or(fallback.node_name),
             encryption_key_file: self.encryption_key_file.or(fallback.encryption_key_file),
+            allow_unencrypted: self.allow_unencrypted || fallback.allow_unencrypted,
             tls_cert: self.tls_cert.or(fallback.tls_cert),
             tls_key: self.tls_key.or(fallback.tls_key),
             tls_client_ca: self.tls_client_ca.or(fallback.tls_client_ca),

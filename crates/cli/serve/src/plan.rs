@@ -2,6 +2,7 @@
 
 mod access;
 mod cluster;
+mod shared;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -30,6 +31,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let (defaults, topic_defaults) = (BrokerOptions::default(), topic_defaults(&options)?);
     let cluster = cluster::plan(&options)?;
     let access = access::plan(&options)?;
+    let shared_settings = shared::settings(&options);
     // The prefix `0d` marks a decimal id, and is not part of the name.
     let id = options.id.map(|id| match id.strip_prefix("0d") {
         Some(digits) => digits.to_owned(),
@@ -75,9 +77,12 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         engine: options.store.map_or(Engine::Log, EngineArg::engine),
         name,
         sealer,
+        allows_unencrypted: options.allow_unencrypted,
+        shared_settings,
         cluster,
         broker: BrokerOptions {
             node_name,
+            names_nodes_in_messages: true,
             auto_create_topics: !options.no_auto_create_topics,
             default_partitions: partitions,
             default_copies: copies,

@@ -53,6 +53,8 @@ pub struct ControlOptions {
     pub timings: Timings,
     /// The number of log entries between snapshots, or `None` for the default.
     pub snapshot_after: Option<u64>,
+    /// The encryption of this node's records, which its boot id announces.
+    pub encryption: catalog::Encryption,
 }
 
 pub(crate) struct Inner {

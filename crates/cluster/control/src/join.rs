@@ -27,7 +27,7 @@ pub enum NotJoined {
 
 impl Control {
     /// Proposes the registration of a new node, or of a new boot of a member. A process may register only itself, and
-    /// only under an id that its certificate allows.
+    /// only under an id that its certificate allows. A new node must encrypt its records if a member does.
     ///
     /// # Errors
     /// After [`NotJoined::NotNow`] the registration may still take effect. Retrying is safe.
@@ -37,6 +37,8 @@ impl Control {
             let why = "the node that was asked is about to become a member itself";
             return Err(NotJoined::NotNow(why.to_owned()));
         }
+        let encrypts = self.view().check_encryption(&registration);
+        encrypts.map_err(|why| NotJoined::Never(why.to_string()))?;
         match self.propose(Command::Register(registration)).await {
             Ok(outcome) => Ok(Ok(outcome)),
             Err(ProposeError::Refused(refusal)) => Ok(Err(refusal)),

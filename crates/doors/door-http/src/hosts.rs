@@ -4,6 +4,7 @@
 //! same-origin. Only the host name reveals this. So a node rejects names that anyone could register, unless they are
 //! allowed with `--allow-host`. IP addresses and names without a dot cannot be registered, and are always accepted.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
@@ -56,6 +57,16 @@ impl TryFrom<String> for HostName {
 
     fn try_from(text: String) -> Result<Self, String> {
         text.parse()
+    }
+}
+
+impl fmt::Display for HostName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Name::Any => f.write_str("*"),
+            Name::Suffix(end) => write!(f, "*{end}"),
+            Name::Exact(name) => f.write_str(name),
+        }
     }
 }
 

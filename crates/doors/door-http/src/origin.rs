@@ -1,5 +1,6 @@
 //! The values of `--allow-origin`: origins (RFC 6454) of web pages, apps and browser extensions, with optional wildcards.
 
+use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
@@ -83,6 +84,17 @@ impl FromStr for Origin {
                  capacitor://localhost"
             )
         })
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", self.scheme, self.host)?;
+        match self.port {
+            Port::Default => Ok(()),
+            Port::Number(port) => write!(f, ":{port}"),
+            Port::Any => f.write_str(":*"),
+        }
     }
 }
 

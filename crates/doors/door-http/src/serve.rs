@@ -39,6 +39,8 @@ pub struct ServerOptions {
     pub serves_console: bool,
     /// The directory with the node-to-node certificate, which `GET /status` reports.
     pub cluster_dir: Option<PathBuf>,
+    /// The settings that a new node should share, which `GET /status` reports.
+    pub shared_settings: Vec<String>,
     /// The address for Kafka clients, which `GET /status` reports.
     pub kafka_address: Option<String>,
     /// Receives each broker map that a discovery service pushes.
@@ -53,6 +55,7 @@ impl Default for ServerOptions {
             origins: Vec::new(),
             serves_console: true,
             cluster_dir: None,
+            shared_settings: Vec::new(),
             kafka_address: None,
             on_broker_map: None,
         }

@@ -44,6 +44,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         reason,
         waits_for: status.waits_for,
         subscriptions: names(status.subscriptions),
+        recent_reads: names(status.recent_reads),
         time: Some(door.client().now().as_millis()),
         clocks_off: status.clocks_off.into_iter().map(clock).collect(),
         login: Some(door.client().login_mode().as_str().to_owned()),
@@ -54,6 +55,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
             .cluster_dir
             .as_ref()
             .map(|dir| dir.display().to_string()),
+        shared_settings: door.options().shared_settings.clone(),
         certificate_expires: door
             .listener()
             .tls()

@@ -3,6 +3,7 @@
 //! Each proxy appends the address of its peer to a list (`X-Forwarded-For`), and the client can forge the entries
 //! before that. So the list is read from the right, and only as long as the previous hop is a trusted proxy.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
@@ -11,6 +12,12 @@ use ipnet::{IpNet, Ipv4Net};
 /// The address or network of proxies that are trusted to report client addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedProxy(IpNet);
+
+impl fmt::Display for TrustedProxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
 
 impl FromStr for TrustedProxy {
     type Err = String;

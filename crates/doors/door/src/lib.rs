@@ -241,6 +241,7 @@ impl Door {
         let exposure = exposure.map(str::to_owned);
         let certificates = self.certificates().flat_map(|it| it.warnings(now));
         let security = exposure.into_iter().chain(certificates);
+        let security = security.chain(self.client.encryption_warning());
         security.chain(extra.warnings).collect()
     }
 

@@ -3,6 +3,7 @@
 mod cluster;
 mod commands;
 mod connection;
+mod encryption;
 mod limits;
 mod pages;
 mod starts;

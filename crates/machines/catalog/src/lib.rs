@@ -14,6 +14,7 @@ mod admit;
 mod apply;
 mod codec;
 mod command;
+mod encryption;
 mod guard;
 mod load;
 mod node;
@@ -40,6 +41,7 @@ pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, Us
 pub use admit::Claim;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
+pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use guard::{Basis, Guarded};
 pub use load::Load;
 pub use node::{Addresses, Node, NodeState, RaftId};

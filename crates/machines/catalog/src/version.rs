@@ -1,34 +1,41 @@
 //! The protocol version that each node supports.
 //!
-//! A node announces its version in its boot id: 9 random bytes, [`MARKER`], and the version. So the catalog records it
-//! with every registration, in bytes that earlier releases store unchanged. Their boot ids are entirely random and
-//! announce nothing. See `docs/decisions/2026-12-26-versions.md`.
+//! A node announces its version in its boot id: 8 random bytes, its [`Encryption`], [`MARKER`], and the version. So the
+//! catalog records it with every registration, in bytes that earlier releases store unchanged. Their boot ids are entirely
+//! random and announce nothing. See `docs/decisions/2026-12-26-versions.md`.
 
 use model::BootId;
 
-use crate::{Catalog, Node};
+use crate::{Catalog, Encryption, Node};
 
-pub const NEWEST_VERSION: u8 = 14;
+pub const NEWEST_VERSION: u8 = 15;
 
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
 const MARKER: [u8; 6] = *b"hark-v";
 
-/// Returns a boot id that keeps the first 9 bytes of `random` and announces [`NEWEST_VERSION`].
-pub fn new_boot_id(random: [u8; 16]) -> BootId {
+/// Returns a boot id that keeps the first 8 bytes of `random`, and announces `encryption` and [`NEWEST_VERSION`].
+pub fn new_boot_id(random: [u8; 16], encryption: Encryption) -> BootId {
     let mut bytes = random;
-    let suffix = MARKER.into_iter().chain([NEWEST_VERSION]);
+    let suffix = [encryption as u8]
+        .into_iter()
+        .chain(MARKER)
+        .chain([NEWEST_VERSION]);
     for (byte, value) in bytes.iter_mut().rev().zip(suffix.rev()) {
         *byte = value;
     }
     BootId::from_bytes(bytes)
 }
 
+pub(crate) fn version_of(boot: BootId) -> Option<u8> {
+    let [rest @ .., version] = boot.as_bytes();
+    rest.ends_with(&MARKER).then_some(*version)
+}
+
 impl Node {
     /// Returns the version that the node announced at its last registered boot. Releases before version 10 announce
     /// none.
     pub fn announced_version(&self) -> Option<u8> {
-        let [rest @ .., version] = self.boot.as_bytes();
-        rest.ends_with(&MARKER).then_some(*version)
+        version_of(self.boot)
     }
 }
 

@@ -190,6 +190,7 @@ mod tests {
             version: None,
             health: None,
             disk: None,
+            encrypted: None,
             controller: id == 0,
             role: role.into(),
             state: "active".into(),

@@ -51,7 +51,7 @@ impl Control {
         Ok(Loaded {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),
-                boot: catalog::new_boot_id(draw(entropy)),
+                boot: catalog::new_boot_id(draw(entropy), options.encryption),
                 catalog: views.catalog.subscribe(),
             },
             timings: options.timings,

@@ -144,6 +144,7 @@ impl World {
             store,
             timings: self.timings.clone(),
             snapshot_after: self.snapshot_after,
+            encryption: catalog::Encryption::Off,
         };
         let port = Arc::new(Port::new(id, self.shared.clone()));
         let opened = Control::open(options, deps(&port)).await;

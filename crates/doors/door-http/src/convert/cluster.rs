@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use broker::environment::NodeOverview;
-use broker::{Client, DiskSpace, Monitor, NodeHealth, NodeNames};
+use broker::{Client, DiskSpace, Encryption, Monitor, NodeHealth, NodeNames};
 use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer, NodeNameMap};
 
 use model::NodeId;
@@ -70,6 +70,7 @@ fn node_answer(
         version: node.release.clone(),
         health: health.map(|health| Cow::Borrowed(health.condition.as_str())),
         disk: health.and_then(|health| health.disk).map(disk_answer),
+        encrypted: Encryption::of(node.registered.boot).map(|it| it == Encryption::On),
         controller: node.is_controller,
         role: Cow::Borrowed(node.role.as_str()),
         state: Cow::Borrowed(node.registered.state.as_str()),

@@ -2,6 +2,8 @@
 //!
 //! The cluster is not changed. A node registers when it starts, so the suggested id is free now but not reserved.
 
+mod settings;
+
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -16,6 +18,8 @@ use terminal::advice::option;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
+
+use self::settings::SharedSettings;
 
 const HOST: &str = "HOST";
 /// Maximum number of addresses in `--peers`. One reachable peer is enough to join.
@@ -58,18 +62,23 @@ struct Plan {
     /// Options for client TLS that only the operator can fill in.
     #[serde(skip_serializing_if = "Option::is_none")]
     tls: Option<&'static str>,
+    /// Files and settings that the operator must provide.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
 }
 
+/// The configuration of the responding node, which the new one copies.
 #[derive(Debug, Default)]
-struct Protection {
+struct Template {
     has_certificates: bool,
     /// The directory on this machine that holds the key of the cluster's authority.
     authority: Option<PathBuf>,
     /// The options with which the answering node serves TLS to clients.
     client_tls: Option<&'static str>,
+    shared: SharedSettings,
 }
 
-impl Protection {
+impl Template {
     fn of(status: &StatusAnswer) -> Self {
         let cluster_dir = status.cluster_dir.as_deref().map(Path::new);
         Self {
@@ -80,6 +89,7 @@ impl Protection {
                 Some("optional") => Some("--tls-cert FILE --tls-key FILE"),
                 _ => None,
             },
+            shared: SharedSettings(status.shared_settings.clone()),
         }
     }
 }
@@ -112,7 +122,7 @@ const OPEN_PORTS_FIRST: &str = "The nodes that run now can be reached from their
 
 pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
     let status: StatusAnswer = context.client.call(&Request::get(&["status"])).await?;
-    let plan = plan(args, &status.cluster, &Protection::of(&status))?;
+    let plan = plan(args, &status.cluster, &Template::of(&status))?;
     match context.out.format {
         Format::Json => context.out.json(&plan)?,
         Format::Table => context.out.line(&plan.text())?,
@@ -120,16 +130,16 @@ pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
     context.out.flush()
 }
 
-fn plan(args: &AddArgs, cluster: &ClusterAnswer, protection: &Protection) -> Outcome<Plan> {
+fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome<Plan> {
     let id = match args.site {
         Some(_) => None,
         None => Some(free_id(cluster)?),
     };
     let all_here = cluster.nodes.iter().all(|node| is_loopback(&node.peer));
     let is_local = all_here && args.host.as_deref().is_none_or(is_loopback);
-    let authority = protection.authority.as_deref();
+    let authority = template.authority.as_deref();
     let dir = authority.unwrap_or_else(|| Path::new(CLUSTER_DIR));
-    let init = (protection.has_certificates || !is_local).then(|| {
+    let init = (template.has_certificates || !is_local).then(|| {
         let whom = id.map_or_else(
             || "--any".to_owned(),
             |id| format!("--ids {}", id.argument()),
@@ -144,14 +154,15 @@ fn plan(args: &AddArgs, cluster: &ClusterAnswer, protection: &Protection) -> Out
     Ok(Plan {
         id: id.map(|id| id.0),
         changed: false,
-        serve: serve(args, cluster, id, is_local, cluster_dir),
-        first: (all_here && !is_local).then_some(match protection.has_certificates {
+        serve: serve(args, cluster, id, is_local, cluster_dir) + &template.shared.options(),
+        first: (all_here && !is_local).then_some(match template.has_certificates {
             true => OPEN_PORTS_FIRST,
             false => OPEN_FIRST,
         }),
         copy: (!is_local).then_some(made),
         needs_authority: init.is_some() && authority.is_none(),
-        tls: protection.client_tls,
+        tls: template.client_tls,
+        notes: template.shared.notes(args, cluster, is_local),
         init,
     })
 }
@@ -235,10 +246,12 @@ impl Plan {
             None => "\nStart it with:".to_owned(),
         };
         text += &format!("\n  {}\n", self.serve);
+        // Earlier releases report no shared settings.
+        let tls = self.tls.filter(|_| !self.serve.contains(" --tls-cert"));
         text.extend(
-            self.tls
-                .map(|tls| format!("To serve clients over TLS like this cluster, add {tls}.\n")),
+            tls.map(|tls| format!("To serve clients over TLS like this cluster, add {tls}.\n")),
         );
+        text.extend(self.notes.iter().map(|note| format!("{note}\n")));
         text + "\nReplicas move to the new node automatically."
     }
 }
@@ -262,6 +275,7 @@ mod tests {
             version: None,
             health: None,
             disk: None,
+            encrypted: None,
             controller: false,
             role: "voter".into(),
             state: "active".into(),
@@ -291,7 +305,7 @@ mod tests {
     }
 
     fn plan(args: &AddArgs, cluster: &ClusterAnswer) -> Outcome<Plan> {
-        super::plan(args, cluster, &Protection::default())
+        super::plan(args, cluster, &Template::default())
     }
 
     fn args() -> AddArgs {

@@ -29,11 +29,15 @@ pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static s
 
 /// Returns a node for use in a sentence: `1`, or `1 (B)` if it has a name.
 pub(in crate::commands) fn node_label(cluster: &ClusterAnswer, id: u16) -> String {
-    let node = cluster.nodes.iter().find(|node| node.id == id);
-    match node.and_then(|node| node.name.as_ref()) {
+    match node_name(cluster, id) {
         Some(name) => format!("{id} ({name})"),
         None => id.to_string(),
     }
+}
+
+pub(in crate::commands) fn node_name(cluster: &ClusterAnswer, id: u16) -> Option<&str> {
+    let node = cluster.nodes.iter().find(|node| node.id == id);
+    node?.name.as_deref()
 }
 
 fn corner(cluster: &ClusterAnswer) -> String {
@@ -64,6 +68,8 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     if has_names {
         header.insert(1, "NAME");
     }
+    let has_encryption = cluster.nodes.iter().any(|it| it.encrypted == Some(true));
+    header.extend(has_encryption.then_some("ENCRYPTED"));
     let mut table = Table::new(&header);
     for node in &cluster.nodes {
         let round_trip = match node.round_trip_us {
@@ -81,7 +87,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
             state(node),
             disk(node),
             node.version.clone().unwrap_or_else(|| "-".to_owned()),
-            neighbours(node),
+            neighbours(node, cluster),
             node.http.clone(),
             node.peer.clone(),
             node.rack.clone().unwrap_or_else(|| "-".to_owned()),
@@ -89,6 +95,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         if has_names {
             row.insert(1, node.name.clone().unwrap_or_else(|| "-".to_owned()));
         }
+        row.extend(has_encryption.then(|| encrypted(node).to_owned()));
         table.row(row);
     }
     table
@@ -129,11 +136,20 @@ fn disk(node: &NodeAnswer) -> String {
     }
 }
 
-fn neighbours(node: &NodeAnswer) -> String {
-    let ids: Vec<String> = node.neighbours.iter().map(u16::to_string).collect();
-    match ids.is_empty() {
+const fn encrypted(node: &NodeAnswer) -> &'static str {
+    match node.encrypted {
+        Some(true) => "yes",
+        Some(false) => "no",
+        None => "-",
+    }
+}
+
+fn neighbours(node: &NodeAnswer, cluster: &ClusterAnswer) -> String {
+    let label = |id: &u16| node_name(cluster, *id).map_or_else(|| id.to_string(), str::to_owned);
+    let labels: Vec<String> = node.neighbours.iter().map(label).collect();
+    match labels.is_empty() {
         true => "-".to_owned(),
-        false => ids.join(","),
+        false => labels.join(","),
     }
 }
 
@@ -155,6 +171,7 @@ mod tests {
             version: (id != 2).then(|| "0.2.0".to_owned()),
             health: None,
             disk: None,
+            encrypted: None,
             controller: false,
             role: "voter".into(),
             state: "active".into(),

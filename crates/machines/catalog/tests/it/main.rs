@@ -7,6 +7,7 @@ mod admission;
 mod clusters;
 mod codec;
 mod configuration;
+mod encryption;
 mod guard;
 mod identity;
 mod loss;

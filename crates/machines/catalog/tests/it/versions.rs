@@ -1,12 +1,12 @@
 //! The versions that nodes announce in their boot ids.
 
-use catalog::{Catalog, Command, NEWEST_VERSION, Registration, new_boot_id};
+use catalog::{Catalog, Command, Encryption, NEWEST_VERSION, Registration, new_boot_id};
 use model::BootId;
 
 use crate::clusters::{applied, boot, cluster, forget, node, register, set_fenced, start};
 
 /// Registers another boot of node `id` of [`cluster`].
-fn restart(catalog: &mut Catalog, id: u8, boot: BootId) {
+pub(crate) fn restart(catalog: &mut Catalog, id: u8, boot: BootId) {
     let registration = Registration {
         boot,
         known_boots: vec![node(catalog, id.into()).boot],
@@ -19,15 +19,18 @@ fn upgraded(nodes: u8) -> Catalog {
     let mut catalog = cluster(nodes);
     for id in 0..nodes {
         assert!(!catalog.all_understand(1), "node {id} has not announced");
-        restart(&mut catalog, id, new_boot_id([id; 16]));
+        restart(&mut catalog, id, new_boot_id([id; 16], Encryption::Off));
     }
     catalog
 }
 
 #[test]
 fn a_boot_id_ends_with_the_marker_and_the_version() {
-    let expected = [&[7; 9][..], b"hark-v", &[NEWEST_VERSION]].concat();
-    assert_eq!(new_boot_id([7; 16]).as_bytes()[..], expected);
+    let expected = [&[7; 8][..], &[0], b"hark-v", &[NEWEST_VERSION]].concat();
+    assert_eq!(
+        new_boot_id([7; 16], Encryption::Off).as_bytes()[..],
+        expected
+    );
 }
 
 #[test]

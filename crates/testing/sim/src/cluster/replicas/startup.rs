@@ -69,7 +69,7 @@ impl World {
             Violation::new(S2, format!("node {} does not start: {error}", place.id))
         })?;
         let files = place.next_files().map_err(|error| broken(&error))?;
-        let boot = catalog::new_boot_id(bytes(seed, 2));
+        let boot = catalog::new_boot_id(bytes(seed, 2), catalog::Encryption::Off);
         let claim = Claim {
             cluster,
             id: Some(place.id),

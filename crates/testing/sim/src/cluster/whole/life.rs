@@ -144,6 +144,7 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
             store: place.disk.open(),
             timings: place.clocks.timings(&state.timings),
             snapshot_after: Some(state.snapshot_after),
+            encryption: catalog::Encryption::Off,
         };
         let network = Arc::new(Wire {
             world: world.clone(),

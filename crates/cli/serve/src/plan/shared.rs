@@ -1,0 +1,93 @@
+//! Lists the settings that all nodes of a cluster should share. `hark node add` prints them.
+
+use std::fmt::Display;
+use std::path::{Path, absolute};
+
+use crate::ServeOptions;
+
+#[derive(Debug, Default)]
+struct Settings(Vec<String>);
+
+/// Returns each setting as `NAME=VALUE`, or as `NAME` for a switch. Holds the paths of secrets, but no secret.
+pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
+    let mut all = Settings::default();
+    all.values("store", options.store.map(|it| it.engine().name()));
+    all.file(
+        "encryption-key-file",
+        options.encryption_key_file.as_deref(),
+    );
+    all.file("tls-cert", options.tls_cert.as_deref());
+    all.file("tls-key", options.tls_key.as_deref());
+    all.file("tls-client-ca", options.tls_client_ca.as_deref());
+    all.switch("tls-only", options.tls_only);
+    all.switch("require-login", options.require_login);
+    all.values("allow-host", &options.allow_host);
+    all.values("allow-origin", &options.allow_origin);
+    all.values("trusted-proxy", &options.trusted_proxy);
+    all.switch("no-ui", options.no_ui);
+    all.switch("no-auto-create-topics", options.no_auto_create_topics);
+    all.values("default-partitions", options.default_partitions);
+    all.values(
+        "default-mode",
+        options.default_mode.map(|it| it.mode().as_str()),
+    );
+    all.values(
+        "default-replication-factor",
+        options.default_replication_factor,
+    );
+    all.values("retention", options.retention);
+    all.values("retention-bytes", options.retention_bytes);
+    all.values("segment-bytes", options.segment_bytes);
+    all.values("max-message-bytes", options.max_message_bytes);
+    all.values("retention-interval", options.retention_interval);
+    all.values("commit-retention", options.commit_retention);
+    all.values("rebalance-delay", options.rebalance_delay);
+    all.values("discovery", &options.discovery);
+    all.0
+}
+
+impl Settings {
+    fn values(&mut self, name: &str, values: impl IntoIterator<Item: Display>) {
+        let values = values.into_iter();
+        self.0.extend(values.map(|value| format!("{name}={value}")));
+    }
+
+    fn file(&mut self, name: &str, path: Option<&Path>) {
+        let path = path.map(|path| absolute(path).unwrap_or_else(|_| path.to_owned()));
+        self.values(name, path.as_deref().map(Path::display));
+    }
+
+    fn switch(&mut self, name: &str, is_on: bool) {
+        self.0.extend(is_on.then(|| name.to_owned()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, Command, FromArgMatches as _};
+
+    use super::*;
+
+    /// The options that describe one node. Every other option must be shared.
+    const OWN: &str = "data http kafka node-name allow-unencrypted first-user-file id site peers peers-file bootstrap \
+        peer-address advertise advertise-http rack cluster-dir log-level check";
+
+    #[test]
+    fn every_setting_that_is_not_a_nodes_own_is_listed_as_it_was_given() {
+        let given = "store=sqlite encryption-key-file=/k tls-cert=/c tls-key=/p tls-client-ca=/a tls-only require-login \
+            allow-host=*.a.example allow-host=* allow-origin=https://*.b.example:* allow-origin=http://c:81 \
+            trusted-proxy=10.0.0.0/24 no-ui no-auto-create-topics default-partitions=4 default-mode=gossip \
+            default-replication-factor=2 retention=7d retention-bytes=1GiB segment-bytes=2MiB max-message-bytes=100001 \
+            retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1";
+        let given = Vec::from_iter(given.split(' '));
+        let serve = ServeOptions::augment_args(Command::new("serve").no_binary_name(true));
+        for option in serve.get_arguments().filter_map(|it| it.get_long()) {
+            let mut names = given.iter().filter_map(|it| it.split('=').next());
+            let is_own = OWN.split(' ').any(|it| it == option);
+            assert_ne!(names.any(|it| it == option), is_own, "--{option}");
+        }
+        let matches = serve.get_matches_from(given.iter().map(|it| format!("--{it}")));
+        let options = ServeOptions::from_arg_matches(&matches).unwrap();
+        assert_eq!(settings(&options), given);
+    }
+}

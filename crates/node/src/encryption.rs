@@ -1,0 +1,51 @@
+//! Keeps the records of a cluster that encrypts off nodes that do not. Members refuse such a node when it joins.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use catalog::{Encryption, EncryptionRequired};
+use control::Control;
+use futures_util::future::join_all;
+use peer::{Peers, Target};
+
+use crate::PeerAddress;
+
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Fails if this node, which is about to found a cluster, has no key although one of its peers has. No member exists yet
+/// that could refuse it.
+pub(crate) async fn check_founder(
+    control: &Control,
+    peers: &Peers,
+    addresses: impl Future<Output = BTreeSet<PeerAddress>>,
+) -> Result<(), EncryptionRequired> {
+    if Encryption::of(control.boot()) != Some(Encryption::Off) {
+        return Ok(());
+    }
+    let has_key = async |address: PeerAddress| {
+        let claim = peers
+            .who(&Target::anybody(address.to_string()), CLAIM_TIMEOUT)
+            .await;
+        claim.is_ok_and(|claim| Encryption::of(claim.boot) == Some(Encryption::On))
+    };
+    let keys = join_all(addresses.await.into_iter().map(has_key)).await;
+    match keys.contains(&true) {
+        true => Err(EncryptionRequired::NoKey),
+        false => Ok(()),
+    }
+}
+
+/// Logs the nodes that do not encrypt although others do, whenever they change.
+pub(crate) async fn warn_while_mixed(control: Control) {
+    let (mut catalogs, mut logged) = (control.watch(), None);
+    loop {
+        let unencrypted = catalogs.borrow_and_update().unencrypted_nodes();
+        if let Some(nodes) = unencrypted.as_ref().filter(|_| unencrypted != logged) {
+            tracing::warn!("{nodes}");
+        }
+        logged = unencrypted;
+        if catalogs.changed().await.is_err() {
+            return;
+        }
+    }
+}
