@@ -12,7 +12,7 @@
 //! the rest                       the AES-256-GCM ciphertext and tag
 //! ```
 //!
-//! `docs/security.md` has the details, and `docs/sealed-vectors.json` has test vectors.
+//! `docs/formats.md` has the details, and `docs/sealed-vectors.json` has test vectors.
 
 mod keys;
 mod open;

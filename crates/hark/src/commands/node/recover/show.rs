@@ -185,7 +185,7 @@ mod tests {
             becomes: Some("new".to_owned()),
         };
         let steps = answer.next_steps(Action::Recover);
-        let page = include_str!("../../../../../../docs/operations.md");
+        let page = include_str!("../../../../../../docs/recovery.md");
         for text in [steps.as_str(), page] {
             let given_up = text.matches("ID --lose-partitions").count();
             assert_eq!(given_up, 2, "{text}");
