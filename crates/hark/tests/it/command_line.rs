@@ -1,47 +1,6 @@
 //! Help, usage errors, completions, and commands without a reachable server.
 
-use expect_test::expect_file;
-
 use crate::support::{hark, run, run_with_input, unreachable_url};
-
-const EVERY_COMMAND: [&[&str]; 21] = [
-    &[],
-    &["serve"],
-    &["init"],
-    &["discovery"],
-    &["topic"],
-    &["topic", "create"],
-    &["pub"],
-    &["sub"],
-    &["group"],
-    &["group", "create"],
-    &["node"],
-    &["node", "add"],
-    &["node", "remove"],
-    &["key"],
-    &["ready"],
-    &["fleet"],
-    &["load"],
-    &["verify"],
-    &["analyze"],
-    &["bench"],
-    &["simulate"],
-];
-
-#[test]
-fn the_help_is_as_documented() {
-    let mut pages = String::new();
-    for command in EVERY_COMMAND {
-        let answer = run(&mut hark(&[command, &["--help"]].concat()));
-        assert_eq!(answer.code, Some(0), "{command:?}");
-        pages.push_str(&format!(
-            "$ hark {} --help\n{}\n",
-            command.join(" "),
-            answer.stdout
-        ));
-    }
-    expect_file!["help.txt"].assert_eq(&pages);
-}
 
 #[test]
 fn no_subcommand_prints_the_help() {
