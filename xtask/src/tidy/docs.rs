@@ -1,43 +1,82 @@
-//! Checks that links between docs resolve, and that decisions are named by date.
+//! Checks that links between docs resolve, including their anchors, that the README's index has every page, and that
+//! decisions are named by date.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
 
 use super::{files, read, shown};
 
+const INDEX_HEADING: &str = "\n## Documentation\n";
+
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
+    let readme = read(&root.join("README.md"))?;
+    let index = readme.split_once(INDEX_HEADING).unwrap_or_default().1;
+    let indexed = BTreeSet::from_iter(links(index).map(|(file, _)| root.join(file)));
     let mut found = Vec::new();
     for path in files(root, "md")? {
-        let text = read(&path)?;
+        let mut problems = dead_links(&path)?;
         let dir = path.parent().unwrap_or(root);
-        for target in links(&text) {
-            let file = target.split('#').next().unwrap_or_default();
-            if !file.is_empty() && !dir.join(file).exists() {
-                found.push(format!("{}: dead link to {target}", shown(root, &path)));
-            }
+        let name = path.file_name().and_then(|name| name.to_str());
+        if dir == root.join("docs") && !indexed.contains(&path) {
+            problems.push("add it to the index in README.md".to_owned());
         }
-        let name = path
-            .file_name()
-            .and_then(|name| name.to_str())
-            .unwrap_or_default();
-        if dir.ends_with("docs/decisions") && !dated(name) {
-            found.push(format!(
-                "{}: name it YYYY-MM-DD-slug.md",
-                shown(root, &path)
-            ));
+        if dir.ends_with("docs/decisions") && !name.is_some_and(dated) {
+            problems.push("name it YYYY-MM-DD-slug.md".to_owned());
+        }
+        let page = shown(root, &path);
+        found.extend(problems.iter().map(|problem| format!("{page}: {problem}")));
+    }
+    Ok(found)
+}
+
+fn dead_links(page: &Path) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for (file, anchor) in links(&read(page)?) {
+        let target = match file {
+            "" => page.to_owned(),
+            file => page.with_file_name(file),
+        };
+        let is_page = target.extension().is_some_and(|it| it == "md");
+        if !target.exists() {
+            found.push(format!("dead link to {file}"));
+        } else if is_page && !anchor.is_empty() && !anchors(&read(&target)?).contains(anchor) {
+            found.push(format!("no heading for the link to {file}#{anchor}"));
         }
     }
     Ok(found)
 }
 
-/// Returns the targets of the `[text](target)` links within the repository.
-fn links(text: &str) -> impl Iterator<Item = &str> {
+/// Returns the file and the anchor of each `[text](file#anchor)` link within the repository. Either may be empty.
+fn links(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.split("](")
         .skip(1)
         .filter_map(|rest| rest.split_once(')'))
         .map(|(target, _)| target)
         .filter(|target| !target.contains("://") && !target.contains(char::is_whitespace))
+        .map(|target| target.split_once('#').unwrap_or((target, "")))
+}
+
+/// Returns the anchors that GitHub derives from the headings. A repeated heading gets the suffix `-1`, `-2` and so on.
+fn anchors(text: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let mut is_code = false;
+    for line in text.lines() {
+        is_code ^= line.trim_start().starts_with("```");
+        let title = line.trim_start_matches('#');
+        if is_code || title == line || !title.starts_with(' ') {
+            continue;
+        }
+        let mut slug = title.trim().to_lowercase().replace(' ', "-");
+        slug.retain(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
+        let (mut anchor, mut repeats) = (slug.clone(), 0);
+        while !found.insert(anchor) {
+            repeats += 1;
+            anchor = format!("{slug}-{repeats}");
+        }
+    }
+    found
 }
 
 fn dated(name: &str) -> bool {
@@ -54,12 +93,46 @@ fn dated(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{dated, links};
+    use std::{env, fs, process};
+
+    use super::{anchors, check, dated, links};
 
     #[test]
     fn links_are_found_and_the_outside_is_left_alone() {
-        let text = "see [a](a.md#b) and [c](https://example.org) or `x](y z)`";
-        assert_eq!(links(text).collect::<Vec<_>>(), ["a.md#b"]);
+        let text = "see [a](a.md#b), [d](#e) and [c](https://example.org) or `x](y z)`";
+        assert_eq!(Vec::from_iter(links(text)), [("a.md", "b"), ("", "e")]);
+    }
+
+    #[test]
+    fn anchors_come_from_headings_outside_code() {
+        let text = "# HTTP/2\n## The client's `--id`\n```\n# comment\n```\n### HTTP/2\n#hash\n";
+        let expected = ["http2", "http2-1", "the-clients---id"];
+        assert_eq!(Vec::from_iter(anchors(text)), expected);
+    }
+
+    #[test]
+    fn dead_links_and_pages_outside_the_index_are_reported() {
+        let root = env::temp_dir().join(format!("hark-tidy-docs-{}", process::id()));
+        fs::create_dir_all(root.join("docs")).unwrap();
+        for (name, text) in [
+            (
+                "README.md",
+                "[b](docs/b.md)\n## Documentation\n[a](docs/a.md#one)",
+            ),
+            ("docs/a.md", "# One\n[x](#one) [y](#two) [z](c.md)"),
+            ("docs/b.md", "[x](a.md#two)"),
+        ] {
+            fs::write(root.join(name), text).unwrap();
+        }
+        let found = check(&root);
+        fs::remove_dir_all(&root).unwrap();
+        let expected = [
+            "docs/a.md: no heading for the link to #two",
+            "docs/a.md: dead link to c.md",
+            "docs/b.md: no heading for the link to a.md#two",
+            "docs/b.md: add it to the index in README.md",
+        ];
+        assert_eq!(found.unwrap(), expected);
     }
 
     #[test]
