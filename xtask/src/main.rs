@@ -50,7 +50,7 @@ fn run(task: &str, rest: &[String]) -> Result<()> {
 fn test(root: &Path, args: &[String]) -> Result<()> {
     let nextest = cargo_command().args(["nextest", "--version"]).output()?;
     if !nextest.status.success() {
-        return cargo(root, &["test", "--workspace"], args);
+        return cargo(root, &["test", "--workspace", "--no-fail-fast"], args);
     }
     cargo(root, &["nextest", "run", "--workspace"], args)?;
     cargo(root, &["test", "--workspace", "--doc"], args)

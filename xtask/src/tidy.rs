@@ -1,10 +1,11 @@
-//! Checks that the compiler cannot do: layers, links between docs, forgotten files, file sizes, and debug output in log
-//! lines.
+//! Checks that the compiler cannot do: layers, links between docs, forgotten files, file sizes, debug output in log
+//! lines, and the programs that tests start.
 
 mod docs;
 mod layers;
 mod logs;
 mod modules;
+mod probes;
 mod sources;
 
 use std::fs;
@@ -22,6 +23,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     found.extend(docs::check(root)?);
     found.extend(sources::check(root)?);
     found.extend(logs::check(root)?);
+    found.extend(probes::check(root)?);
     for line in &found {
         say(line);
     }

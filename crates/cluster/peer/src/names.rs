@@ -186,6 +186,8 @@ mod tests {
     async fn ip_addresses_need_no_lookup() {
         let found = look_up("[::1]:7").await.unwrap();
         assert_eq!(found, ["[::1]:7".parse().unwrap()]);
-        assert!(!look_up("localhost:7").await.unwrap().is_empty());
+        if test_support::resolves_localhost() {
+            assert!(!look_up("localhost:7").await.unwrap().is_empty());
+        }
     }
 }

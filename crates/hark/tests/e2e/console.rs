@@ -2,9 +2,10 @@
 //! for faults on its standard output.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
+use test_support::{has_programs, program};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use crate::fixtures::{Cluster, Net, command};
@@ -40,9 +41,11 @@ async fn partition() -> Result<()> {
 }
 
 async fn run(test: &str, nodes: u8) -> Result<()> {
-    let has_tools = succeeds("node --version && chromium --version");
-    if !has_tools || !Path::new(CONSOLE).join("node_modules").exists() {
-        test_support::skip("Node.js, Chromium, and `npm ci` in crates/doors/console");
+    if !has_programs(&["node", "chromium"]) {
+        return Ok(());
+    }
+    if !Path::new(CONSOLE).join("node_modules").exists() {
+        test_support::skip("`npm ci` in crates/doors/console");
         return Ok(());
     }
     let is_isolated = std::env::var_os(ISOLATED).is_some();
@@ -79,14 +82,14 @@ async fn run(test: &str, nodes: u8) -> Result<()> {
 }
 
 fn succeeds(script: &str) -> bool {
-    let output = Command::new("sh").args(["-c", script]).output();
+    let output = program("sh").args(["-c", script]).output();
     output.is_ok_and(|output| output.status.success())
 }
 
 /// Runs the test again in a network namespace of its own. Chromium aborts all its requests whenever a network interface
 /// appears or disappears, which other tests cause.
 fn isolate(test: &str) -> Result<()> {
-    let output = Command::new("unshare")
+    let output = program("unshare")
         .args([
             "--net",
             "sh",
@@ -106,7 +109,7 @@ fn isolate(test: &str) -> Result<()> {
 }
 
 async fn drive(test: &str, cluster: &mut Cluster, net: Option<&Net>) -> Result<()> {
-    let mut script = tokio::process::Command::new("node")
+    let mut script = tokio::process::Command::from(program("node"))
         .args(["--test-reporter=spec", &format!("tests/{test}.js")])
         .current_dir(CONSOLE)
         .env("TEST_NODES", cluster.urls().join(","))

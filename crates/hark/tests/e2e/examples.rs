@@ -145,8 +145,8 @@ fn processed(consumers: &[Consumer]) -> Vec<usize> {
 #[tokio::test]
 async fn the_consumers_of_the_manual_survive_a_rebalance_and_restarts() {
     let python = root().join("target/python/bin/python");
-    if !python.exists() {
-        return test_support::skip(&python.display().to_string());
+    if !test_support::has_programs(&[python.to_str().unwrap()]) {
+        return;
     }
     let examples = examples(false);
     assert!(examples.len() >= 2, "one for HTTP and one for gRPC");

@@ -9,10 +9,11 @@ fn real_clients_pass_all_scenarios() {
     if !root.join("target/kafka/go-driver").exists() {
         return test_support::skip("the Kafka clients of tests/kafka/install");
     }
-    if Command::new("kcat").arg("-V").output().is_err() {
-        return test_support::skip("kcat");
+    let python = root.join("target/python/bin/python");
+    if !test_support::has_programs(&["kcat", "java", "node", python.to_str().unwrap()]) {
+        return;
     }
-    let checker = Command::new(root.join("target/python/bin/python"))
+    let checker = Command::new(python)
         .arg(root.join("tests/kafka/checker"))
         .arg(env!("CARGO_BIN_EXE_hark"))
         .output()

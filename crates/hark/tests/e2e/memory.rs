@@ -31,7 +31,9 @@ const WEBSOCKET: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websoc
 /// exhaust the memory. The node must survive, and must not delay a light client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_survives_all_memory_heavy_clients_at_once() {
-    let (_group, _dir, mut node) = small_node().await;
+    let Some((_group, _dir, mut node)) = small_node().await else {
+        return;
+    };
     prepare(&node).await;
     let mut slow = Vec::new();
     for _ in 0..CLIENTS {
@@ -87,7 +89,9 @@ async fn readers_stall_in_a_backlog_of_small_records() {
         ("/topics/small/ws?from=earliest", WEBSOCKET),
         ("/topics/small/batches?from=earliest", ""),
     ] {
-        let (_group, _dir, mut node) = small_node().await;
+        let Some((_group, _dir, mut node)) = small_node().await else {
+            return;
+        };
         fill_with_small_records(&node).await;
         let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
         let mut readers = Vec::new();
@@ -109,8 +113,8 @@ async fn readers_stall_in_a_backlog_of_small_records() {
     }
 }
 
-async fn small_node() -> (Option<MemoryGroup>, TempDir, Node) {
-    allow_open_files(20_000);
+async fn small_node() -> Option<(Option<MemoryGroup>, TempDir, Node)> {
+    allow_open_files(20_000).then_some(())?;
     let group = MemoryGroup::new(LIMIT);
     // Without a cgroup, limit the address space instead. That also counts untouched mappings, so double the limit.
     let limit = group.as_ref().map_or_else(
@@ -118,7 +122,7 @@ async fn small_node() -> (Option<MemoryGroup>, TempDir, Node) {
         MemoryGroup::join,
     );
     let (dir, node) = crate::fixtures::single(&[], Some(&limit)).await.unwrap();
-    (group, dir, node)
+    Some((group, dir, node))
 }
 
 /// Fills a topic with small records. Its partition count maximizes the cursor length of each stream event.

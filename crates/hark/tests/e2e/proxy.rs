@@ -1,18 +1,15 @@
-//! Runs the manual's nginx and HAProxy configurations in front of a node that restarts.
+//! Runs the nginx and HAProxy configurations of `deploy/` in front of a node that restarts.
 //!
 //! A test is skipped if its proxy is not installed.
 
 mod clients;
 
 use std::net::SocketAddr;
-use std::process::Command;
 
 use self::clients::{ProxyClient, Transport};
 use crate::fixtures::{Process, free_port};
 use crate::login::{DEADLINE, PASSWORD, Run, Secured};
 use crate::until;
-
-const MANUAL: &str = include_str!("../../../../docs/deploy.md");
 
 #[derive(Debug, Clone, Copy)]
 enum Proxy {
@@ -126,23 +123,13 @@ impl Proxy {
         }
     }
 
-    fn command(self) -> Command {
-        let mut command = Command::new(self.name());
-        command.env("PATH", std::env::var("PATH").unwrap() + ":/usr/sbin");
-        command
-    }
-
     fn is_installed(self) -> bool {
-        let is_installed = self.command().arg("-v").output().is_ok();
-        if !is_installed {
-            test_support::skip(self.name());
-        }
-        is_installed
+        test_support::has_programs(&[self.name()])
     }
 
     fn start(self, it: &Secured, front: SocketAddr) -> Process {
         let (file, site) = (it.path("proxy.conf"), self.configuration(it, front));
-        let mut command = self.command();
+        let mut command = test_support::program(self.name());
         let (configuration, output) = match self {
             Self::Nginx => {
                 command.args(["-e", "stderr", "-p", &it.path(""), "-c", &file]);
@@ -161,15 +148,16 @@ impl Proxy {
         Process::start(&mut command, Some(it.path(output).as_ref())).unwrap()
     }
 
-    /// Returns the manual's configuration with local addresses and paths. Two of its three backends are down.
+    /// Returns the shipped configuration with local addresses and paths. Two of its three backends are down.
     fn configuration(self, it: &Secured, front: SocketAddr) -> String {
-        let fence = format!("```{}\n", self.name());
-        let (_, rest) = MANUAL.split_once(&fence).unwrap();
-        let (block, _) = rest.split_once("```").unwrap();
+        let shipped = match self {
+            Self::Nginx => include_str!("../../../../deploy/nginx/hark.conf"),
+            Self::Haproxy => include_str!("../../../../deploy/haproxy/haproxy.cfg"),
+        };
         let server = it.path("pki/server-node.example/server");
         let both = ["crt", "key"].map(|end| std::fs::read(format!("{server}.{end}")).unwrap());
         std::fs::write(format!("{server}.pem"), both.concat()).unwrap();
-        block
+        shipped
             .replace("listen 443", &format!("listen {front}"))
             .replace("bind :443", &format!("bind {front}"))
             .replace("10.0.0.1:7070", &it.node.http.to_string())

@@ -40,6 +40,9 @@ fn named(address: &Value) -> String {
 
 #[test]
 fn every_address_may_have_a_host_name() {
+    if !test_support::resolves_localhost() {
+        return;
+    }
     for source in [Source::Options, Source::Environment, Source::File] {
         let dir = tempfile::tempdir().unwrap();
         let command = |args: &[&str], table, settings: &[(&str, &str)]| {

@@ -211,11 +211,14 @@ fn a_command_can_tell_a_deletion_from_an_empty_message() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_command_that_uses_the_terminal_fails_with_a_reason() {
+    if !test_support::has_programs(&["script"]) {
+        return;
+    }
     let (_directory, node) = node();
     publish(&node, &[], "1\n");
     for job in ["read -r word </dev/tty", "stty -echo </dev/tty; true"] {
         let sub = "\"$HARK\" sub jobs -f earliest -n 1 -t 20 --retries 0 --exec \"$JOB\"";
-        let mut terminal = std::process::Command::new("script");
+        let mut terminal = test_support::program("script");
         terminal.args(["-qec", sub, "/dev/null"]).envs([
             ("SHELL", "/bin/sh"),
             ("HARK", env!("CARGO_BIN_EXE_hark")),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_support::eventually;
 
+use crate::http;
 use crate::support::{Node, Process, hark, hark_serve, next_line, run};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -307,19 +308,8 @@ pub(crate) fn discovery(map: &Path, listen: &str) -> (Process, String) {
     )
 }
 
-fn curl(arguments: &[&str]) -> Value {
-    let output = std::process::Command::new("curl")
-        .args(["-sf"])
-        .args(arguments)
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{arguments:?}");
-    serde_json::from_slice(&output.stdout).unwrap()
-}
-
 fn post(url: &str, path: &str, body: &Value) -> Value {
-    let json = "content-type: application/json";
-    curl(&["-H", json, "-d", &body.to_string(), &format!("{url}{path}")])
+    serde_json::from_str(&http::post_json(&format!("{url}{path}"), body).ok()).unwrap()
 }
 
 fn register(url: &str, broker: &Value) {
@@ -333,7 +323,7 @@ fn unregister(url: &str, peer: &str) {
 }
 
 fn get(url: &str, path: &str) -> Value {
-    curl(&[&format!("{url}{path}")])
+    serde_json::from_str(&http::get(&format!("{url}{path}")).ok()).unwrap()
 }
 
 fn pushed(listener: &TcpListener) -> Value {

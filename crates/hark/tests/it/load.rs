@@ -121,8 +121,12 @@ fn logs_of_several_processes_are_compared() {
     node.ok(&["pub", "t", message, "-k", key]);
     node.ok(&["pub", "t", &message.replace(" w0 ", " w1 "), "-k", key]);
     let target = format!("{}/admin/topics/t/delete-records", node.url);
-    run(Command::new("curl").args(["-fsS", &target, "-d", r#"{"partition":0,"before":11}"#]))
-        .exits(0);
+    crate::http::post(
+        &target,
+        "application/json",
+        r#"{"partition":0,"before":11}"#,
+    )
+    .ok();
     report(&node, dir, "load t -s 0 --from earliest --log later", 1);
     let wrong = run(&mut command(&node, dir, "analyze sent later")).exits(1);
     wrong.prints("WRONG: 10 missing, 1 duplicated, 1 corrupted.");

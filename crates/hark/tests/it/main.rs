@@ -10,6 +10,7 @@
 mod addresses;
 mod advice;
 mod allocator;
+mod background;
 mod bench;
 mod browse;
 mod client_commands;
@@ -20,6 +21,7 @@ mod exec;
 mod failed_topic;
 mod forming;
 mod guards;
+mod http;
 mod ids;
 mod kafka_ports;
 mod load;

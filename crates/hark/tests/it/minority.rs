@@ -1,6 +1,5 @@
 //! A node whose cluster has lost its majority: its error messages, and the operations that still work.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -43,8 +42,8 @@ fn a_node_without_a_majority_says_so_and_what_to_do() {
     );
     assert_eq!(status["health"], "ok");
     let readyz = format!("{}/readyz", node.url);
-    let ready = run(Command::new("curl").args(["-s", &readyz]));
-    ready.prints("cluster_unavailable");
+    let ready = crate::http::get(&readyz);
+    assert!(ready.body.contains("cluster_unavailable"), "{ready:?}");
     let shown = run(&mut node.hark(&["status"]));
     assert_eq!((shown.code, shown.stderr.as_str()), (Some(8), ""));
     let refused = run(&mut node.hark(&["topic", "create", "u"])).exits(6);

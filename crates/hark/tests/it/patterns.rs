@@ -181,15 +181,8 @@ fn a_member_that_restarts_under_its_name_gives_up_its_old_topics() {
     publish(&node, "old", "no");
     publish(&node, "t.new", "yes");
     let last_run = r#"{"group":"g","consumer":"c","topic":"old","session_timeout_ms":60000}"#;
-    let mut join = Command::new("curl");
-    join.args([
-        "-fsS",
-        "-H",
-        "content-type: application/json",
-        "-d",
-        last_run,
-    ]);
-    run(join.arg(format!("{}/subscribe", node.url))).exits(0);
+    let url = format!("{}/subscribe", node.url);
+    crate::http::post(&url, "application/json", last_run).ok();
     let member = Running::start(&mut sub(&node, "t.* -g g --consumer c", &[]));
     member.until_printed("yes");
     assert_eq!(assigned_topics(&node), ["t.new"]);
@@ -221,7 +214,8 @@ fn a_member_reaches_the_end_although_some_topic_always_has_a_new_message() {
     publish(&node, "t.b", "m");
     // Each message causes one in the other topic.
     let exec = format!(
-        "[ $HARK_TOPIC = t.a ] && to=t.b || to=t.a; curl -fsS -o /dev/null -H content-type:text/plain -d m {}/topics/$to/records; sleep 0.2",
+        "[ $HARK_TOPIC = t.a ] && to=t.b || to=t.a; '{}' --server {} pub $to m >/dev/null || exit; sleep 0.2",
+        env!("CARGO_BIN_EXE_hark"),
         node.url
     );
     run(&mut sub(

@@ -7,7 +7,8 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{Node, hark, run, run_with_input, unreachable_url};
+use crate::http;
+use crate::support::{Node, hark, run, unreachable_url};
 
 const TOKEN: &str = "hark_q3ZxT8-Kd0VbN5mWc7YhR2uLp9GsJ4fAe6XiO1kDtHBhbm4";
 const STORAGE_KEY: &str = "1:9f3c1a7be04d58226c90fe1b37a4d5c8e2716b09d4f3a85c10be97f26d48a3c5";
@@ -153,18 +154,12 @@ fn a_node_neither_stores_nor_repeats_a_token_in_a_request() {
     let node = Node::start(&data, &["--node-name", "n"]);
     let admin = fs::read_to_string(data.join("admin.token")).unwrap();
     let request = |path: &str, body: Option<serde_json::Value>| {
-        let mut curl = Command::new("curl");
-        curl.args([
-            "-sS",
-            "-H",
-            &format!("authorization: Bearer {}", admin.trim()),
-        ]);
-        curl.args(
-            body.map(|body| ["--json".to_owned(), body.to_string()])
-                .into_iter()
-                .flatten(),
-        );
-        run(curl.arg(format!("{}{path}", node.url))).exits(0).stdout
+        let url = format!("{}{path}", node.url);
+        let response = http::send(|client| match body {
+            Some(body) => client.post(url).bearer_auth(admin.trim()).json(&body),
+            None => client.get(url).bearer_auth(admin.trim()),
+        });
+        response.body
     };
     // Message payloads are never redacted.
     node.ok(&["pub", "t", TOKEN]);
@@ -225,14 +220,20 @@ fn describe_by_grpc(node: &Node, token: &str, topic: &str) -> String {
         char::from(length + 2),
         char::from(length)
     );
-    let mut curl = Command::new("curl");
-    curl.args(["-sSi", "--http2-prior-knowledge", "--data-binary", "@-"]);
-    curl.args(["-H", "content-type: application/grpc"]);
-    curl.args(["-H", &format!("authorization: Bearer {token}")]);
-    let answer = run_with_input(
-        curl.arg(format!("{}/hark.v1.Hark/DescribeTopic", node.url)),
-        &frame,
-    );
-    answer.prints("unknown_topic");
-    answer.stdout
+    let request = hyper::Request::post(format!("{}/hark.v1.Hark/DescribeTopic", node.url))
+        .header("content-type", "application/grpc")
+        .header("authorization", format!("Bearer {token}"));
+    let answer = http::block_on(async {
+        let stream = tokio::net::TcpStream::connect(node.url.trim_start_matches("http://"));
+        let (mut client, connection) = h2::client::handshake(stream.await.unwrap()).await.unwrap();
+        tokio::spawn(connection);
+        let (response, mut body) = client
+            .send_request(request.body(()).unwrap(), false)
+            .unwrap();
+        body.send_data(frame.into(), true).unwrap();
+        let (head, mut body) = response.await.unwrap().into_parts();
+        format!("{:?} {:?}", head.headers, body.trailers().await.unwrap())
+    });
+    assert!(answer.contains("unknown_topic"), "{answer}");
+    answer
 }

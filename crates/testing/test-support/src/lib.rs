@@ -2,7 +2,9 @@
 //!
 //! Instead of sleeping for a fixed time, tests poll a condition with [`eventually`].
 
+mod probe;
 mod rights;
+mod signals;
 mod skip;
 mod small_disk;
 
@@ -10,7 +12,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+pub use probe::{has_programs, passes_probe, program, resolves_localhost, search_path};
 pub use rights::{RequiredRights, required_rights};
+pub use signals::reset_signals_for_children;
 pub use skip::{skip, skip_without_docker};
 pub use small_disk::{FileSystem, fill_disk, on_small_disk};
 
@@ -30,20 +34,20 @@ pub fn eventually(what: &str, deadline: Duration, mut condition: impl FnMut() ->
 }
 
 /// Raises the soft limit on open files to `wanted`, for this process and its children. Many systems default to 1,024.
-///
-/// # Panics
-/// If the hard limit is lower.
-pub fn allow_open_files(wanted: u64) {
+/// If the hard limit is lower, skips the test and returns false.
+#[must_use]
+#[track_caller]
+pub fn allow_open_files(wanted: u64) -> bool {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: limit.current.map(|current| current.max(wanted)),
         ..limit
     };
-    let outcome = setrlimit(Resource::Nofile, raised);
-    assert!(
-        outcome.is_ok(),
-        "this test needs {wanted} open files; allow them with: ulimit -Hn {wanted}"
-    );
+    let is_allowed = setrlimit(Resource::Nofile, raised).is_ok();
+    if !is_allowed {
+        skip(&format!("{wanted} open files (ulimit -Hn {wanted})"));
+    }
+    is_allowed
 }
 
 /// Checks a codec against bytes that an earlier release wrote. Never regenerate these; add lines for new messages.

@@ -8,6 +8,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::{Command, Output};
 
+use crate::{has_programs, passes_probe, program};
+
 /// The environment variable that passes the mount point to the child process.
 const MOUNT_POINT_VARIABLE: &str = "HARK_TEST_SMALL_DISK";
 const NOT_MOUNTED: i32 = 77;
@@ -53,17 +55,14 @@ impl FileSystem {
 
     /// Returns the `mkfs` command, if the file system needs an image.
     fn format(self) -> Option<Command> {
-        let (program, options): (_, &[&str]) = match self {
+        let (name, options): (_, &[&str]) = match self {
             Self::Ext4 => ("mkfs.ext4", &["-q", "-F"]),
             Self::Xfs => ("mkfs.xfs", &["-q", "-f", "-m", "reflink=1"]),
             Self::Btrfs | Self::BtrfsQuota => ("mkfs.btrfs", &["-q", "-f"]),
             Self::Tmpfs => return None,
         };
-        let mut command = Command::new(program);
+        let mut command = program(name);
         command.args(options);
-        // Debian installs `mkfs` in directories that are not on an ordinary user's path.
-        let path = env::var("PATH").unwrap_or_default();
-        command.env("PATH", format!("{path}:/usr/sbin:/sbin"));
         Some(command)
     }
 }
@@ -78,6 +77,12 @@ pub fn on_small_disk(file_system: FileSystem, test: &str, body: impl FnOnce(&Pat
         return body(Path::new(&root));
     }
     let name = file_system.name();
+    let requirement = format!("permission to mount {name}");
+    if !has_programs(&["unshare", "mount"])
+        || !passes_probe(&requirement, unshare(file_system).arg("true"))
+    {
+        return;
+    }
     let outcome = run_inside(file_system, test);
     let skipped = match &outcome {
         Ok(output) if output.status.code() == Some(NOT_MOUNTED) => {
@@ -135,12 +140,8 @@ fn run_inside(file_system: FileSystem, test: &str) -> io::Result<Output> {
         "mount -t \"$0\" {options} \"$1\" \"$2\" && {prepare} || exit {NOT_MOUNTED}
          exec \"$3\" --exact \"$4\" --nocapture"
     );
-    let mut unshare = Command::new("unshare");
-    if file_system == FileSystem::Tmpfs && !rustix::process::geteuid().is_root() {
-        unshare.arg("--map-root-user");
-    }
-    unshare
-        .args(["--mount", "--propagation", "private", "sh", "-c", &script])
+    unshare(file_system)
+        .args(["sh", "-c", &script])
         .args([
             file_system.name().as_ref(),
             image.as_os_str(),
@@ -150,4 +151,14 @@ fn run_inside(file_system: FileSystem, test: &str) -> io::Result<Output> {
         .arg(test)
         .env(MOUNT_POINT_VARIABLE, &root)
         .output()
+}
+
+/// Returns a command that runs its arguments in a new mount namespace. An ordinary user may mount only tmpfs there.
+fn unshare(file_system: FileSystem) -> Command {
+    let mut unshare = program("unshare");
+    if file_system == FileSystem::Tmpfs && !rustix::process::geteuid().is_root() {
+        unshare.arg("--map-root-user");
+    }
+    unshare.args(["--mount", "--propagation", "private"]);
+    unshare
 }

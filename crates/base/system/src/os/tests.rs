@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::process::{Command, Stdio};
 
-use test_support::eventually;
+use test_support::{eventually, has_programs};
 
 use super::*;
 
@@ -45,7 +45,11 @@ fn the_machine_has_memory() {
 
 #[test]
 fn a_process_is_seen_until_it_exits() {
-    for platform in PLATFORMS {
+    // The portable implementation runs `ps`.
+    for platform in [NATIVE]
+        .into_iter()
+        .chain(has_programs(&["/bin/ps"]).then_some(PORTABLE))
+    {
         let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let pid = child.id();
         let start = platform.process_start(pid);

@@ -145,7 +145,7 @@ fn a_wrong_file_is_named_as_what_it_is() {
 
 #[test]
 fn the_files_of_keytool_work_or_are_converted() {
-    let Some(it) = Workspace::with("keytool and OpenSSL 3", "command -v keytool") else {
+    let Some(it) = Workspace::with(&["keytool"]) else {
         return;
     };
     it.run(

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use model::Timestamp;
 use rustls::{ClientConnection, Connection, ServerConnection};
 use rustls_pki_types::UnixTime;
 use tempfile::TempDir;
+use test_support::{has_programs, passes_probe, program};
 use tls::{Identity, ServerFiles, ServerTls, Subject, TlsError, Trust};
 
 const PRELUDE: &str = include_str!("prelude.sh");
@@ -23,25 +24,23 @@ pub(crate) type Row<'a> = (&'a str, &'a str, Option<&'a str>);
 
 impl Workspace {
     pub(crate) fn new() -> Option<Self> {
-        Self::with("OpenSSL 3", "true")
+        Self::with(&[])
     }
 
-    /// Returns a workspace if OpenSSL is installed and `probe` succeeds.
-    pub(crate) fn with(tool: &str, probe: &str) -> Option<Self> {
-        // The quote and spaces test that the commands suggested in errors quote their paths.
-        let it = Self(TempDir::with_prefix("it's a test").unwrap());
-        let probe = format!("[[ $(openssl version) == 'OpenSSL '[3-9]* ]] && {probe}");
-        if !it.succeeds(&probe) {
-            test_support::skip(tool);
+    /// Returns a workspace if OpenSSL 3 and `programs` are installed.
+    pub(crate) fn with(programs: &[&str]) -> Option<Self> {
+        let mut version = program("bash");
+        version.args(["-c", "[[ $(openssl version) == 'OpenSSL '[3-9]* ]]"]);
+        if !has_programs(&[&["bash", "openssl"], programs].concat())
+            || !passes_probe("OpenSSL 3", &mut version)
+        {
             return None;
         }
+        // The quote and spaces test that the commands suggested in errors quote their paths.
+        let it = Self(TempDir::with_prefix("it's a test").unwrap());
         it.run("authority ca $P256; cp ca.crt trusted; new_key $P256");
         it.run("mkdir original; cp ca.* trusted crt key original");
         Some(it)
-    }
-
-    fn succeeds(&self, script: &str) -> bool {
-        self.output(script).is_ok_and(|it| it.status.success())
     }
 
     #[track_caller]
@@ -124,7 +123,7 @@ impl Workspace {
     }
 
     fn output(&self, script: &str) -> io::Result<Output> {
-        let mut bash = Command::new("bash");
+        let mut bash = program("bash");
         bash.arg("-c").arg(format!("{PRELUDE}\n{script}"));
         bash.current_dir(self.0.path()).output()
     }

@@ -93,7 +93,9 @@ async fn a_long_poll_outlasts_the_connection_timeouts() {
 async fn five_hundred_waiting_polls_all_get_the_record() {
     const POLLS: usize = 500;
     // This process holds both ends of each connection, and runs other tests in parallel.
-    allow_open_files(4 * POLLS as u64);
+    if !allow_open_files(4 * POLLS as u64) {
+        return;
+    }
     let node = node().await;
     node.publish("t", "old").await;
     let polls: Vec<_> = (0..POLLS)

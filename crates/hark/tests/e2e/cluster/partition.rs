@@ -102,6 +102,7 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
 }
 
 pub(super) fn net() -> Option<Net> {
+    test_support::has_programs(&["ip"]).then_some(())?;
     let skip = |why| test_support::skip(&format!("network namespaces: {why:#}"));
     Net::new(NODES).map_err(skip).ok()
 }

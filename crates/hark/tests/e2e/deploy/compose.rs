@@ -37,11 +37,9 @@ fn four_containers_lose_nothing_whatever_happens_to_them() {
 }
 
 fn up() -> Option<Shell> {
-    let mut shell = docker::shell("compose")?;
-    Shell::with(
-        "Docker Compose",
-        "docker compose version || docker-compose version",
-    )?;
+    let probe = "docker compose version || docker-compose version";
+    let mut shell = docker::shell("compose")?.probed("Docker Compose", probe)?;
+    test_support::has_programs(&["curl", "strip"]).then_some(())?;
     let name = shell.ok("echo $NAME");
     shell.set("PROGRAM", HARK);
     shell.set("RUST_IMAGE", format!("{name}-rust"));

@@ -5,12 +5,13 @@ use crate::deploy::shell::Shell;
 /// Returns a shell after building the image `hark-test-base`, or skips the test. `$NAME` is a unique prefix for the
 /// test's Docker objects.
 pub(crate) fn shell(test: &str) -> Option<Shell> {
-    if Shell::new().run("docker info").code != 0 {
+    let shell = Shell::with(&[])?;
+    if shell.run("docker info").code != 0 {
         test_support::skip_without_docker();
         return None;
     }
     let make = "\"$ROOT\"/crates/hark/tests/e2e/deploy/make-base-image";
-    let mut shell = Shell::with("root and debootstrap for its base image", make)?;
+    let mut shell = shell.probed("root and debootstrap for its base image", make)?;
     shell.set("NAME", format!("hark-test-{test}-{}", std::process::id()));
     Some(shell)
 }

@@ -16,7 +16,7 @@ struct Fleet {
 /// Starts the hosts. To test quoting and parsing, their directory names contain shell metacharacters, and each login
 /// prints a banner without a final newline.
 fn fleet() -> Option<Fleet> {
-    let mut shell = Shell::with_sshd()?;
+    let mut shell = Shell::with_sshd(&["strip"])?;
     let here = shell.ok("pwd");
     let ports = NAMES.map(|_| [(); 3].map(|()| free_port().unwrap()));
     let peers = ports
@@ -208,7 +208,9 @@ fn commands_run_in_parallel_and_arguments_stay_quoted() {
 
 #[test]
 fn a_wrong_file_is_refused_with_its_cause() {
-    let shell = Shell::new();
+    let Some(shell) = Shell::with(&[]) else {
+        return;
+    };
     let cases = [
         ("", "names no machine"),
         ("[hosts.a]\nhost = 'x'", "line 2"),

@@ -8,10 +8,8 @@ const PYTHON: &str = "\"$ROOT\"/target/python/bin";
 const MANIFESTS: &str = "\"$ROOT\"/deploy/kubernetes/hark.yaml";
 
 fn shell() -> Option<Shell> {
-    Shell::with(
-        "kubernetes-validate",
-        &format!("test -x {PYTHON}/kubernetes-validate"),
-    )
+    let probe = format!("{PYTHON}/kubernetes-validate --help");
+    Shell::with(&["curl"])?.probed("kubernetes-validate", &probe)
 }
 
 #[test]

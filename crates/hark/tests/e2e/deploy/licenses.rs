@@ -5,8 +5,11 @@ use crate::deploy::shell::Shell;
 #[test]
 fn every_package_has_the_licences_of_all_libraries() {
     let probe =
-        "command -v objcopy dpkg-deb cargo; test -f /usr/share/doc/ca-certificates/copyright";
-    let Some(shell) = Shell::with("Debian's binutils and ca-certificates", probe) else {
+        "test -f /usr/share/doc/ca-certificates/copyright -a -f /etc/ssl/certs/ca-certificates.crt";
+    let shell = Shell::with(&[
+        "cargo", "rustc", "dpkg-deb", "objcopy", "objdump", "readelf", "strip",
+    ]);
+    let Some(shell) = shell.and_then(|it| it.probed("Debian's ca-certificates", probe)) else {
         return;
     };
     let text = shell.ok("\"$ROOT\"/deploy/licenses | tee licenses");

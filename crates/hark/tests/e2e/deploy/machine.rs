@@ -5,7 +5,22 @@ use crate::deploy::packages::example;
 use crate::deploy::shell::{Answer, HARK, Shell};
 use crate::fixtures::Process;
 
-const PROBE: &str = "test $UID = 0 -a -L /lib; command -v sshd sudo apt objcopy ip python3
+const PROGRAMS: [&str; 12] = [
+    "apt",
+    "ip",
+    "nsenter",
+    "objcopy",
+    "python3",
+    "ssh",
+    "ssh-keygen",
+    "sshd",
+    "strip",
+    "sudo",
+    "unshare",
+    "useradd",
+];
+
+const PROBE: &str = "test $UID = 0 -a -L /lib
 grep -q overlay /proc/filesystems; unshare --mount --net --pid --fork --mount-proc true";
 
 const BOOT: &str = r#"
@@ -52,7 +67,7 @@ struct Machine {
 
 impl Machine {
     fn boot() -> Option<Self> {
-        let mut shell = Shell::with("root, namespaces, sshd, sudo and apt", PROBE)?;
+        let mut shell = Shell::with(&PROGRAMS)?.probed("root, namespaces and overlayfs", PROBE)?;
         shell.set("HARK_FLEET_FILE", "peers.json");
         shell.write("peers.json", r#"{"A": ["10.0.0.1", 7946]}"#);
         shell.write("boot", BOOT);
@@ -134,9 +149,9 @@ fn tls_is_rolled_out(machine: &Machine) {
 
 #[test]
 fn a_name_stands_for_all_its_local_addresses() {
-    let probe =
-        "command -v curl; unshare -rmnpf sh -c 'ip link set lo up && ip -6 address | grep -q ::1'";
-    let Some(shell) = Shell::with("namespaces, IPv6 and curl", probe) else {
+    let probe = "test -f /etc/hosts; unshare -rmnpf sh -c 'ip link set lo up && ip -6 address | grep -q ::1'";
+    let shell = Shell::with(&["curl", "ip", "mount", "unshare"]);
+    let Some(shell) = shell.and_then(|it| it.probed("namespaces and IPv6", probe)) else {
         return;
     };
     let hosts =

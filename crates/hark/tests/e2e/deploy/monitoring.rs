@@ -11,10 +11,7 @@ const RULES: &str = include_str!("../../../../../deploy/prometheus/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../../../deploy/grafana/hark.json");
 
 fn shell() -> Option<Shell> {
-    Shell::with(
-        "prometheus, promtool and openssl",
-        "command -v prometheus && command -v promtool && command -v openssl",
-    )
+    Shell::with(&["prometheus", "promtool", "openssl", "curl"])
 }
 
 #[test]

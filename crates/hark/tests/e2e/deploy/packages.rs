@@ -32,7 +32,7 @@ fn packages_run_on_bare_machines_alone_and_as_a_fleet() {
     let Some(mut shell) = docker::shell("packages") else {
         return;
     };
-    if Shell::with("ssh, binutils and dpkg", "command -v ssh objcopy dpkg-deb").is_none() {
+    if !test_support::has_programs(&["ssh", "ssh-keygen", "objcopy", "dpkg-deb"]) {
         return;
     }
     shell.at_end("docker rm --force $NAME-{a,b,c}; docker network rm $NAME");

@@ -6,7 +6,7 @@ const MARKUP: &str = "</td></title><img src=x onerror=alert(1)><script>document.
 
 #[test]
 fn the_page_has_its_plots_and_what_users_type_stays_text() {
-    let Some(mut shell) = Shell::with("chromium", "command -v chromium") else {
+    let Some(mut shell) = Shell::with(&["chromium"]) else {
         return;
     };
     shell.set(

@@ -6,7 +6,8 @@ use crate::deploy::shell::Shell;
 fn python_and_hark_open_each_others_messages() {
     let probe =
         "\"$ROOT\"/target/python/bin/python -c 'from cryptography.hazmat.primitives import hpke'";
-    let Some(mut shell) = Shell::with("Python with the package cryptography", probe) else {
+    let shell = Shell::with(&["curl"]);
+    let Some(mut shell) = shell.and_then(|it| it.probed("Python with cryptography", probe)) else {
         return;
     };
     shell.set(

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::{has_programs, passes_probe, program, search_path};
 
 use crate::fixtures::Process;
 
@@ -28,8 +29,13 @@ pub(crate) struct Answer {
 }
 
 impl Shell {
-    pub(crate) fn new() -> Self {
-        let programs = Path::new(HARK).parent().unwrap().display();
+    /// Returns a new shell, or skips the test if bash or one of `programs` is missing.
+    pub(crate) fn with(programs: &[&str]) -> Option<Self> {
+        if !has_programs(&[&["bash"], programs].concat()) {
+            return None;
+        }
+        test_support::reset_signals_for_children();
+        let built = Path::new(HARK).parent().unwrap().display();
         let mut shell = Self {
             dir: tempfile::tempdir().unwrap(),
             variables: Vec::new(),
@@ -37,31 +43,20 @@ impl Shell {
         };
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         shell.set("ROOT", root.canonicalize().unwrap().display());
-        shell.set(
-            "PATH",
-            format!("{programs}:{}:/usr/sbin", std::env::var("PATH").unwrap()),
-        );
+        shell.set("PATH", format!("{built}:{}", search_path().display()));
         shell.set("PYTHONDONTWRITEBYTECODE", 1);
-        shell
+        Some(shell)
     }
 
-    /// Returns a new shell if `probe` succeeds. Otherwise skips the test for lack of `what`.
-    pub(crate) fn with(what: &str, probe: &str) -> Option<Self> {
-        let shell = Self::new();
-        let answer = shell.run(probe);
-        if answer.code == 0 {
-            return Some(shell);
-        }
-        test_support::skip(&format!("{what} (`{probe}` failed: {})", answer.err.trim()));
-        None
+    /// Returns this shell if `probe` succeeds in it. Otherwise skips the test for lack of `requirement`.
+    pub(crate) fn probed(self, requirement: &str, probe: &str) -> Option<Self> {
+        passes_probe(requirement, &mut self.command(probe)).then_some(self)
     }
 
-    /// Returns a shell with the keys `key` and `host-key`, if there is an sshd.
-    pub(crate) fn with_sshd() -> Option<Self> {
-        let shell = Self::with(
-            "ssh and sshd",
-            "command -v ssh sshd && { mkdir -p /run/sshd || test $UID != 0; }",
-        )?;
+    /// Returns a shell with the keys `key` and `host-key`, if there are an sshd and `programs`.
+    pub(crate) fn with_sshd(programs: &[&str]) -> Option<Self> {
+        let shell = Self::with(&[&["ssh", "sshd", "ssh-keygen"], programs].concat())?;
+        let shell = shell.probed("/run/sshd", "test $UID != 0 || mkdir -p /run/sshd")?;
         shell.ok("for name in key host-key; do ssh-keygen -q -t ed25519 -N '' -f $name; done");
         Some(shell)
     }
@@ -160,7 +155,7 @@ impl Shell {
     }
 
     fn command(&self, script: &str) -> Command {
-        let mut bash = Command::new("bash");
+        let mut bash = program("bash");
         bash.args(["-euo", "pipefail", "-c", script]);
         let of_hark = std::env::vars().filter(|(name, _)| name.starts_with("HARK_"));
         for (name, _) in of_hark {
@@ -192,8 +187,8 @@ pub(crate) fn until<T: std::fmt::Debug>(what: &str, mut obstacle: impl FnMut() -
 
 #[test]
 fn the_scripts_pass_shellcheck() {
-    let Some(shell) = Shell::with("shellcheck", "shellcheck --version") else {
+    let Some(shell) = Shell::with(&["shellcheck"]) else {
         return;
     };
-    shell.ok("cd \"$ROOT\"; shellcheck .ci/run bench/run crates/doors/console/update-vendor deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/e2e/deploy/systemctl tests/kafka/{install,lint,drivers/go/run}");
+    shell.ok("cd \"$ROOT\"; shellcheck .ci/* bench/run crates/doors/console/update-vendor deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/e2e/deploy/systemctl tests/kafka/{install,lint,drivers/go/run}");
 }

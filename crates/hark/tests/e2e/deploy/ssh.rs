@@ -10,8 +10,8 @@ struct Network {
 }
 
 impl Network {
-    fn new() -> Option<Self> {
-        let mut shell = Shell::with_sshd()?;
+    fn with(programs: &[&str]) -> Option<Self> {
+        let mut shell = Shell::with_sshd(programs)?;
         shell.ok(r#"mkdir bin; printf '#!/bin/sh\nexec %s -F %s/config "$@"\n' $(command -v ssh) $PWD >bin/ssh
             chmod +x bin/ssh
             printf '%s\n' 'HostName 127.0.0.1' "IdentityFile $PWD/key" "UserKnownHostsFile $PWD/known" >config"#);
@@ -40,8 +40,7 @@ const TRUSTING: &str = "StrictHostKeyChecking accept-new";
 fn any_login_shell_passes_text_and_input_unchanged() {
     const TEXT: &str = "a\\\\b\\' !! \"$x\" `y`\n(z) %s *";
     for login in ["sh", "bash", "zsh", "fish", "tcsh"] {
-        let has_login = Shell::with(login, &format!("command -v {login}"));
-        let Some(mut network) = has_login.and_then(|_| Network::new()) else {
+        let Some(mut network) = Network::with(&[login]) else {
             continue;
         };
         let profile = format!(
@@ -62,7 +61,7 @@ fn any_login_shell_passes_text_and_input_unchanged() {
 
 #[test]
 fn each_machine_runs_a_command_once_despite_the_limits_of_sshd() {
-    let Some(mut network) = Network::new() else {
+    let Some(mut network) = Network::with(&[]) else {
         return;
     };
     network.serve("jump", TRUSTING, "-o MaxStartups=2");
@@ -77,8 +76,7 @@ fn each_machine_runs_a_command_once_despite_the_limits_of_sshd() {
 
 #[test]
 fn a_new_jump_host_asks_nothing_on_a_terminal() {
-    let has_script = Shell::with("script", "script --version");
-    let Some(mut network) = has_script.and_then(|_| Network::new()) else {
+    let Some(mut network) = Network::with(&["script"]) else {
         return;
     };
     network.serve("jump", "", "");

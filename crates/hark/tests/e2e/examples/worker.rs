@@ -13,8 +13,8 @@ const JOBS: usize = 30;
 #[tokio::test]
 async fn the_worker_finishes_every_job() {
     let python = root().join("target/python/bin/python");
-    if !python.exists() {
-        return test_support::skip(&python.display().to_string());
+    if !test_support::has_programs(&[python.to_str().unwrap()]) {
+        return;
     }
     let (dir, mut node) = crate::fixtures::single(&[], None).await.unwrap();
     let jobs = (0..JOBS).map(|n| n.to_string());

@@ -9,8 +9,8 @@ use crate::login::Secured;
 async fn grpcio_works_with_the_proto_files() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let python = root.join("target/python/bin/python");
-    if !python.exists() {
-        return test_support::skip(&python.display().to_string());
+    if !test_support::has_programs(&[python.to_str().unwrap()]) {
+        return;
     }
     let it = Secured::start(&["--tls-only", "--max-message-bytes", "16MiB"]).await;
     it.add_user("alice", "all py.* --group py");
