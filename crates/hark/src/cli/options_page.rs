@@ -91,7 +91,10 @@ fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
 }
 
 fn about(command: &Command) -> String {
-    let text = command.get_long_about().or(command.get_about()).unwrap();
+    let text = command
+        .get_long_about()
+        .or_else(|| command.get_about())
+        .unwrap();
     escape(text.to_string().trim_end_matches('.'))
 }
 
@@ -132,7 +135,7 @@ fn synopsis(argument: &Arg) -> String {
 /// Returns the help of an argument with its possible values, and its default. A default that the settings file may
 /// override is not known to clap, and stands in the help as `[default: …]` instead.
 fn meaning_and_default(argument: &Arg) -> (String, String) {
-    let help = argument.get_long_help().or(argument.get_help());
+    let help = argument.get_long_help().or_else(|| argument.get_help());
     let help = help.map(ToString::to_string).unwrap_or_default();
     let (before, rest) = help.split_once(" [default: ").unwrap_or((&help, "]"));
     let (stated, after) = rest.split_once(']').unwrap();
