@@ -2,9 +2,11 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::Range;
 use std::sync::{PoisonError, RwLock};
 
 use crate::password::{in_argument, is_secret_name};
+use crate::url::{password_in, split_urls};
 use crate::{mask, shape, without_secrets};
 
 /// The minimum length of a masked secret. Shorter ones would match unrelated text.
@@ -16,17 +18,22 @@ const WORD_MAX: usize = 11;
 /// The registry is process-wide, like the arguments and the environment that fill it.
 static PROCESS: RwLock<Registry> = RwLock::new(Registry {
     secrets: Vec::new(),
+    phrases: Vec::new(),
 });
 
 /// Known secrets. They are stored in lower case, because error messages lower-case host names.
 #[derive(Default)]
 pub struct Registry {
     secrets: Vec<String>,
+    /// Texts that contain a password or a part of one, each with its position. Their context makes even a short
+    /// password safe to mask.
+    phrases: Vec<(String, Range<usize>)>,
 }
 
 pub fn register(registry: Registry) {
     let mut process = PROCESS.write().unwrap_or_else(PoisonError::into_inner);
     process.secrets.extend(registry.secrets);
+    process.phrases.extend(registry.phrases);
 }
 
 /// Masks the [registered](register) secrets, and those that their shape or context reveals.
@@ -44,6 +51,7 @@ impl Registry {
         for secret in shape::find(value) {
             self.add_secret(value.get(secret).unwrap_or_default());
         }
+        split_urls(value).for_each(|address| self.add_login(address));
         if is_secret_name(name) {
             self.add_secret(value);
         } else if let Some(password) = in_argument(value) {
@@ -55,23 +63,49 @@ impl Registry {
         }
     }
 
+    /// Adds the password of `NAME:PASSWORD@HOST`, and the parts into which a parser of lists would split it.
+    fn add_login(&mut self, address: &str) {
+        let Some(at) = password_in(address) else {
+            return;
+        };
+        let password = address.get(at.clone()).unwrap_or_default();
+        self.add_phrase(":", password, "@");
+        let (before, after) = (address.get(..at.start), address.get(at.end..));
+        for separators in [&[','][..], &[',', ' ']] {
+            let mut before = before.and_then(|it| it.rsplit(separators).next());
+            let mut parts = password.split(separators).peekable();
+            while let Some(part) = parts.next() {
+                let after = after.filter(|_| parts.peek().is_none());
+                let after = after.and_then(|it| it.split(separators).next());
+                let (before, after) =
+                    (before.take().unwrap_or_default(), after.unwrap_or_default());
+                for quote in ["'", "\"", "`"] {
+                    self.add_phrase(&[quote, before].concat(), part, &[after, quote].concat());
+                }
+                self.add_secret(part);
+            }
+        }
+    }
+
+    fn add_phrase(&mut self, before: &str, secret: &str, after: &str) {
+        for secret in forms(secret).into_iter().filter(|it| !it.is_empty()) {
+            let phrase = [before, &secret, after].concat().to_ascii_lowercase();
+            let at = before.len()..before.len() + secret.len();
+            self.phrases.push((phrase, at));
+        }
+    }
+
     /// Adds a secret, unless it is so short or word-like that it would match unrelated text.
     pub fn add_secret(&mut self, secret: &str) {
         let secret = secret.trim();
         if is_distinctive(secret) {
-            // Parsers repeat a value in quotes, with escapes.
-            let quoted = secret.replace('\\', "\\\\").replace('"', "\\\"");
-            let escaped = secret.escape_debug().to_string();
-            let mut forms = vec![secret, &quoted, &escaped];
-            forms.dedup();
-            self.secrets
-                .extend(forms.into_iter().map(str::to_ascii_lowercase));
+            self.secrets.extend(forms(secret));
         }
     }
 
     /// Masks these secrets, and those that their shape or context reveals.
     pub fn redact<'a>(&self, text: &'a str) -> Cow<'a, str> {
-        if self.secrets.is_empty() {
+        if self.secrets.is_empty() && self.phrases.is_empty() {
             return without_secrets(text);
         }
         let lower = text.to_ascii_lowercase();
@@ -79,7 +113,11 @@ impl Registry {
             .secrets
             .iter()
             .flat_map(|secret| lower.match_indices(secret));
-        let found = Vec::from_iter(found.map(|(at, secret)| at..at + secret.len()));
+        let mut found = Vec::from_iter(found.map(|(at, secret)| at..at + secret.len()));
+        for (phrase, secret) in &self.phrases {
+            let starts = lower.match_indices(phrase).map(|(at, _)| at);
+            found.extend(starts.map(|at| at + secret.start..at + secret.end));
+        }
         match found.is_empty() {
             true => without_secrets(text),
             false => Cow::Owned(without_secrets(&mask(text, found)).into_owned()),
@@ -91,6 +129,15 @@ impl fmt::Debug for Registry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registry").finish_non_exhaustive()
     }
+}
+
+/// Returns a secret in lower case, as it is and with the escapes that parsers add when they quote a value.
+fn forms(secret: &str) -> Vec<String> {
+    let quoted = secret.replace('\\', "\\\\").replace('"', "\\\"");
+    let escaped = secret.escape_debug().to_string();
+    let mut forms = vec![secret, &quoted, &escaped];
+    forms.dedup();
+    forms.into_iter().map(str::to_ascii_lowercase).collect()
 }
 
 fn is_distinctive(secret: &str) -> bool {

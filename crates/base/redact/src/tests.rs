@@ -154,6 +154,38 @@ fn the_path_of_a_secret_is_shown_if_it_cannot_be_the_secret() {
     }
 }
 
+/// The capital letters and the digits of these passwords occur nowhere else in the tests' texts.
+const PASSWORD: &str = r#"([QZ89]{1,3}|://|[@,:/?# %'"\\\[\]=;]){1,12}"#;
+
+fn shows_password(text: &str) -> bool {
+    text.contains(['Q', 'Z', '8', '9'])
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2000))]
+
+    #[test]
+    fn no_part_of_a_password_in_a_list_is_shown(
+        before in "(|a,|a:1,|http://a:1, |\\[::1\\]:1,|http://bob:Z@a,)",
+        scheme in "(|http://|https://)",
+        password in PASSWORD,
+        after in "(|:1|:1/base|,b:1|,http://bob:Q,8@b)",
+    ) {
+        let list = format!("{before}{scheme}ann:{password}@host{after}");
+        let masked = masked_urls(&list);
+        prop_assert!(!shows_password(&masked) && masked.contains("***@host"), "{masked}");
+        prop_assert_eq!(Vec::from_iter(split_urls(&list)).join(","), list.as_str());
+
+        let mut registry = Registry::default();
+        registry.add("peers", &list);
+        for part in list.split(',').chain(list.split([',', ' '])).chain([list.as_str()]) {
+            let message = format!("'{part}' is invalid");
+            let message = registry.redact(&message);
+            prop_assert!(!shows_password(&message), "{list}: {message}");
+        }
+    }
+}
+
 proptest! {
     #[test]
     fn random_tokens_are_recognised(digits in any::<[u8; 43]>().no_shrink(), kept in 24..43_usize) {

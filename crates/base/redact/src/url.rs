@@ -1,8 +1,16 @@
 //! Masks the user information of URLs.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
-use crate::MASK;
+use crate::mask;
+
+pub const ESCAPING_ADVICE: &str =
+    r"in a password, write , / ? # \ as %2C %2F %3F %23 %5C; in a path, write @ as %40";
+/// Any other word before `://` may be the name of a user whose password starts with `//`.
+const SCHEMES: [&str; 12] = [
+    "", "http", "https", "ws", "wss", "ftp", "grpc", "grpcs", "tcp", "ssh", "socks5", "kafka",
+];
 
 pub fn without_passwords(text: &str) -> Cow<'_, str> {
     if !(text.contains("://") && text.contains('@')) {
@@ -28,39 +36,99 @@ pub fn without_passwords(text: &str) -> Cow<'_, str> {
     Cow::Owned(safe)
 }
 
-/// Masks the passwords in a comma-separated list of addresses. A password may contain reserved characters,
-/// so everything up to the last `@` counts as login.
+/// Masks the passwords in a comma-separated list of addresses. A password may contain any character, so everything
+/// between the first colon and the last `@` of an address counts as password.
 pub fn masked_urls(urls: &str) -> String {
-    if !urls.contains('@') {
-        return urls.to_owned();
+    let mut secrets = Vec::new();
+    for address in addresses(urls) {
+        let text = urls.get(address.clone()).unwrap_or_default();
+        let secret = secret_in(text).map(|it| address.start + it.start..address.start + it.end);
+        secrets.extend(secret);
     }
-    let each: Vec<String> = urls.split(',').map(masked_one).collect();
-    each.join(",")
+    mask(urls, secrets)
 }
 
-fn masked_one(url: &str) -> String {
-    let (scheme, rest) = match url.find("://") {
-        Some(colon) => url.split_at(colon + "://".len()),
-        None => ("", url),
-    };
-    match rest.rsplit_once('@') {
-        Some((login, place)) => match login.split_once(':') {
-            Some((name, _)) => format!("{scheme}{name}:{MASK}@{place}"),
-            // A login without a colon is a token, or the tail of a password that was split at a comma.
-            None => format!("{scheme}{MASK}@{place}"),
-        },
-        None => match rest.split_once(':') {
-            // Not a port, so this is the head of a password that was split at a comma.
-            Some((name, port)) if !is_port(port) => format!("{scheme}{name}:{MASK}"),
-            _ => url.to_owned(),
-        },
+/// Splits a list of addresses at the commas that cannot be part of a password.
+///
+/// `a:1,b@c` stays whole: it names either two servers, or the user `a` with the password `1,b`.
+pub fn split_urls(urls: &str) -> impl Iterator<Item = &str> {
+    addresses(urls).into_iter().filter_map(|it| urls.get(it))
+}
+
+/// Returns the reason why a URL parser would take a part of this address's password for its host, path or query.
+pub fn check_login(address: &str) -> Result<(), &'static str> {
+    let password = password_in(address).and_then(|it| address.get(it));
+    match password.is_some_and(|it| it.contains(['/', '?', '#', '\\'])) {
+        true => Err(ESCAPING_ADVICE),
+        false => Ok(()),
     }
 }
 
-/// Returns true if a port, and perhaps a path, or the rest of an IPv6 address, follows the first colon.
-fn is_port(text: &str) -> bool {
-    let port = text.split('/').next().unwrap_or_default();
-    port.contains(':') || port.bytes().all(|byte| byte.is_ascii_digit())
+fn addresses(urls: &str) -> Vec<Range<usize>> {
+    let (mut found, mut start) = (Vec::<Range<usize>>::new(), 0);
+    // The index of the address whose password may continue in a later entry.
+    let mut open = None;
+    for entry in urls.split(',') {
+        let range = start..start + entry.len();
+        start = range.end + 1;
+        let earlier = open.and_then(|at: usize| urls.get(found.get(at)?.clone()));
+        if earlier.is_some_and(|earlier| starts_address(earlier, entry)) {
+            open = None;
+        }
+        match open {
+            Some(at) if entry.contains('@') => {
+                let first = found.drain(at..).next().unwrap_or_default();
+                found.push(first.start..range.end);
+            }
+            Some(_) => found.push(range),
+            None => {
+                let rest = without_scheme(entry);
+                open = (rest.contains(':') && !rest.starts_with('[')).then_some(found.len());
+                found.push(range);
+            }
+        }
+    }
+    found
+}
+
+/// Returns true if `entry` follows a complete address, and starts with a web scheme or repeats that address's user.
+fn starts_address(earlier: &str, entry: &str) -> bool {
+    let (earlier, entry) = (without_scheme(earlier), entry.trim_start());
+    if entry.starts_with("http://") || entry.starts_with("https://") {
+        let port = earlier.split([':', '/']).nth(1).unwrap_or_default();
+        return port.trim_end().parse::<u16>().is_ok() || earlier.contains('@');
+    }
+    let user = earlier.split_inclusive([':', '@']).next();
+    user.is_some_and(|user| user.len() > 1 && entry.starts_with(user)) && earlier.contains('@')
+}
+
+/// Finds the password of an address, or else its whole login, which is then a token.
+fn secret_in(address: &str) -> Option<Range<usize>> {
+    let login = login_in(address)?;
+    let text = address.get(login.clone())?;
+    // `TOKEN@HOST:PORT,…@` looks like a user whose name contains an `@`.
+    let may_be_token = text.contains(',') && text.split(':').next()?.contains('@');
+    let password = password_in(address).filter(|_| !may_be_token);
+    password.or(Some(login))
+}
+
+pub(crate) fn password_in(address: &str) -> Option<Range<usize>> {
+    let login = login_in(address)?;
+    let colon = address.get(login.clone())?.find(':')?;
+    Some(login.start + colon + 1..login.end)
+}
+
+fn login_in(address: &str) -> Option<Range<usize>> {
+    Some(address.len() - without_scheme(address).len()..address.rfind('@')?)
+}
+
+fn without_scheme(address: &str) -> &str {
+    let address = address.trim_start();
+    let is_scheme = |word: &str| SCHEMES.iter().any(|it| it.eq_ignore_ascii_case(word));
+    match address.split_once("://") {
+        Some((scheme, rest)) if is_scheme(scheme) => rest,
+        _ => address,
+    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::credentials::Credentials;
 use crate::servers::{Server, Servers};
-use crate::url::{ServerUrl, UrlText};
+use crate::url::{HIDDEN_SERVER, ServerUrl, UrlText};
 use crate::wait_limit::WaitLimit;
 use crate::{Access, Backoff, CallError, ConnectError, InvalidServer, Overview, Request};
 
@@ -329,15 +329,16 @@ pub(crate) async fn read_body(mut response: Response) -> Result<Bytes, CallError
 }
 
 fn parse_servers(text: &UrlText, scheme: &str) -> Result<Vec<ServerUrl>, InvalidServer> {
-    // Masking the passwords preserves the commas, so both lists have the same entries.
-    let shown = text.to_string();
-    let names = text.exposed().split(',').zip(shown.split(','));
-    let names = names.map(|(name, shown)| (name.trim(), shown.trim()));
-    let servers: Vec<ServerUrl> = names
-        .filter(|(name, _)| !name.is_empty())
-        .take(SERVERS_MAX)
-        .map(|(name, shown)| parse_server(name, shown, scheme))
-        .collect::<Result<_, _>>()?;
+    let mut servers = Vec::new();
+    for address in redact::split_urls(text.exposed()).map(str::trim) {
+        let shown = redact::masked_urls(address);
+        if address.contains(',') {
+            servers.extend(parse_ambiguous(address, &shown, scheme)?);
+        } else if !address.is_empty() {
+            servers.push(parse_server(address, &shown, scheme)?);
+        }
+    }
+    servers.truncate(SERVERS_MAX);
     if servers.is_empty() {
         return Err(InvalidServer(
             "server: name at least one, as in http://127.0.0.1:7070".to_owned(),
@@ -346,8 +347,28 @@ fn parse_servers(text: &UrlText, scheme: &str) -> Result<Vec<ServerUrl>, Invalid
     Ok(servers)
 }
 
+/// Parses a list such as `a:1,b@c`, and hides its entries, because it may be one address whose password has commas.
+fn parse_ambiguous(list: &str, shown: &str, scheme: &str) -> Result<Vec<ServerUrl>, InvalidServer> {
+    let wrong = || InvalidServer(format!("server '{shown}': {}", redact::ESCAPING_ADVICE));
+    // The last host is shown, so it must be the one after the last `@`.
+    let login = list.rsplit_once('@').map_or("", |(login, _)| login);
+    let last = login.rsplit(',').next().unwrap_or_default();
+    if last.contains(['/', '?', '#', '\\']) {
+        return Err(wrong());
+    }
+    let names = list.split(',').map(str::trim);
+    let (mut servers, mut names) = (Vec::new(), names.filter(|it| !it.is_empty()).peekable());
+    while let Some(name) = names.next() {
+        let alias = names.peek().map_or(shown, |_| HIDDEN_SERVER);
+        let server = parse_server(name, alias, scheme).map_err(|_| wrong())?;
+        servers.push(server.shown_as(alias));
+    }
+    Ok(servers)
+}
+
 fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, InvalidServer> {
     let wrong = |why: &str| InvalidServer(format!("server '{shown}': {why}"));
+    redact::check_login(name).map_err(wrong)?;
     let text = if name.contains("://") {
         name.to_owned()
     } else {
@@ -412,5 +433,19 @@ mod tests {
         let secure = Vec::from_iter(secure.iter().map(ToString::to_string));
         assert_eq!(secure, ["https://a:7070/", "https://b/", "https://c:80/"]);
         assert!(parse_servers(&" , ".into(), "http").is_err());
+    }
+
+    #[test]
+    fn every_server_of_a_list_keeps_its_login() {
+        for list in ["ann:x@a,bob:y@b", "http://ann:x@a, http://bob:y@b"] {
+            let servers = parse_servers(&list.into(), "http").unwrap();
+            let urls = servers.iter().map(ServerUrl::exposed);
+            let parts = Vec::from_iter(urls.map(|it| (it.password(), it.host_str())));
+            assert_eq!(parts, [(Some("x"), Some("a")), (Some("y"), Some("b"))]);
+        }
+        for list in ["ann:se,cret@a", "http://ann:1/x@a", "http://ann:p@ss#x@a"] {
+            let error = parse_servers(&list.into(), "http").unwrap_err();
+            assert!(error.0.ends_with(redact::ESCAPING_ADVICE), "{error}");
+        }
     }
 }

@@ -2,8 +2,9 @@
 //! sees it.
 
 use std::fmt;
+use std::sync::Arc;
 
-use redact::masked_urls;
+use redact::{MASK, masked_urls};
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -13,8 +14,16 @@ use serde::Deserialize;
 pub struct UrlText(String);
 
 /// The parsed address of one server.
-#[derive(Clone, PartialEq, Eq)]
-pub struct ServerUrl(Url);
+#[derive(Clone)]
+pub struct ServerUrl {
+    url: Url,
+    /// The text to show instead of a URL that may be a part of a password with commas.
+    alias: Option<Arc<str>>,
+}
+
+/// The alias of a server whose host may be a part of a password too.
+pub(crate) const HIDDEN_SERVER: &str =
+    "*** (a server, or a part of a password: write its commas as %2C)";
 
 impl UrlText {
     /// Returns the text including passwords. Do not print it.
@@ -50,23 +59,31 @@ impl fmt::Debug for UrlText {
 impl ServerUrl {
     /// Returns the URL including its password. Do not print it.
     pub const fn exposed(&self) -> &Url {
-        &self.0
+        &self.url
     }
 
     pub(crate) fn has_login(&self) -> bool {
-        !self.0.username().is_empty() || self.0.password().is_some()
+        !self.url.username().is_empty() || self.url.password().is_some()
     }
 
     pub(crate) fn without_login(&self) -> Self {
-        let mut url = self.0.clone();
+        let mut bare = self.clone();
         // These fail only for URLs without a host.
-        let _ = (url.set_username(""), url.set_password(None));
-        Self(url)
+        let _ = (bare.url.set_username(""), bare.url.set_password(None));
+        bare
     }
 
-    /// Returns `host:port`.
+    pub(crate) fn shown_as(self, alias: &str) -> Self {
+        let alias = Some(alias.into());
+        Self { alias, ..self }
+    }
+
+    /// Returns `host:port`, or `***` if that may be a part of a password.
     pub fn place(&self) -> &str {
-        let authority = self.0.authority();
+        if self.alias.as_deref() == Some(HIDDEN_SERVER) {
+            return MASK;
+        }
+        let authority = self.url.authority();
         authority
             .rsplit_once('@')
             .map_or(authority, |(_, place)| place)
@@ -75,25 +92,64 @@ impl ServerUrl {
 
 impl From<Url> for ServerUrl {
     fn from(url: Url) -> Self {
-        Self(url)
+        Self { url, alias: None }
     }
 }
 
+impl PartialEq for ServerUrl {
+    fn eq(&self, other: &Self) -> bool {
+        self.url == other.url
+    }
+}
+
+impl Eq for ServerUrl {}
+
 impl fmt::Display for ServerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&masked_urls(self.0.as_str()))
+        match &self.alias {
+            Some(alias) => f.write_str(alias),
+            None => f.write_str(&masked_urls(self.url.as_str())),
+        }
     }
 }
 
 impl fmt::Debug for ServerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&masked_urls(self.0.as_str()), f)
+        fmt::Debug::fmt(&self.to_string(), f)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+    use crate::Client;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2000))]
+
+        /// Only the password contains `qz` or `898`. A parser lower-cases and percent-encodes it, and may take it for a
+        /// host or a port.
+        #[test]
+        fn no_error_and_no_debug_text_shows_a_part_of_a_password(
+            before in "(|a,|a:1,|http://a:1,|http://bob:qz@a,)",
+            scheme in "(|http://)",
+            password in r"(qz|Qz|898|[@,:]|[@,:/?# %\\]){1,8}",
+            after in "(|:1|:1/base|,b:1)",
+        ) {
+            let list = UrlText::from(format!("{before}{scheme}ann:{password}@host{after}"));
+            let parsed = match Client::new(&list) {
+                Ok(client) => {
+                    let shown = |it: &ServerUrl| format!("{it} {} {}", it.place(), it.without_login());
+                    format!("{client:?} {:?}", Vec::from_iter(client.named().iter().map(shown)))
+                }
+                Err(error) => format!("{error} {error:?}"),
+            };
+            let shown = format!("{list} {list:?} {parsed}").to_lowercase();
+            prop_assert!(!shown.contains("qz") && !shown.contains("898"), "{shown}");
+        }
+    }
 
     #[test]
     fn addresses_show_no_password_however_they_are_written() {
@@ -111,7 +167,11 @@ mod tests {
                 "http://a:1,http://ann:secret@h",
                 "http://a:1,http://ann:***@h",
             ),
-            ("http://ann:sec,ret@h", "http://ann:***,***@h"),
+            ("http://ann:sec,ret@h", "http://ann:***@h"),
+            ("http://ann:p@s3cr:et,9@h", "http://ann:***@h"),
+            ("ann:secret@a, ann:secret@b", "ann:***@a, ann:***@b"),
+            ("secret@a:1,secret@b:1", "***@a:1,***@b:1"),
+            ("secret@a:1,other@b:1", "***@b:1"),
             ("[::1]:7,ann:secret@h", "[::1]:7,ann:***@h"),
         ];
         for (url, expected) in cases {

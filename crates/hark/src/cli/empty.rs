@@ -24,10 +24,14 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
             Some(delimiter) => match without_empty_elements(&text, delimiter) {
                 None => option,
                 Some(rest) if rest.is_empty() => option.env(None::<&'static str>),
-                // clap needs a static string. Leaking is harmless, because it happens only at startup.
+                // clap needs a static string. Leaking is harmless, because it happens only at startup. The
+                // help must not show the list, which may contain a password.
                 Some(rest) => {
                     let rest: &'static str = rest.leak();
-                    option.env(None::<&'static str>).default_value(rest)
+                    option
+                        .env(None::<&'static str>)
+                        .default_value(rest)
+                        .hide_default_value(true)
                 }
             },
             None => option,

@@ -18,7 +18,10 @@ pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
     let Err(plain) = read(command().styles(Styles::plain()), arguments) else {
         error.exit();
     };
-    let shown = harmless(&redacted(&plain, arguments));
+    let mut shown = harmless(&redacted(&plain, arguments));
+    if let Some(variable) = variable_at_fault(&plain, arguments) {
+        shown = shown.replacen('\n', &format!("\nThe value is set by {variable}.\n"), 1);
+    }
     if shown == plain.render().ansi().to_string() {
         error.exit();
     }
@@ -35,11 +38,18 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
         text = text.replace(&format!("'{word}'"), &format!("'{MASK}'"));
     }
     let mut registry = Registry::default();
-    for (name, value) in secrets::variables() {
+    let variables = Vec::from_iter(secrets::variables());
+    let values = arguments.iter().map(|it| without_option(it));
+    let values = values.chain(variables.iter().map(|(_, value)| value.as_str()));
+    if let Some(replacement) = about_login(error, values) {
+        text = replacement;
+    }
+    for (name, value) in variables {
         registry.add(&name, &value);
     }
     for argument in &arguments {
         registry.add("", argument);
+        registry.add("", without_option(argument));
         registry.add("", argument.trim_start_matches('-'));
         // An address may lack its scheme, and its login may be a single word.
         if argument.contains('@') {
@@ -47,6 +57,56 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
         }
     }
     registry.redact(&text).into_owned()
+}
+
+/// Replaces the error about a value that is, or was split from, an address with a password. A parser's own message may
+/// repeat any part of that password as a host or a port.
+fn about_login<'a>(error: &clap::Error, values: impl Iterator<Item = &'a str>) -> Option<String> {
+    let (ContextValue::String(option), ContextValue::String(part)) = (
+        error.get(ContextKind::InvalidArg)?,
+        error.get(ContextKind::InvalidValue)?,
+    ) else {
+        return None;
+    };
+    let is_source = |address: &&str| {
+        let has_password = address
+            .rsplit_once('@')
+            .is_some_and(|(login, _)| login.contains(':'));
+        let is_part = |entry: &str| entry == part || entry.split(' ').any(|word| word == part);
+        has_password && (address == part || !part.is_empty() && address.split(',').any(is_part))
+    };
+    let address = values.flat_map(redact::split_urls).find(is_source)?;
+    Some(format!(
+        "error: invalid value '{}' for '{option}': this option takes no login\n\nFor more information, try '--help'.\n",
+        redact::masked_urls(address)
+    ))
+}
+
+/// Returns the value of `--option=value`, or else the whole argument.
+fn without_option(argument: &str) -> &str {
+    let value = argument
+        .split_once('=')
+        .filter(|_| argument.starts_with("--"));
+    value.map_or(argument, |(_, value)| value)
+}
+
+/// Returns the variable that holds an invalid value. clap names only the option, which the user has not typed.
+fn variable_at_fault(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
+    let (ContextValue::String(option), ContextValue::String(value)) = (
+        error.get(ContextKind::InvalidArg)?,
+        error.get(ContextKind::InvalidValue)?,
+    ) else {
+        return None;
+    };
+    let long = option.split([' ', '=', '[']).next()?.strip_prefix("--")?;
+    let mut words = arguments.iter().map(|it| it.to_string_lossy());
+    if value.is_empty() || words.any(|word| word.ends_with(value.as_str())) {
+        return None;
+    }
+    let suffix = format!("_{}", long.to_uppercase().replace('-', "_"));
+    let mut variables = secrets::variables();
+    let found = variables.find(|(name, text)| name.ends_with(&suffix) && text.contains(value));
+    found.map(|(name, _)| name)
 }
 
 /// Returns an unexpected word that follows the name of a user, as in `hark user add ann PASSWORD`.

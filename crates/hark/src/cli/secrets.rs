@@ -46,10 +46,17 @@ impl Values {
         for argument in command.get_arguments() {
             let id = argument.get_id().as_str();
             let texts = matches.try_get_raw(id).ok().flatten().into_iter().flatten();
-            self.values.extend(texts.map(|text| Value {
+            let mut texts = Vec::from_iter(texts.map(|it| it.to_string_lossy().into_owned()));
+            // clap has split a list at every comma, even within a password.
+            if argument.get_value_delimiter() == Some(',') && !texts.is_empty() {
+                texts = redact::split_urls(&texts.join(","))
+                    .map(str::to_owned)
+                    .collect();
+            }
+            self.values.extend(texts.into_iter().map(|text| Value {
                 name: argument.get_long().unwrap_or(id).to_owned(),
                 label: label(argument),
-                text: text.to_string_lossy().into_owned(),
+                text,
             }));
         }
         if let Some((name, matches)) = matches.subcommand()

@@ -64,6 +64,9 @@ fn no_command_shows_the_password_of_a_server() {
         format!("http://ann:{PASSWORD}@{refused}x"),
         format!("http://ann:pass/{PASSWORD}@{refused}"),
         format!("http://ann:{PASSWORD}@"),
+        format!("http://ann:p@{PASSWORD}:et,9@{refused}"),
+        format!("ann:{PASSWORD},{PASSWORD} {PASSWORD},x@{refused}"),
+        format!("ann:p@{PASSWORD}://#{PASSWORD}@{refused}"),
         // Servers that are not Hark.
         format!(
             "http://ann:{PASSWORD}@{}",

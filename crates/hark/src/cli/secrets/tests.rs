@@ -9,7 +9,7 @@ use super::super::{Cli, refusal};
 use super::*;
 
 /// Each secret, and a part of it that no message may contain.
-const SECRETS: [(&str, &str); 8] = [
+const SECRETS: [(&str, &str); 11] = [
     (
         "hark_q3ZxT8-Kd0VbN5mWc7YhR2uLp9GsJ4fAe6XiO1kDtHBhbm4",
         "Kd0VbN5m",
@@ -30,6 +30,9 @@ const SECRETS: [(&str, &str); 8] = [
     ),
     ("ann:Hunter2!", "Hunter2"),
     ("https://ann:Hunter2!@hark.example", "Hunter2"),
+    ("http://ann:p@Qz:Qz,Qz@hark.example", "Qz"),
+    ("ann:Qz,Qz Qz/Qz,Qz@hark.example:1", "Qz"),
+    ("ann:1,Qz:Qz,'Qz'#?%@hark.example", "Qz"),
 ];
 
 fn leaves(command: &Command) -> Vec<Command> {
