@@ -28,7 +28,7 @@ pub use self::access::AccessError;
 pub use self::causes::{
     InvalidGrowth, InvalidSetting, Limit, NotRegistered, StoreFailure, TopicRef,
 };
-pub use self::denied::{
+pub use self::denied::{COPY_SOURCES_MAX, 
     Denied, LoginError, MissingRight, OwnedResource, PermissionError, RequiredRight,
 };
 pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
@@ -171,10 +171,11 @@ pub enum PublishError {
     #[error("the records may have been written or not: {0}; check before you publish them again")]
     OutcomeUnknown(Outage),
     /// The topic has a successor, after a change of its mode or partition count.
-    #[error("the topic has just changed its mode; nothing was written; try again")]
+    #[error("the topic has just changed its mode; try again")]
     Superseded,
+    /// Other parts of the client's request may be stored, so the text must not claim otherwise.
     #[error(
-        "the disk is full; nothing was written; free space, or shorten the retention of topics (--retention), and try again"
+        "the disk is full; free space, or shorten the retention of topics (--retention), and try again"
     )]
     Full,
     #[error("the store has stopped: {0}")]

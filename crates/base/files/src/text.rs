@@ -4,6 +4,7 @@
 
 mod directory;
 mod encoding;
+mod line_ends;
 mod secret;
 mod stream;
 
@@ -17,6 +18,7 @@ use zeroize::Zeroizing;
 
 pub use directory::{OpenDirectory, close_to_others};
 pub use encoding::{IsUtf16, NotText, ascii, decoded, utf_8_text, without_byte_order_mark};
+pub use line_ends::{LineEndReader, LineEnds};
 pub use secret::Exposed;
 pub use stream::Utf8Reader;
 

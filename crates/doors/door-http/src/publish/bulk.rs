@@ -55,6 +55,10 @@ pub(super) async fn publish_lines(
         Ok(()) => reply::ok(&bulk.written.receipt(&bulk.topic)),
         Err(refusal) => {
             let line = refusal.body().line;
+            let refusal = match bulk.written.records > 0 && acks != Acks::None {
+                true => after_stored_lines(refusal),
+                false => refusal,
+            };
             Err(refusal.at_line(line, bulk.written.lines))
         }
     }
@@ -195,15 +199,21 @@ async fn send(
             receipts_with_ids(published.map_err(refused)?, id_lines)
         }
     });
-    for outcome in join_all(publishes).await {
-        for receipt in &outcome? {
+    let outcomes = join_all(publishes).await;
+    let is_any_stored = outcomes.iter().flatten().any(|it| !it.is_empty());
+    let partial = |refusal| match is_any_stored {
+        true => after_stored_lines(refusal),
+        false => refusal,
+    };
+    for outcome in outcomes {
+        for receipt in &outcome.map_err(partial)? {
             done.duplicates += u64::from(receipt.duplicate);
             extend(&mut done.ranges, &range(receipt));
         }
     }
     if done.scheduled > 0 {
         let scheduled = door.client().schedule(topic, chunk.delayed, acks).await;
-        let receipts = scheduled.map_err(|error| refusal(error, largest_line))?;
+        let receipts = scheduled.map_err(|error| partial(refusal(error, largest_line)))?;
         done.records += done.scheduled;
         done.duplicates += receipts.iter().filter(|it| it.duplicate).count() as u64;
     }
@@ -221,7 +231,17 @@ fn receipts_with_ids(
     let is_reused = error == PublishError::IdReused;
     let mut lines = id_lines.iter();
     let first = lines.find(|(at, _)| is_reused && receipts.get(*at) == Some(&None));
-    Err(HttpError::from(error).at_line(first.map(|(_, line)| *line), 0))
+    let refusal = HttpError::from(error).at_line(first.map(|(_, line)| *line), 0);
+    Err(match receipts.iter().any(Option::is_some) {
+        true => after_stored_lines(refusal),
+        false => refusal,
+    })
+}
+
+/// Adds that the request was not refused as a whole, so that sending it again would repeat messages.
+fn after_stored_lines(refusal: HttpError) -> HttpError {
+    const REMARK: &str = "; other lines of this request were stored";
+    refusal.with_message(|text| format!("{}{REMARK}", text.trim_end_matches(REMARK)))
 }
 
 /// Converts a publish error. For "record too large", names the line of the chunk's largest record.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker::{Delayed, has_id, set_id};
 use bytes::{Bytes, BytesMut};
+use files::text::LineEnds;
 use http_api::{PublishLine, with_whole_number};
 use listener::Blocks;
 use memchr::{memchr, memchr_iter, memrchr};
@@ -22,10 +23,12 @@ pub(crate) struct LineBuffer {
     whole: BytesMut,
     /// The last line, while its newline has not arrived.
     unfinished: Blocks,
+    line_ends: LineEnds,
 }
 
 impl LineBuffer {
     pub(crate) fn push(&mut self, piece: &[u8]) {
+        let piece = &*self.line_ends.convert(piece);
         let rest = match memrchr(b'\n', piece) {
             None => piece,
             Some(end) => {

@@ -230,4 +230,42 @@ async fn lines_are_published_while_the_body_arrives() {
         "{response}"
     );
     assert_eq!(error["acknowledged"], 1);
+    let message = error["message"].as_str().unwrap();
+    assert!(
+        message.ends_with("other lines of this request were stored"),
+        "{message}"
+    );
+    assert!(!message.contains("nothing"), "{message}");
+
+    let (_, response) = send(&node, "/topics/t/records", "{\"message\":\"d\"}\n").await;
+    let message = response["error"]["message"].as_str().unwrap();
+    assert!(message.ends_with("try again"), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_kind_of_line_end_works_and_blank_lines_are_counted() {
+    let node = node().await;
+    for (topic, end) in [("lf", "\n"), ("crlf", "\r\n"), ("cr", "\r")] {
+        let lines = [
+            r#"{"message":"a"}"#,
+            "",
+            " ",
+            r#"{"message":"b"}"#,
+            "{",
+            "{}",
+        ];
+        let (_, response) = send(&node, &format!("/topics/{topic}/records"), lines.join(end)).await;
+        let error = &response["error"];
+        assert_eq!(
+            (&error["code"], &error["line"], &error["acknowledged"]),
+            (&json!("invalid_json"), &json!(5), &json!(4)),
+            "{topic}"
+        );
+        let (_, polled) = node
+            .get(&format!("/poll?topic={topic}&from=earliest"))
+            .await;
+        assert_eq!(messages(&polled), ["a", "b"], "{topic}");
+    }
+    let (_, receipt) = send(&node, "/topics/t/records", "{\"message\":\r\"a\"}\n").await;
+    assert_eq!(receipt["count"], 1, "{receipt}");
 }
