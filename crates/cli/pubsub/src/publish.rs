@@ -1,4 +1,4 @@
-//! `hark pub`: publishes one message, a file as one message, or the lines of standard input.
+//! `hark pub`: publishes one message, a file as one message, or the lines or CSV rows of standard input.
 //!
 //! Publishing is idempotent. Every batch carries a producer id and a sequence number, and is retried until the node
 //! responds. The node drops duplicates and appends in sequence order, so lines with the same key keep their order.
@@ -7,143 +7,66 @@
 //! input (a thread) ─► batcher: a batch for each partition ─► sender ─► node ─► progress
 //! ```
 
+mod args;
+mod chunk;
+mod csv;
 mod delayed;
-mod id_field;
+mod detect;
+mod fields;
 mod input;
 mod json;
 mod lines;
 mod progress;
 mod sender;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Read, stdin};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
-use clap::Args;
-use clap::builder::BoolishValueParser;
-use hark_client::{Acks, Client, Error, Message, ProducerBuilder, Receipt};
-use http_api::DeliverAt;
+use hark_client::{Error, Message, Receipt};
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, Record, TopicName};
 use terminal::advice;
 use terminal::context::{Context, block_on};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
-use terminal::output::{Table, note_producer};
-use terminal::prompt::{prompt, prompt_topic};
+use terminal::output::Table;
+use terminal::prompt::prompt;
+use tokio::sync::mpsc::{self, Receiver};
 
-use terminal::units::Span;
-use tokio::sync::mpsc::Receiver;
-
+pub use self::args::PublishArgs;
+use self::chunk::Chunk;
+use self::fields::FieldNames;
 use crate::sealing::SealingKeys;
 
-/// Options of `hark pub`.
-#[derive(Debug, Default, Args)]
-pub struct PublishArgs {
-    /// The topic; without it, the command asks for one.
-    topic: Option<TopicName>,
-    /// The message; without it, each line of standard input is a message. Of JSON over several
-    /// lines, each element of an array and each other value is one.
-    #[arg(allow_negative_numbers = true)]
-    message: Option<String>,
-    /// Publish this whole file as one message, byte for byte; `-` is standard input.
-    #[arg(
-        long,
-        short,
-        env = "HARK_PUB_FILE",
-        value_name = "FILE",
-        conflicts_with_all = ["message", "key_separator"]
-    )]
-    file: Option<PathBuf>,
-    /// Key of the message, or of all lines.
-    #[arg(long, short, env = "HARK_PUB_KEY", conflicts_with = "key_separator")]
-    key: Option<String>,
-    /// Separator between key and message in each line of standard input (`\t` for a tab).
-    #[arg(long, env = "HARK_PUB_KEY_SEPARATOR", value_name = "TEXT")]
-    key_separator: Option<String>,
-    /// Id of the message: a repeat within five minutes gets the first receipt, and is not stored.
-    #[arg(long, env = "HARK_PUB_ID", conflicts_with_all = ["id_field", "seal"])]
-    id: Option<String>,
-    /// Take the id of each message from this field of its JSON object.
-    #[arg(
-        long,
-        env = "HARK_PUB_ID_FIELD",
-        value_name = "NAME",
-        conflicts_with = "seal"
-    )]
-    id_field: Option<String>,
-    /// Deliver the messages after this delay, such as `10m`; see `hark topic scheduled`.
-    #[arg(long, env = "HARK_PUB_DELAY", value_name = "DURATION", conflicts_with_all = ["at", "acks_file"])]
-    delay: Option<Span>,
-    /// Deliver the messages at this time: `2027-01-31T12:00:00Z`, or milliseconds since 1970.
-    #[arg(
-        long,
-        env = "HARK_PUB_AT",
-        value_name = "TIME",
-        conflicts_with = "acks_file"
-    )]
-    at: Option<DeliverAt>,
-    /// Publish the lines of any input, and keep their bytes. Otherwise a byte order mark at the
-    /// start and carriage returns at line ends are removed, and UTF-16 becomes UTF-8.
-    #[arg(long, env = "HARK_PUB_RAW", value_parser = BoolishValueParser::new())]
-    raw: bool,
-    /// A header, as NAME=VALUE; can be repeated.
-    #[arg(long, short = 'H', env = "HARK_PUB_HEADER", value_name = "NAME=VALUE", value_parser = header)]
-    header: Vec<(String, String)>,
-    /// Partition [default: chosen by key; without a key, spread].
-    #[arg(long, short, env = "HARK_PUB_PARTITION", value_name = "N")]
-    partition: Option<u32>,
-    /// Encrypt the messages for this public key, or for the keys in this file (see `hark key new`);
-    /// can be repeated. Keys of messages and headers stay readable.
-    #[arg(long, env = "HARK_SEAL", value_name = "KEY", hide_env_values = true)]
-    seal: Vec<String>,
-    /// Nodes that must store a message before it is acknowledged: `all` in-sync copies, only
-    /// the node that accepts it (`1` or `local`), or N nodes (`copies=N`, gossip topics only)
-    /// [default: all; for gossip topics local].
-    #[arg(long, env = "HARK_PUB_ACKS", value_name = "ACKS")]
-    acks: Option<Acks>,
-    /// Retry period when no server responds; retries never publish a message twice [default:
-    /// 60s; a server that is not there at the start is not waited for].
-    #[arg(long, env = "HARK_PUB_RETRY_FOR", value_name = "DURATION")]
-    retry_for: Option<Span>,
-    /// Append `FIRST LAST` to this file for each acknowledged range of input lines, counted from 1. After a failure, the
-    /// ranges can have gaps.
-    #[arg(long, env = "HARK_PUB_ACKS_FILE", value_name = "FILE")]
-    acks_file: Option<PathBuf>,
-}
-
-impl PublishArgs {
-    fn producer(
-        &self,
-        topic: &TopicName,
-        client: &Client,
-        sealing: Option<&SealingKeys>,
-    ) -> ProducerBuilder {
-        let mut producer = client.producer(topic.as_str()).on_notice(note_producer);
-        if let Some(acks) = &self.acks {
-            producer = producer.acks(acks.clone());
-        }
-        if let Some(partition) = self.partition {
-            producer = producer.partition(partition);
-        }
-        if let Some(Span(time)) = self.retry_for {
-            producer = producer.retry_for(time);
-        }
-        match sealing {
-            Some(sealing) => producer.seal_for(sealing.recipients()),
-            None => producer,
-        }
-    }
-}
-
 /// The options that turn input lines into records.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct LineOptions {
     key: Option<Bytes>,
     key_separator: Option<Vec<u8>>,
     headers: Vec<Header>,
     /// Disables the detection of JSON and the conversion of encodings and line ends.
     is_raw: bool,
+    is_csv: bool,
+    csv_separator: Option<u8>,
+    fields: FieldNames,
+}
+
+impl LineOptions {
+    fn record(&self, message: Bytes) -> Record {
+        Record {
+            key: self.key.clone(),
+            value: Some(message),
+            headers: self.headers.clone(),
+            timestamp: None,
+        }
+    }
+
+    fn needs_json(&self) -> bool {
+        self.fields.options().next().is_some()
+    }
 }
 
 pub fn run(args: PublishArgs, context: Context) -> Outcome {
@@ -151,14 +74,16 @@ pub fn run(args: PublishArgs, context: Context) -> Outcome {
 }
 
 async fn publish(args: PublishArgs, context: Context) -> Outcome {
+    args.check_csv()?;
     let sealing = SealingKeys::new(&args.seal)?;
     let at_terminal = stdin().is_terminal();
     let topic = match &args.topic {
         Some(topic) => topic.clone(),
-        None if at_terminal => prompt_topic()?,
+        None if at_terminal => crate::topic_prompt::prompt_topic(&context.client).await?,
         None => return Err(Failure::usage("name the topic: hark pub TOPIC [MESSAGE]")),
     };
     let message = match (&args.file, &args.message) {
+        _ if args.csv => None,
         (Some(path), _) => Some(read_whole(path)?),
         (None, None) if at_terminal => Some(prompt("Message:")?.into()),
         (None, given) => given.clone().map(Bytes::from),
@@ -170,7 +95,7 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
         )),
         None => {
             let line_options = line_options(&args)?;
-            let lines = input::read(stdin(), line_options);
+            let lines = input::read(open(args.file.as_deref())?, line_options);
             match delayed::schedule_of(&args) {
                 Some(when) => {
                     delayed::lines(&topic, lines, (&args, &when), sealing.as_ref(), context).await
@@ -185,17 +110,30 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
 pub async fn publish_records(
     topic: TopicName,
     context: Context,
-    records: Receiver<Outcome<Vec<Record>>>,
+    mut records: Receiver<Outcome<Vec<Record>>>,
 ) -> Outcome {
-    sender::run(topic, &PublishArgs::default(), None, context, records).await
+    let (sender, chunks) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while let Some(next) = records.recv().await
+            && sender.send(next.map(Chunk::from)).await.is_ok()
+        {}
+    });
+    sender::run(topic, &PublishArgs::default(), None, context, chunks).await
+}
+
+/// Opens a file, or standard input if there is none or its name is `-`.
+fn open(path: Option<&Path>) -> Outcome<Box<dyn Read + Send>> {
+    Ok(match path.filter(|path| path.as_os_str() != "-") {
+        None => Box::new(stdin()),
+        Some(path) => {
+            Box::new(File::open(path).while_doing(format_args!("read {}", path.display()))?)
+        }
+    })
 }
 
 fn read_whole(path: &Path) -> Outcome<Bytes> {
     let doing = || format!("read {}", path.display());
-    let input: Box<dyn Read> = match path.as_os_str() == "-" {
-        true => Box::new(stdin()),
-        false => Box::new(File::open(path).while_doing(doing())?),
-    };
+    let input = open(Some(path))?;
     let mut message = Vec::new();
     let most = BATCH_BYTES_MAX as u64 + 1;
     let length = input.take(most).read_to_end(&mut message);
@@ -221,7 +159,7 @@ async fn publish_one(
             "--key-separator is for lines of standard input; use --key",
         ));
     }
-    let record = Record {
+    let mut record = Record {
         key: args.key.clone().map(Bytes::from),
         value: Some(message),
         headers: headers(args),
@@ -230,13 +168,8 @@ async fn publish_one(
     if let Some(when) = delayed::schedule_of(args) {
         return delayed::one(topic, record, (args, &when), sealing.as_ref(), context).await;
     }
-    let in_field = args
-        .id_field
-        .as_ref()
-        .map(|name| id_field::id_in(&record, name));
-    let in_field = in_field
-        .transpose()
-        .map_err(|why| Failure::new(Exit::Refused, why))?;
+    let in_field = args.fields().apply(&mut record);
+    let in_field = in_field.map_err(|why| Failure::new(Exit::Refused, why))?;
     let message = match in_field.or_else(|| args.id.clone()) {
         Some(id) => Message::from(record).id(id),
         None => Message::from(record),
@@ -291,6 +224,9 @@ fn line_options(args: &PublishArgs) -> Outcome<LineOptions> {
         key_separator: key_separator.map(String::into_bytes),
         headers: headers(args),
         is_raw: args.raw,
+        is_csv: args.csv,
+        csv_separator: args.csv_separator,
+        fields: args.fields(),
     })
 }
 
@@ -300,9 +236,4 @@ fn headers(args: &PublishArgs) -> Vec<Header> {
         value: Some(Bytes::from(value.clone())),
     };
     args.header.iter().map(header).collect()
-}
-
-fn header(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
-    Ok((name.to_owned(), value.to_owned()))
 }

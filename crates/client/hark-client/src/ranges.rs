@@ -73,7 +73,8 @@ impl Ranges {
         missing
     }
 
-    fn insert_run(&mut self, first: u64, last: u64) {
+    /// Adds the numbers `first..=last`, none of which is in the set yet.
+    pub fn insert_run(&mut self, first: u64, last: u64) {
         self.count += last - first + 1;
         let before = self.runs.range(..first).next_back();
         let joined = before.filter(|(_, end)| **end + 1 == first);

@@ -1,7 +1,8 @@
 //! `hark pub --delay` and `--at`: schedules messages instead of publishing them now.
 
-use hark_client::{Message, Schedule};
-use model::{Record, TopicName};
+use hark_client::ranges::Ranges;
+use hark_client::{Error, Message, Schedule};
+use model::{ErrorCode, Record, TopicName};
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Table;
@@ -10,16 +11,18 @@ use terminal::text::counted;
 use terminal::units::Span;
 use tokio::sync::mpsc::Receiver;
 
-use super::id_field::id_in;
-use super::input::Chunk;
+use super::chunk::{Chunk, LineMap, line_error};
 use super::{PublishArgs, failure};
 use crate::sealing::SealingKeys;
 
 #[derive(Debug, serde::Serialize)]
 struct Summary<'a> {
     topic: &'a str,
-    /// The number of leading lines that are scheduled.
+    /// The number of leading messages that are scheduled.
     lines: u64,
+    /// The line in which the last of them ends, if that is another number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_line: Option<u64>,
 }
 
 /// Returns the schedule that the options ask for, if any.
@@ -45,8 +48,8 @@ pub(super) async fn one(
     sealing: Option<&SealingKeys>,
     mut context: Context,
 ) -> Outcome {
-    let message = messages(vec![record], args, sealing)?.pop();
-    let message = message.ok_or_else(|| Failure::failed("there is no message"))?;
+    let message = converter(args, sealing)?(record);
+    let message = message.map_err(|why| Failure::new(Exit::Refused, why))?;
     let scheduled = context.client.schedule(topic.as_str(), message, schedule);
     let receipt = scheduled.await.map_err(|it| failure(topic, it))?;
     // Without an id, a duplicate is only this command's own retry.
@@ -69,16 +72,44 @@ pub(super) async fn lines(
     sealing: Option<&SealingKeys>,
     mut context: Context,
 ) -> Outcome {
-    let (mut lines, mut stop) = (0, StopSignal::new()?);
+    let (mut lines, mut map, mut stop) = (0, LineMap::default(), StopSignal::new()?);
     let send_all = async {
         while let Some(chunk) = chunks.recv().await {
-            let messages = messages(chunk?, args, sealing)?;
-            let count = messages.len() as u64;
-            let sent = context
-                .client
-                .schedule_all(topic.as_str(), messages, schedule);
-            sent.await.map_err(|it| failure(topic, it))?;
-            lines += count;
+            let chunk = chunk?;
+            map.add(&chunk);
+            let (mut convert, mut messages, mut refusal) =
+                (converter(args, sealing)?, Vec::new(), Ok(()));
+            let mut largest = (0, 0);
+            for (record, number) in chunk.records.into_iter().zip(lines + 1..) {
+                let size = record.size();
+                match convert(record) {
+                    Ok(message) => messages.push(message),
+                    Err(why) => {
+                        refusal = Err(line_error(map.lines(number).first, why));
+                        break;
+                    }
+                }
+                largest = largest.max((size, number));
+            }
+            let last = lines + messages.len() as u64;
+            if !messages.is_empty() {
+                let sent = context
+                    .client
+                    .schedule_all(topic.as_str(), messages, schedule);
+                sent.await.map_err(|error| {
+                    let (first, last) = match is_too_large(&error) {
+                        true => (largest.1, largest.1),
+                        false => (lines + 1, last),
+                    };
+                    let mut refused = Ranges::default();
+                    refused.insert_run(map.lines(first).first, map.lines(last).first);
+                    let failure = failure(topic, error);
+                    Failure::new(failure.exit, format!("{}: {failure}", refused.described()))
+                })?;
+            }
+            lines = last;
+            map.forget_before(last);
+            refusal?;
         }
         Ok(())
     };
@@ -86,30 +117,35 @@ pub(super) async fn lines(
         _ = stop.next() => Err(Failure::new(Exit::Interrupted, "interrupted")),
         end = send_all => end,
     };
-    let rest = match end {
-        Ok(()) => "",
-        Err(_) => "; some later lines may be scheduled too",
+    let last_line = Some(map.counted(lines).last).filter(|last| *last != lines);
+    let rest = match (&end, last_line) {
+        (Ok(()), _) => String::new(),
+        (Err(_), None) => "; some later lines may be scheduled too".to_owned(),
+        (Err(_), Some(last)) => {
+            format!(", up to line {last}; some later lines may be scheduled too")
+        }
     };
     let line = format!("scheduled {} in {topic}{rest}", counted(lines, "message"));
-    let topic = topic.as_str();
-    context
-        .out
-        .show(&Summary { topic, lines }, || table_of(line))?;
+    let summary = Summary {
+        topic: topic.as_str(),
+        lines,
+        last_line,
+    };
+    context.out.show(&summary, || table_of(line))?;
     context.out.flush()?;
     end
 }
 
-fn messages(
-    records: Vec<Record>,
+/// Returns a function that gives a record its id and its key, and seals it.
+fn converter(
     args: &PublishArgs,
     sealing: Option<&SealingKeys>,
-) -> Outcome<Vec<Message>> {
+) -> Outcome<impl FnMut(Record) -> Result<Message, String>> {
     let key = sealing.map(|it| it.recipients().batch_key()).transpose();
     let mut key = key.map_err(|error| Failure::failed(error.to_string()))?;
-    let message = |mut record: Record| {
-        let in_field = args.id_field.as_ref().map(|name| id_in(&record, name));
-        let in_field = in_field.transpose();
-        let in_field = in_field.map_err(|why| Failure::new(Exit::Refused, why))?;
+    let fields = args.fields();
+    Ok(move |mut record: Record| {
+        let in_field = fields.apply(&mut record)?;
         if let Some((key, value)) = key.as_mut().zip(record.value.as_mut()) {
             *value = key.seal(record.key.as_deref(), value).into();
         }
@@ -117,8 +153,11 @@ fn messages(
             Some(id) => Message::from(record).id(id),
             None => Message::from(record),
         })
-    };
-    records.into_iter().map(message).collect()
+    })
+}
+
+fn is_too_large(error: &Error) -> bool {
+    matches!(error, Error::Call(error) if error.code() == Some(ErrorCode::MessageTooLarge))
 }
 
 fn table_of(line: String) -> Table {

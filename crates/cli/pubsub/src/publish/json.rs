@@ -20,6 +20,10 @@ pub(super) enum JsonError {
 pub(super) struct Splitter {
     max: usize,
     line: u64,
+    is_after_return: bool,
+    /// The line in which each value starts, for those that the caller has not asked about.
+    first_lines: Vec<u64>,
+    first_line: u64,
     is_in_array: bool,
     needs_comma: bool,
     /// The current value so far, without whitespace between tokens.
@@ -44,6 +48,9 @@ impl Splitter {
         Self {
             max,
             line: 1,
+            is_after_return: false,
+            first_lines: Vec::new(),
+            first_line: 1,
             is_in_array: false,
             needs_comma: false,
             value: Vec::new(),
@@ -55,6 +62,11 @@ impl Splitter {
 
     pub(super) const fn line(&self) -> u64 {
         self.line
+    }
+
+    /// Returns the line in which each value starts, for the values completed since the last call.
+    pub(super) fn take_first_lines(&mut self) -> Vec<u64> {
+        std::mem::take(&mut self.first_lines)
     }
 
     /// Returns whether no value and no array is open.
@@ -79,6 +91,8 @@ impl Splitter {
     }
 
     fn read_byte(&mut self, byte: u8, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
+        let ends_line = byte == b'\r' || byte == b'\n' && !self.is_after_return;
+        self.is_after_return = byte == b'\r';
         if self.string != InString::No {
             self.string = match (self.string, byte) {
                 (InString::Yes, b'\\') => InString::Escaped,
@@ -86,7 +100,7 @@ impl Splitter {
                 _ => InString::Yes,
             };
             self.push(byte)?;
-            self.line += u64::from(byte == b'\n');
+            self.line += u64::from(ends_line);
             return match self.string == InString::No && self.depth == 0 {
                 true => self.finish(values),
                 false => Ok(()),
@@ -97,7 +111,7 @@ impl Splitter {
                 if self.depth == 0 {
                     self.finish(values)?;
                 }
-                self.line += u64::from(byte == b'\n');
+                self.line += u64::from(ends_line);
                 self.has_gap = true;
                 return Ok(());
             }
@@ -161,6 +175,9 @@ impl Splitter {
         if self.value.len() >= self.max {
             return Err(JsonError::TooLong(self.max));
         }
+        if self.value.is_empty() {
+            self.first_line = self.line;
+        }
         self.value.push(byte);
         Ok(())
     }
@@ -179,6 +196,7 @@ impl Splitter {
             syntax(&format!("the value that ends here is not valid: {why}"))
         })?;
         values.push(std::mem::take(&mut self.value));
+        self.first_lines.push(self.first_line);
         self.needs_comma = self.is_in_array;
         Ok(())
     }

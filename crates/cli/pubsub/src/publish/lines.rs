@@ -1,6 +1,7 @@
 //! Converts input lines into records.
 //!
 //! A leading byte order mark and the carriage returns of Windows line ends are removed, unless `--raw` is given.
+//! A blank line is an empty message, except in NDJSON and with options that need a key or JSON in each line.
 
 use std::io::{ErrorKind, Read};
 
@@ -8,16 +9,17 @@ use bytes::{Bytes, BytesMut};
 use memchr::{memchr_iter, memmem, memrchr};
 use model::Record;
 use model::limits::BATCH_BYTES_MAX;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::{Failure, Outcome, While as _};
 
 use super::LineOptions;
-use super::input::Chunk;
+use super::chunk::{Chunk, LineSpan, line_error};
+use super::input::BYTE_ORDER_MARK;
 
 /// The size of a read buffer, which its records share. A longer line gets a larger buffer.
 const BLOCK_BYTES: usize = 256 * 1024;
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// A new buffer is allocated when less than this is free.
 const READ_BYTES_MIN: usize = 64 * 1024;
+
 #[derive(Debug)]
 pub(super) struct LineReader<R> {
     input: R,
@@ -25,13 +27,12 @@ pub(super) struct LineReader<R> {
     /// The incomplete last line, followed by free space.
     buffer: BytesMut,
     filled: usize,
+    /// The number of finished lines.
     number: u64,
-    /// The number of consecutive blank lines without a key separator. They are an error unless they end the input.
-    blank: u64,
-    chunk: Chunk,
-    /// The error that ended reading. It is returned after the lines before it.
-    failure: Option<Failure>,
-    ended: bool,
+    /// The number of those that were blank and skipped.
+    skipped: u64,
+    /// Whether all lines so far look like JSON objects or arrays.
+    pub(super) is_json: bool,
     pub(super) warnings: Vec<String>,
     /// A warning that applies only if the input has exactly one line.
     pub(super) single_line_warning: Option<String>,
@@ -48,10 +49,8 @@ impl<R: Read> LineReader<R> {
             buffer: BytesMut::new(),
             filled: 0,
             number: 0,
-            blank: 0,
-            chunk: Chunk::new(),
-            failure: None,
-            ended: false,
+            skipped: 0,
+            is_json: false,
             warnings: Vec::new(),
             single_line_warning: None,
             has_other_text: false,
@@ -59,35 +58,19 @@ impl<R: Read> LineReader<R> {
         }
     }
 
-    pub(super) fn next_chunk(&mut self) -> Option<Outcome<Chunk>> {
-        while !self.ended {
-            if let Err(failure) = self.step() {
-                self.failure = Some(failure);
-                self.ended = true;
-            }
-            if !self.chunk.is_empty() {
-                break;
-            }
-        }
-        if !self.chunk.is_empty() {
-            return Some(Ok(std::mem::take(&mut self.chunk)));
-        }
-        self.failure.take().map(Err)
-    }
-
-    fn step(&mut self) -> Outcome {
+    /// Reads once, and adds the complete lines to `chunk`. Returns false at the end of the input.
+    pub(super) fn step(&mut self, chunk: &mut Chunk) -> Outcome<bool> {
         let read = self.fill()?;
         if read == 0 {
-            self.ended = true;
             // The last line may lack a newline.
             let rest = self.take(self.filled);
             if !rest.is_empty() {
-                self.finish_line(rest)?;
+                self.finish_line(rest, chunk)?;
             }
-            let is_alone = self.number == 1;
+            let is_alone = self.number - self.skipped == 1;
             let warning = self.single_line_warning.take().filter(|_| is_alone);
             self.warnings.extend(warning);
-            return Ok(());
+            return Ok(false);
         }
         let before = self.filled - read;
         let new = self.buffer.get(before..self.filled).unwrap_or_default();
@@ -96,11 +79,11 @@ impl<R: Read> LineReader<R> {
             let lines = self.take(before + end + 1);
             let mut from = 0;
             for end in memchr_iter(b'\n', &lines) {
-                self.finish_line(lines.slice(from..end))?;
+                self.finish_line(lines.slice(from..end), chunk)?;
                 from = end + 1;
             }
         }
-        self.check_size(self.filled)
+        self.check_size(self.filled).map(|()| true)
     }
 
     /// Reads once into the free part of the buffer, and returns the number of bytes read.
@@ -117,7 +100,7 @@ impl<R: Read> LineReader<R> {
         let read = loop {
             match self.input.read(room) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                read => break read.while_doing("read standard input")?,
+                read => break read.while_doing("read the input")?,
             }
         };
         self.filled += read;
@@ -129,41 +112,49 @@ impl<R: Read> LineReader<R> {
         self.buffer.split_to(bytes).freeze()
     }
 
-    fn finish_line(&mut self, line: Bytes) -> Outcome {
+    fn finish_line(&mut self, line: Bytes, chunk: &mut Chunk) -> Outcome {
         let line = match self.line_options.is_raw {
             true => line,
             false => self.text(&line),
         };
         self.check_size(line.len())?;
-        if let Some(separator) = &self.line_options.key_separator {
-            if line.trim_ascii().is_empty() && memmem::find(&line, separator).is_none() {
-                self.blank += 1;
-                return Ok(());
-            }
-            if self.blank > 0 {
-                return Err(self.without(separator));
-            }
+        if self.is_skipped(&line) {
+            self.skipped += 1;
+        } else {
+            let record = match &self.line_options.key_separator {
+                None => self.line_options.record(line),
+                Some(separator) => self.split(&line, separator)?,
+            };
+            chunk.push(record, LineSpan::at(self.number + 1));
         }
-        let record = match &self.line_options.key_separator {
-            None => Record {
-                key: self.line_options.key.clone(),
-                value: Some(line),
-                ..Record::default()
-            },
-            Some(separator) => self.split(&line, separator)?,
-        };
-        self.chunk.push(Record {
-            headers: self.line_options.headers.clone(),
-            ..record
-        });
         self.number += 1;
         Ok(())
+    }
+
+    fn is_skipped(&mut self, line: &[u8]) -> bool {
+        let text = line.trim_ascii();
+        if !text.is_empty() {
+            self.is_json &= matches!(text, [b'{', .., b'}'] | [b'[', .., b']']);
+            return false;
+        }
+        if let Some(separator) = &self.line_options.key_separator {
+            return memmem::find(line, separator).is_none();
+        }
+        let needs_json = self.line_options.needs_json();
+        if self.is_json && !needs_json && self.skipped == 0 {
+            self.warnings.push(format!(
+                "line {} is blank; blank lines in NDJSON are skipped, and --raw publishes them",
+                self.number + 1
+            ));
+        }
+        self.is_json || needs_json
     }
 
     /// Strips the byte order mark and the carriage return, and collects warnings about the line.
     fn text(&mut self, line: &Bytes) -> Bytes {
         let mut text: &[u8] = line;
-        if self.number == 0 && self.blank == 0 {
+        // Concatenated JSON files may each start with one.
+        if self.number == 0 || self.is_json {
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
         if !self.has_other_text && std::str::from_utf8(text).is_err() {
@@ -203,8 +194,7 @@ impl<R: Read> LineReader<R> {
         };
         Ok(Record {
             key: Some(line.slice(..at)),
-            value: Some(line.slice(at + separator.len()..)),
-            ..Record::default()
+            ..self.line_options.record(line.slice(at + separator.len()..))
         })
     }
 
@@ -216,34 +206,25 @@ impl<R: Read> LineReader<R> {
     }
 
     fn input_error(&self, why: impl std::fmt::Display) -> Failure {
-        Failure::new(
-            Exit::Refused,
-            format!("line {} of the input: {why}", self.number + 1),
-        )
+        line_error(self.number + 1, why)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Cursor;
+
     use expect_test::expect;
 
     use super::*;
-
-    fn line_options() -> LineOptions {
-        LineOptions {
-            key: None,
-            key_separator: None,
-            headers: Vec::new(),
-            is_raw: false,
-        }
-    }
+    use crate::publish::input::Reader;
 
     fn shown(input: &[u8], line_options: LineOptions) -> String {
-        let mut reader = LineReader::new(input, line_options);
+        let mut reader = Reader::open(Cursor::new(input.to_vec()), line_options).unwrap();
         let mut text = String::new();
         while let Some(outcome) = reader.next_chunk() {
             match outcome {
-                Ok(chunk) => text.extend(chunk.iter().map(shown_record)),
+                Ok(chunk) => text.extend(chunk.records.iter().map(shown_record)),
                 Err(failure) => text.push_str(&format!("! {failure}\n")),
             }
         }
@@ -264,8 +245,11 @@ mod tests {
             None Some(b"\xff") 0
             None Some(b"five") 0
         "#]]
-        .assert_eq(&shown(b"one\n\n\"three\"\r\n\xff\nfive", line_options()));
-        assert_eq!(shown(b"", line_options()), "");
+        .assert_eq(&shown(
+            b"one\n\n\"three\"\r\n\xff\nfive",
+            LineOptions::default(),
+        ));
+        assert_eq!(shown(b"", LineOptions::default()), "");
     }
 
     #[test]
@@ -277,10 +261,10 @@ mod tests {
             None Some(b"\xef\xbb\xbf") 0
             None Some(b"") 0
         "#]]
-        .assert_eq(&shown(input, line_options()));
+        .assert_eq(&shown(input, LineOptions::default()));
         let raw = LineOptions {
             is_raw: true,
-            ..line_options()
+            ..LineOptions::default()
         };
         expect![[r#"
             None Some(b"\xef\xbb\xbfone\r") 0
@@ -290,16 +274,16 @@ mod tests {
         "#]]
         .assert_eq(&shown(input, raw));
         assert_eq!(
-            shown(b"\xef\xbb\xbf", line_options()),
+            shown(b"\xef\xbb\xbf", LineOptions::default()),
             "None Some(b\"\") 0\n"
         );
     }
 
     #[test]
-    fn blank_lines_at_the_end_need_no_key() {
+    fn blank_lines_need_no_key() {
         let line_options = LineOptions {
             key_separator: Some(b":".to_vec()),
-            ..line_options()
+            ..LineOptions::default()
         };
         assert_eq!(
             shown(b"k:v\r\n\r\n \n", line_options.clone()),
@@ -307,16 +291,17 @@ mod tests {
         );
         expect![[r#"
             Some(b"k") Some(b"v") 0
-            ! line 2 of the input: it has no key: write KEY:MESSAGE, or another --key-separator
+            Some(b"k") Some(b"w") 0
+            ! line 5 of the input: it has no key: write KEY:MESSAGE, or another --key-separator
         "#]]
-        .assert_eq(&shown(b"k:v\n\nk:w\n", line_options));
+        .assert_eq(&shown(b"k:v\n\nk:w\n\nx\n", line_options));
     }
 
     #[test]
     fn keys_stand_before_the_first_separator() {
         let line_options = LineOptions {
             key_separator: Some(b"::".to_vec()),
-            ..line_options()
+            ..LineOptions::default()
         };
         expect![[r#"
             Some(b"k") Some(b"v::w") 0
@@ -335,7 +320,7 @@ mod tests {
         let line_options = LineOptions {
             key: Some("k".into()),
             headers: vec![header],
-            ..line_options()
+            ..LineOptions::default()
         };
         expect![[r#"
             Some(b"k") Some(b"a") 1
@@ -355,18 +340,18 @@ mod tests {
             }
         }
         let input = OneByOne(b"a\nb\n".to_vec().into_iter());
-        let mut reader = LineReader::new(input, line_options());
-        assert_eq!(reader.next_chunk().unwrap().unwrap().len(), 1);
-        assert_eq!(reader.next_chunk().unwrap().unwrap().len(), 1);
+        let mut reader = Reader::open(input, LineOptions::default()).unwrap();
+        assert_eq!(reader.next_chunk().unwrap().unwrap().records.len(), 1);
+        assert_eq!(reader.next_chunk().unwrap().unwrap().records.len(), 1);
         assert!(reader.next_chunk().is_none());
     }
 
     #[test]
     fn large_inputs_come_in_chunks() {
         let input = b"0123456789\n".repeat(100_000);
-        let mut reader = LineReader::new(input.as_slice(), line_options());
-        let chunks: Vec<Chunk> = std::iter::from_fn(|| reader.next_chunk())
-            .map(Result::unwrap)
+        let mut reader = Reader::open(Cursor::new(input), LineOptions::default()).unwrap();
+        let chunks: Vec<Vec<Record>> = std::iter::from_fn(|| reader.next_chunk())
+            .map(|chunk| chunk.unwrap().records)
             .collect();
         assert_eq!(chunks.iter().map(Vec::len).sum::<usize>(), 100_000);
         assert!(chunks.len() > 3);

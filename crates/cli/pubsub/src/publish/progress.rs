@@ -1,6 +1,8 @@
 //! Tracks which input lines are acknowledged, and writes the `--acks-file`.
+//!
+//! Batches and counters number the messages. Only the file and the reported ranges use line numbers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -10,12 +12,14 @@ use hark_client::batcher::ClosedBatch;
 use hark_client::ranges::Ranges;
 use terminal::exit::{Outcome, While as _};
 
+use super::chunk::{Chunk, LineMap};
+
 #[derive(Debug)]
 pub(super) struct Progress {
-    read: u64,
+    map: LineMap,
     /// Whether reading stopped before the end of the input.
     has_more: bool,
-    /// The length of the acknowledged prefix of the input, in lines.
+    /// The length of the acknowledged prefix of the input, in messages.
     complete: u64,
     /// The acknowledged lines after that prefix.
     ahead: Ranges,
@@ -34,7 +38,7 @@ impl Progress {
         let acks = acks_file.map(append).transpose();
         let name = acks_file.map_or_else(String::new, |path| path.display().to_string());
         Ok(Self {
-            read: 0,
+            map: LineMap::default(),
             has_more: false,
             complete: 0,
             ahead: Ranges::default(),
@@ -45,8 +49,8 @@ impl Progress {
         })
     }
 
-    pub(super) const fn read(&mut self, lines: usize) {
-        self.read += lines as u64;
+    pub(super) fn read(&mut self, chunk: &Chunk) {
+        self.map.add(chunk);
     }
 
     pub(super) const fn stop_reading(&mut self) {
@@ -75,7 +79,9 @@ impl Progress {
             None => Ok(()),
             Some(last) => {
                 self.complete = last;
-                self.write(first, last)
+                let written = self.write(first, last);
+                self.map.forget_before(last);
+                written
             }
         }
     }
@@ -114,19 +120,46 @@ impl Progress {
     pub(super) fn missing(&self) -> Ranges {
         let mut known = self.uncertain();
         known.extend(&self.ahead);
-        known.missing_between(self.complete + 1, self.read)
+        known.missing_between(self.complete + 1, self.map.messages())
     }
 
     /// Returns the first unread line, if reading stopped early.
     pub(super) fn unread_from(&self) -> Option<u64> {
-        self.has_more.then_some(self.read + 1)
+        let last = self.map.counted(self.map.messages()).last;
+        self.has_more.then_some(last + 1)
     }
 
+    /// Returns the line in which an unacknowledged message starts.
+    pub(super) fn line_of(&self, message: u64) -> u64 {
+        self.map.lines(message).first
+    }
+
+    /// Names the lines of a batch, for an error.
+    pub(super) fn described(&self, batch: &ClosedBatch) -> String {
+        let messages = batch.lines.runs().flat_map(|(first, last)| first..=last);
+        // Several values of multi-line JSON may start in the same line.
+        let distinct = BTreeSet::from_iter(messages.map(|message| self.line_of(message)));
+        let mut lines = Ranges::default();
+        distinct.into_iter().for_each(|line| lines.insert(line));
+        lines.described()
+    }
+
+    /// Converts the numbers of unacknowledged messages to those of their lines.
+    pub(super) fn in_lines(&self, messages: &Ranges) -> Ranges {
+        let mut lines = Ranges::default();
+        for (first, last) in messages.runs() {
+            lines.insert_run(self.map.counted(first).first, self.map.counted(last).last);
+        }
+        lines
+    }
+
+    /// Appends a range of messages to the file. It includes the skipped lines before them, so that these leave no gaps.
     fn write(&mut self, first: u64, last: u64) -> Outcome {
         let Some(file) = &mut self.acks else {
             return Ok(());
         };
-        let line = format!("{first} {last}\n");
+        let (before, last) = (self.map.counted(first - 1), self.map.counted(last));
+        let line = format!("{} {}\n", before.last + 1, last.last);
         file.write_all(line.as_bytes())
             .while_doing("write the acknowledgements")
     }
@@ -135,9 +168,10 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use model::PartitionIndex;
+    use model::{PartitionIndex, Record};
 
     use super::*;
+    use crate::publish::chunk::LineSpan;
 
     fn batch(numbers: &[u64]) -> ClosedBatch {
         let mut lines = Ranges::default();
@@ -174,9 +208,35 @@ mod tests {
     }
 
     #[test]
+    fn skipped_lines_and_long_rows_keep_the_line_numbers_true() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("acks");
+        let mut progress = Progress::new(Some(&path)).unwrap();
+        for spans in [[(2, 2), (3, 5), (6, 6)], [(7, 7), (10, 10), (11, 12)]] {
+            let mut chunk = Chunk::default();
+            for (first, last) in spans {
+                chunk.push(Record::default(), LineSpan { first, last });
+            }
+            progress.read(&chunk);
+        }
+        for numbers in [&[1, 2][..], &[3], &[5]] {
+            progress.acknowledge(&batch(numbers)).unwrap();
+        }
+        progress.stop_reading();
+        progress.finish().unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "1 5\n6 6\n8 10\n");
+        assert_eq!(
+            progress.in_lines(&progress.missing()).to_string(),
+            "7, 11-12"
+        );
+        assert_eq!(progress.described(&batch(&[6])), "line 11 of the input");
+        assert_eq!(progress.unread_from(), Some(13));
+    }
+
+    #[test]
     fn every_line_is_safe_uncertain_or_missing() {
         let mut progress = Progress::new(None).unwrap();
-        progress.read(12);
+        progress.read(&vec![Record::default(); 12].into());
         let [safe, later, lost, refused] = [&[1, 2][..], &[5, 8], &[3, 6], &[4, 9]].map(batch);
         for batch in [&safe, &later, &lost, &refused] {
             progress.send(batch);

@@ -9,7 +9,7 @@ use hark_client::batcher::{Batcher, ClosedBatch};
 use hark_client::producer::{BatchSender, DeliveryError};
 use hark_client::ranges::Ranges;
 use http_api::BatchReceipt;
-use model::{Record, TopicName};
+use model::TopicName;
 use serde::Serialize;
 use terminal::advice;
 use terminal::context::Context;
@@ -22,8 +22,8 @@ use terminal::units::Size;
 use tokio::sync::mpsc::Receiver;
 
 use super::PublishArgs;
-use super::id_field::id_in;
-use super::input::Chunk;
+use super::chunk::{Chunk, line_error};
+use super::fields::FieldNames;
 use super::progress::Progress;
 use crate::sealing::SealingKeys;
 
@@ -76,18 +76,21 @@ pub(super) async fn run(
     }
     progress.finish()?;
     let (uncertain, missing) = (progress.uncertain(), progress.missing());
+    let (uncertain_lines, missing_lines) =
+        (progress.in_lines(&uncertain), progress.in_lines(&missing));
     let summary = Summary {
         topic: topic.to_string(),
         lines: progress.lines(),
         bytes: progress.bytes(),
         recognised: progress.recognised(),
         uncertain: uncertain.count(),
-        uncertain_lines: uncertain.runs().collect(),
+        uncertain_lines: uncertain_lines.runs().collect(),
         missing: missing.count(),
-        missing_lines: missing.runs().collect(),
+        missing_lines: missing_lines.runs().collect(),
         unread_from: progress.unread_from(),
     };
-    let table = || summary.table(elapsed, &uncertain, &missing);
+    let unit = if args.csv { "row" } else { "line" };
+    let table = || summary.table(unit, elapsed, &uncertain_lines, &missing_lines);
     context.out.show(&summary, table)?;
     context.out.flush()?;
     end
@@ -99,7 +102,7 @@ async fn count_rest(lines: &mut Receiver<Outcome<Chunk>>, progress: &mut Progres
     while Instant::now() < until {
         match tokio::time::timeout(COUNTING_PAUSE, lines.recv()).await {
             Ok(None) => return,
-            Ok(Some(Ok(chunk))) => progress.read(chunk.len()),
+            Ok(Some(Ok(chunk))) => progress.read(&chunk),
             Ok(Some(Err(_))) | Err(_) => break,
         }
     }
@@ -130,7 +133,7 @@ async fn send_all(
             return Err(failure);
         }
     };
-    progress.read(first.len());
+    progress.read(&first);
     let options = args.producer(topic, &context.client, sealing.as_ref());
     let (batcher, producer) = tokio::select! {
         _ = &mut interrupt => return interrupted(),
@@ -141,7 +144,7 @@ async fn send_all(
         producer: &producer,
         batcher,
         sealing,
-        id_field: args.id_field.as_deref(),
+        fields: args.fields(),
         in_flight: FuturesUnordered::new(),
         lines,
         read: 0,
@@ -167,7 +170,7 @@ struct Sender<'a> {
     producer: &'a BatchSender,
     batcher: Batcher,
     sealing: Option<SealingKeys>,
-    id_field: Option<&'a str>,
+    fields: FieldNames,
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
     read: u64,
@@ -222,7 +225,7 @@ impl Sender<'_> {
                 self.end_with(failure);
             }
             Some(Ok(chunk)) => {
-                self.progress.read(chunk.len());
+                self.progress.read(&chunk);
                 self.push(chunk);
             }
         }
@@ -239,21 +242,16 @@ impl Sender<'_> {
             self.batcher.seal_for(recipients);
         }
         let timestamp = timestamp();
-        for record in chunk {
-            let line = self.read + 1;
-            let record = Record {
-                timestamp: record.timestamp.or(timestamp),
-                ..record
-            };
-            let refused =
-                |why| Failure::new(Exit::Refused, format!("line {line} of the input: {why}"));
-            let id = self.id_field.map(|name| id_in(&record, name));
-            let pushed = match id.transpose().map_err(refused)? {
-                Some(id) => self.batcher.push_with_id(line, &record, &id),
-                None => self.batcher.push(line, &record),
+        for mut record in chunk.records {
+            let number = self.read + 1;
+            record.timestamp = record.timestamp.or(timestamp);
+            let refused = |why| line_error(self.progress.line_of(number), why);
+            let pushed = match self.fields.apply(&mut record).map_err(refused)? {
+                Some(id) => self.batcher.push_with_id(number, &record, &id),
+                None => self.batcher.push(number, &record),
             };
             pushed.map_err(|unfit| refused(advice::unfit(self.topic.as_str(), &unfit)))?;
-            self.read = line;
+            self.read = number;
         }
         Ok(())
     }
@@ -277,7 +275,7 @@ impl Sender<'_> {
                     self.progress.withdraw(&batch);
                 }
                 let mut failure = Failure::from(undelivered.error);
-                failure.message = format!("{}: {failure}", batch.lines.described());
+                failure.message = format!("{}: {failure}", self.progress.described(&batch));
                 Err(failure)
             }
         }
@@ -298,12 +296,13 @@ impl Sender<'_> {
 }
 
 impl Summary {
-    fn table(&self, seconds: f64, uncertain: &Ranges, missing: &Ranges) -> Table {
+    fn table(&self, unit: &str, seconds: f64, uncertain: &Ranges, missing: &Ranges) -> Table {
         let mut table = Table::default();
+        let place = if unit == "line" { "" } else { "lines " };
         let rate = self.lines as f64 / seconds.max(1e-6);
         table.row([format!(
-            "published {} ({}) to {} in {seconds:.1} s ({rate:.0} lines/s)",
-            counted(self.lines, "line"),
+            "published {} ({}) to {} in {seconds:.1} s ({rate:.0} {unit}s/s)",
+            counted(self.lines, unit),
             Size(self.bytes),
             self.topic,
         )]);
@@ -315,13 +314,13 @@ impl Summary {
         }
         if self.uncertain > 0 {
             table.row([format!(
-                "{} sent but not acknowledged, and maybe published: {uncertain}",
-                counted(self.uncertain, "more line")
+                "{} sent but not acknowledged, and maybe published: {place}{uncertain}",
+                counted(self.uncertain, &format!("more {unit}"))
             )]);
         }
         if self.missing > 0 {
-            let lines = counted(self.missing, "line");
-            table.row([format!("{lines} not published: {missing}")]);
+            let lines = counted(self.missing, unit);
+            table.row([format!("{lines} not published: {place}{missing}")]);
         }
         if let Some(first) = self.unread_from.filter(|first| *first > 1) {
             table.row([format!("nothing after line {} was published", first - 1)]);
