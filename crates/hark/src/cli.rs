@@ -8,9 +8,12 @@ mod empty;
 #[cfg(test)]
 mod manual;
 #[cfg(test)]
+mod options_page;
+#[cfg(test)]
 pub(crate) mod printed;
 mod refusal;
 pub(crate) mod secrets;
+mod unused;
 
 use std::ffi::{OsStr, OsString};
 
@@ -53,6 +56,9 @@ pub(crate) struct Cli {
     /// The values of all arguments, which may be misplaced secrets.
     #[arg(skip)]
     pub values: secrets::Values,
+    /// The connection options that the command does not use.
+    #[arg(skip)]
+    pub unused: unused::UnusedOptions,
 }
 
 /// The commands.
@@ -148,7 +154,13 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
     cli.common.login.origins = terminal::access::Origins::of(&matches);
     cli.connection = connection_options(&matches);
+    cli.unused = unused::UnusedOptions::of(&matches);
     cli.values.add_matches(&command, &matches);
+    if let (Some(Command::Serve(options)), Some((_, own))) =
+        (&mut cli.command, matches.subcommand())
+    {
+        options.sources = serve::Sources::of_arguments(own);
+    }
     Ok(cli)
 }
 

@@ -37,5 +37,6 @@ fn run(cli: cli::Cli) -> Outcome {
     redact::register(values.passwords());
     let (settings, serve) = config::load(cli.common, &mut values)?;
     values.refuse_credentials()?;
+    cli.unused.report()?;
     commands::run(command, settings, serve).map_err(|failure| values.conceal(failure))
 }

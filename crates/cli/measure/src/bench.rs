@@ -27,8 +27,8 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
-use hark_client::url::UrlText;
-use terminal::context::Settings;
+use hark_client::url::ServerUrl;
+use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Out, note};
 use terminal::stop::StopSignal;
@@ -74,7 +74,7 @@ enum Benchmark {
     /// Produce in process: 1 KB records in 64 KB batches, many in flight, each synced before its
     /// acknowledgement.
     Produce(produce::ProduceArgs),
-    /// Publish NDJSON over HTTP.
+    /// Publish NDJSON over HTTP, to a new node or to the topic `http` of --server.
     Http(http::HttpArgs),
     /// Read flushed records and the tail of the log, in process.
     Consume(consume::ConsumeArgs),
@@ -102,13 +102,14 @@ struct Session {
     limits: Limits,
     report: Report,
     /// The `--server` argument, for benchmarks that can target an existing server.
-    server: Option<UrlText>,
+    server: Option<ServerUrl>,
 }
 
 pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     if cfg!(debug_assertions) {
         note("warning: this is a debug build; its numbers mean nothing (use --release)");
     }
+    let server = target(&args.what, settings)?;
     if let Some(path) = &args.json {
         check_parent_exists(path)?;
     }
@@ -122,7 +123,7 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
         // Handle signals here, so that dropping the benchmark kills its nodes and deletes their data.
         let mut stop = StopSignal::new()?;
         tokio::select! {
-            report = measure(&args, scratch.path(), settings) => report,
+            report = measure(&args, scratch.path(), server) => report,
             _ = stop.next() => Err(Failure::new(Exit::Interrupted, "interrupted")),
         }
     })?;
@@ -136,6 +137,25 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     Ok(())
 }
 
+/// Returns the server to measure. Only the command line can name one, because a benchmark fills its disk.
+fn target(what: &Benchmark, settings: &Settings) -> Outcome<Option<ServerUrl>> {
+    let Some(server) = &settings.server_on_command_line else {
+        if ![SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS].contains(&settings.server.exposed()) {
+            note(&format!(
+                "hark: warning: this measures this machine, not {} from HARK_SERVER or the settings file",
+                settings.server
+            ));
+        }
+        return Ok(None);
+    };
+    if matches!(what, Benchmark::All) {
+        note(
+            "hark: warning: only the benchmark `http` uses --server; the others measure this machine",
+        );
+    }
+    http::plain_server(server).map(Some)
+}
+
 fn check_parent_exists(file: &Path) -> Outcome {
     match file.parent() {
         Some(parent) if parent != Path::new("") && !parent.is_dir() => Err(Failure::config(
@@ -145,13 +165,13 @@ fn check_parent_exists(file: &Path) -> Outcome {
     }
 }
 
-async fn measure(args: &BenchArgs, dir: &Path, settings: &Settings) -> Outcome<Report> {
+async fn measure(args: &BenchArgs, dir: &Path, server: Option<ServerUrl>) -> Outcome<Report> {
     let limits = machine::measure(dir, args.limits_for.0).await?;
     let mut session = Session {
         dir: dir.to_owned(),
         report: Report::new(&limits),
         limits,
-        server: settings.server_on_command_line.clone(),
+        server,
     };
     match &args.what {
         Benchmark::Disk => {}

@@ -42,10 +42,26 @@ fn a_server_from_the_environment_is_ignored() {
     let directory = tempfile::tempdir().unwrap();
     let mut command = hark(&["bench", "http", "--bytes", "1MB", "--limits-for", "20ms"]);
     command.env("HARK_SERVER", unreachable_url());
-    run(command.arg("--dir").arg(directory.path())).exits(0);
+    let answer = run(command.arg("--dir").arg(directory.path())).exits(0);
+    answer.warns("from HARK_SERVER");
 
     command.args(["--server", &unreachable_url()]);
     run(&mut command).exits(1);
+}
+
+#[test]
+fn a_server_that_would_not_be_measured_is_refused() {
+    for (line, code, cause) in [
+        ("latency --server 127.0.0.1:1", 2, "does not use --server"),
+        ("disk --server 127.0.0.1:1", 2, "does not use --server"),
+        ("http --token-file token", 2, "does not use --token-file"),
+        ("http --server https://127.0.0.1:1", 78, "without TLS"),
+        ("http --server 127.0.0.1:1,127.0.0.1:2", 78, "one node"),
+    ] {
+        run(hark(&["bench"]).args(line.split(' ')))
+            .exits(code)
+            .warns(cause);
+    }
 }
 
 #[test]

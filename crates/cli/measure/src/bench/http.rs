@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use clap::Args;
-use hark_client::url::UrlText;
+use hark_client::Client;
+use hark_client::url::{ServerUrl, UrlText};
 use reqwest::Url;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::units::Size;
@@ -158,15 +159,23 @@ async fn publisher(
     Ok(sent)
 }
 
-async fn address_of(server: &UrlText) -> Outcome<std::net::SocketAddr> {
-    let wrong = || Failure::config(format!("server '{server}': write http://HOST:PORT"));
-    let url = Url::parse(server.exposed()).map_err(|_| wrong())?;
-    let host = url
-        .host_str()
-        .ok_or_else(wrong)?
-        .trim_matches(['[', ']'])
-        .to_owned();
-    let port = url.port_or_known_default().ok_or_else(wrong)?;
+/// Parses `--server`, and refuses what the benchmark's minimal HTTP client would ignore.
+pub(super) fn plain_server(servers: &UrlText) -> Outcome<ServerUrl> {
+    let is_plain =
+        |url: &Url| url.scheme() == "http" && url.path() == "/" && !url.authority().contains('@');
+    match Client::new(servers)?.named().as_slice() {
+        [server] if is_plain(server.exposed()) => Ok(server.clone()),
+        _ => Err(Failure::config(format!(
+            "server '{servers}': this benchmark takes one node as http://HOST:PORT, without TLS, login or path; \
+             `hark load` has no such limits"
+        ))),
+    }
+}
+
+async fn address_of(server: &ServerUrl) -> Outcome<std::net::SocketAddr> {
+    let url = server.exposed();
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    let port = url.port_or_known_default().unwrap_or_default();
     // Connect to find the right address: the name may resolve to several, and the node may listen on only one.
     let connected = tokio::net::TcpStream::connect((host, port)).await;
     let address = connected.and_then(|stream| stream.peer_addr());
