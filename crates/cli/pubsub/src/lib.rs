@@ -6,6 +6,7 @@ pub mod last;
 pub mod publish;
 mod sealing;
 pub mod subscribe;
+mod topic_prompt;
 pub mod unavailable;
 
 use hark_client::Request;

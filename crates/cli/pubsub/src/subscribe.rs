@@ -35,18 +35,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::Client;
 use hark_client::consumer::{Membership, Selection};
-use hark_client::{Backoff, Client};
 use model::{Timestamp, TopicName};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
-use terminal::prompt::{answered, prompt_topic};
 use terminal::stop::end_in_any_case;
 use terminal::time::now;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use wire::TopicSelector;
 
 pub use self::args::SubscribeArgs;
 pub(crate) use self::args::checked_start;
@@ -57,12 +55,14 @@ use self::end_offsets::EndsByTopic;
 use self::exec::JobSlots;
 pub use self::idle::Crowd;
 use self::missing_topic::MissingTopic;
+pub(crate) use self::per_topic::names_once as topic_names;
 pub(crate) use self::printer::{Output, Printer, Style};
 use self::retry::{Retry, initial_backoff};
 use self::stdout::StdoutWriter;
 use self::stop::{StopEvents, StopReason};
 use self::topic_reader::{TopicReader, TopicSource};
 use crate::sealing::OpeningKeys;
+use crate::topic_prompt::prompt_topic;
 use crate::unavailable::UnavailableTopics;
 
 const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,8 +110,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         if !stdin().is_terminal() {
             return Err(Failure::usage("name the topic: hark sub TOPIC"));
         }
-        args.topics
-            .push(TopicSelector::Name(choose_topic(&context).await?));
+        args.topics.push(prompt_topic(&context.client).await?);
     }
     args.check()?;
     let has_named_consumer = args.consumer.is_some();
@@ -231,13 +230,4 @@ async fn time_of_cluster(client: &Client) -> Timestamp {
         .and_then(Result::ok)
         .and_then(|overview| overview.time);
     Timestamp::from_millis(response.unwrap_or_else(now)).unwrap_or_default()
-}
-
-async fn choose_topic(context: &Context) -> Outcome<TopicName> {
-    let names = per_topic::names(&context.client, Backoff::brief()).await?;
-    let names: Vec<TopicName> = names.iter().filter_map(|it| it.parse().ok()).collect();
-    match names.is_empty() {
-        true => prompt_topic(),
-        false => answered(inquire::Select::new("Topic:", names).prompt()),
-    }
 }

@@ -1,8 +1,11 @@
 //! Interactive prompts.
 
+use std::fmt::Display;
+use std::str::FromStr;
+
 use http_api::SecretText;
-use inquire::InquireError;
-use model::TopicName;
+use inquire::validator::Validation;
+use inquire::{Autocomplete, CustomUserError, InquireError};
 
 use crate::exit::{Exit, Failure, Outcome};
 use crate::text::harmless;
@@ -22,15 +25,58 @@ pub fn prompt_password(question: &str, is_new: bool) -> Outcome<SecretText> {
     answered(prompt.prompt()).map(SecretText)
 }
 
-pub fn prompt_topic() -> Outcome<TopicName> {
-    let name = prompt("Topic:")?;
+/// Prompts for a name until it is valid. Enter accepts the name as typed; `existing` names are only suggested.
+pub fn prompt_name<T>(question: &str, existing: Vec<String>) -> Outcome<T>
+where
+    T: FromStr<Err: Display>,
+{
+    let validate = |typed: &str| {
+        Ok(match typed.trim().parse::<T>() {
+            Ok(_) => Validation::Valid,
+            Err(error) => Validation::Invalid(harmless(&error.to_string()).into()),
+        })
+    };
+    let mut prompt = inquire::Text::new(question).with_validator(validate);
+    if !existing.is_empty() {
+        let existing = existing.iter().map(|name| harmless(name));
+        prompt = prompt
+            .with_autocomplete(Suggestions(existing.collect()))
+            .with_help_message("type a new or existing name; Tab completes, ↑↓ select");
+    }
+    let name = answered(prompt.prompt())?;
     name.trim()
         .parse()
         .map_err(|error| Failure::usage(format!("'{name}': {error}")))
 }
 
+#[derive(Debug, Clone)]
+struct Suggestions(Vec<String>);
+
+impl Autocomplete for Suggestions {
+    /// Returns the names that contain the typed text, with those that start with it first.
+    fn get_suggestions(&mut self, typed: &str) -> Result<Vec<String>, CustomUserError> {
+        let typed = typed.trim().to_lowercase();
+        let matching = self
+            .0
+            .iter()
+            .filter(|it| it.to_lowercase().contains(&typed));
+        let mut matching: Vec<String> = matching.cloned().collect();
+        matching.sort_by_cached_key(|it| !it.to_lowercase().starts_with(&typed));
+        Ok(matching)
+    }
+
+    fn get_completion(
+        &mut self,
+        typed: &str,
+        selected: Option<String>,
+    ) -> Result<Option<String>, CustomUserError> {
+        let first = self.get_suggestions(typed)?.into_iter().next();
+        Ok(selected.or(first))
+    }
+}
+
 /// Converts the result of a prompt. Ctrl-C and Escape become [`Exit::Interrupted`].
-pub fn answered<T>(answer: Result<T, InquireError>) -> Outcome<T> {
+fn answered<T>(answer: Result<T, InquireError>) -> Outcome<T> {
     answer.map_err(|error| match error {
         InquireError::OperationInterrupted | InquireError::OperationCanceled => {
             Failure::new(Exit::Interrupted, "interrupted")

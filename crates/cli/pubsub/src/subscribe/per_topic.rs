@@ -317,7 +317,7 @@ async fn matching(subscription: &Subscription, backoff: Backoff) -> Outcome<BTre
         .collect())
 }
 
-pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<String>> {
+async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<String>> {
     loop {
         match names_once(client).await {
             Ok(names) => return Ok(names),
@@ -327,7 +327,7 @@ pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<
     }
 }
 
-pub(super) async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
+pub(crate) async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
     match client.ask(&Request::get(&["topic-names"])).await {
         Ok(TopicNamesAnswer { topics, .. }) => Ok(topics),
         // Earlier releases have only the endpoint with full descriptions.
