@@ -18,7 +18,7 @@ pub struct TopicSummary {
     pub mode: ModeName,
     /// The number of partitions.
     pub partitions: u32,
-    /// The number of replicas of each partition.
+    /// The number of replicas of each partition, once replicas that are being added or removed have settled.
     pub replication_factor: u16,
     /// The number of records in all partitions whose leaders respond, including records from before a change of mode or
     /// partition count.

@@ -51,11 +51,10 @@ impl<'a> Client {
 
     /// Applies several changes in sequence, not atomically.
     pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> TopicCall<'a> {
-        let alters =
-            changes.partitions.is_some() || changes.copies != ReplicationChanges::default();
-        let configures = !alters
-            || changes.is_compacted.is_some()
-            || changes.settings != TopicChanges::default();
+        let alters = changes.partitions.is_some() || changes.copies.copies.is_some();
+        let has_settings =
+            changes.is_compacted.is_some() || changes.settings != TopicChanges::default();
+        let configures = !alters || has_settings || changes.copies.in_sync_min.is_some();
         // Check rights and values first, so that a rejected request changes nothing.
         let needed = [(alters, Alter), (configures, AlterConfigs)].into_iter();
         let granted = needed
@@ -65,6 +64,8 @@ impl<'a> Client {
             check_settings(&TopicSettings::default().with(&changes.settings))?;
             let mut topic = None;
             if let Some(partitions) = changes.partitions {
+                let topics = &self.authorize(Alter, Topic(name))?.topics;
+                topics.check_copies(&*topics.find_topic(name).await?, changes.copies)?;
                 topic = Some(self.repartition(name, partitions).await?);
             }
             if changes.copies != ReplicationChanges::default() {
@@ -73,7 +74,7 @@ impl<'a> Client {
             if let Some(is_on) = changes.is_compacted {
                 self.set_compaction(name, is_on).await?;
             }
-            match topic.filter(|_| !configures) {
+            match topic.filter(|_| !has_settings) {
                 Some(topic) => Ok(topic),
                 None => self.configure_topic(name, changes.settings).await,
             }
@@ -87,12 +88,14 @@ impl<'a> Client {
         })
     }
 
+    /// Changes the replication factor or the minimum ISR size. The latter moves no data, and counts as a setting.
     pub fn configure_copies(
         &'a self,
         name: &'a TopicName,
         changes: ReplicationChanges,
     ) -> TopicCall<'a> {
-        let granted = self.authorize_change(Right::To(Alter, Topic(name)));
+        let operation = changes.copies.map_or(AlterConfigs, |_| Alter);
+        let granted = self.authorize_change(Right::To(operation, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.configure_copies(name, changes, permit)
         })

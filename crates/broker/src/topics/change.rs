@@ -200,16 +200,7 @@ impl Topics {
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
-        if !topic.needs_leaders() && changes.in_sync_min.is_some() {
-            return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
-        }
-        if let Some(Some(copies)) = changes.copies {
-            self.check_replication_factor(copies)?;
-        }
-        if let Some(Some(min)) = changes.in_sync_min {
-            let copies = changes.copies.unwrap_or_else(|| topic.copies().copies);
-            self.check_in_sync_min(min, copies)?;
-        }
+        self.check_copies(&topic, changes)?;
         self.remote
             .require_version(VERSION_OF_REPLICA_SETTINGS)
             .await?;
@@ -217,6 +208,28 @@ impl Topics {
         self.agree(name, Command::ConfigureReplication { id, changes }, permit)
             .await?;
         Ok(self.described(&topic))
+    }
+
+    /// Checks the replication settings that a topic would have after `changes`.
+    pub(crate) fn check_copies(
+        &self,
+        topic: &Topic,
+        changes: ReplicationChanges,
+    ) -> Result<(), TopicError> {
+        if !topic.needs_leaders() && changes.in_sync_min.is_some() {
+            return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
+        }
+        if let Some(Some(copies)) = changes.copies {
+            self.check_replication_factor(copies)?;
+        }
+        let kept_min = changes.copies.and(topic.copies().in_sync_min);
+        if let Some(min) = changes.in_sync_min.unwrap_or(kept_min)
+            && topic.needs_leaders()
+        {
+            let copies = changes.copies.unwrap_or_else(|| topic.copies().copies);
+            self.check_in_sync_min(min, copies)?;
+        }
+        Ok(())
     }
 
     /// Proposes a change to a topic, and waits until this node has applied it.

@@ -36,8 +36,7 @@ impl Topics {
         let (catalog, chain) = (self.node.catalog(), self.chain(topic));
         let agreed = catalog.topic_by_id(topic.id);
         let agreed = agreed.ok_or_else(|| TopicError::Unknown((&topic.name).into()))?;
-        let replicas = agreed.partitions.iter().map(|it| it.replicas.len()).max();
-        let replicas = replicas.unwrap_or_else(|| self.assigned_replicas(topic).len());
+        let replicas = self.assigned_replicas(topic).len();
         Ok(ConfiguredTopic {
             id: Some(chain.id()),
             partitions: chain.partitions(),

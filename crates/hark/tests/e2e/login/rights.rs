@@ -10,6 +10,10 @@ create a topic | topic create t --partitions 1
 publish | pub t m
 read a topic | sub t --from earliest --count 1
 read a topic | last t
+read a topic | browse t
+read a topic | topic scheduled t
+publish | load t --count 1 --receivers 0
+describe a topic | topic progress t
 read or commit in a group | sub t --group g --from earliest --count 1
 describe a topic | topic describe t
 describe a topic | topic config t
@@ -27,6 +31,8 @@ create or configure a queue | group redrive g
 create or configure a queue | group discard g
 delete a group | group delete g
 set `retention_ms` | topic config t --retention 1h --cleanup delete
+set `retention_ms` | topic config t --min-isr 1
+set `partitions` | topic config t --rf 1
 set `partitions` | topic config t --partitions 2 --min-isr 1
 change the mode | topic mode t gossip
 subscribe | subscribe t
@@ -34,10 +40,16 @@ subscribe | unsubscribe t
 delete a topic | topic delete t --yes
 see the status | status
 see the status | node list
+see the status | node add
+drain | node drain 0
 drain | node activate 0
 manage other users | user add eve --no-password
 manage other users | token add ci --for eve
+manage other users | token revoke ci --for eve
 manage other users | acl allow eve read t
+manage other users | acl remove eve read t
+manage other users | user promote eve
+manage other users | user demote eve
 manage other users | user delete eve
 ";
 

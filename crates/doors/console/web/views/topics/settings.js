@@ -47,7 +47,7 @@ const SETTINGS = [
 	{ name: "partitions", label: "Partitions", hint: "Each key keeps its order after a change.", unset: "" },
 ];
 const LEADER_ONLY = ["min_isr", "partitions"];
-const NEEDS_ALTER = ["replication_factor", ...LEADER_ONLY];
+const NEEDS_ALTER = ["replication_factor", "partitions"];
 
 /** @param {{topic: Api.Topic}} props */
 export function Settings({ topic }) {
