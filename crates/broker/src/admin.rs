@@ -82,6 +82,7 @@ impl Admin {
             groups: self.groups.coordinators.groups(),
             waits_for: self.node.registration.waits_for(),
             subscriptions: self.gossip.subscribed_topics(),
+            recent_reads: self.gossip.recently_read_topics(),
             clocks_off: self.watchdog.clocks.off(me).into_iter().collect(),
         }
     }

@@ -46,7 +46,7 @@ pub use self::classic::*;
 pub use self::configuration::*;
 pub use self::diagnosis::{Finding, GroupReport};
 pub use self::failed_copies::FailedCopies;
-pub(crate) use self::failed_copies::{COPY_SOURCES_MAX, CopySource, FAILURE_PREFIX, failure_fact};
+pub(crate) use self::failed_copies::{CopySource, FAILURE_PREFIX, failure_fact};
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
 pub use self::ids::{ID_HEADER, ID_WINDOW, has_id, set_id};

@@ -1,4 +1,4 @@
-//! Logs catalog changes: topic changes on every node, and leader changes on the partition's replicas.
+//! Logs catalog changes: those of topics and leaders on every node, and those of in-sync sets on the replicas.
 
 mod partitions;
 #[cfg(test)]

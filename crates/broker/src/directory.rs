@@ -4,6 +4,7 @@
 //! majority is needed. Every node stores all profiles in `hark.db`, and so knows the nodes that are down.
 
 mod listeners;
+mod messages;
 mod names;
 mod sharing;
 
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::listeners::Listeners;
+pub use self::messages::with_node_names;
 pub use self::names::{NodeNames, NodeSyntax};
 use self::sharing::Peer;
 use crate::error::{Corruption, Limit, OpenError, TopicError};
@@ -74,6 +76,7 @@ impl Directory {
             tracing::warn!(%error, "cannot store the name of this node");
             directory.profiles.lock().insert(me, Arc::new(own));
         }
+        directory.update_names_in_messages();
         Ok(Arc::new(directory))
     }
 
@@ -155,8 +158,19 @@ impl Directory {
             .await?;
         let profiles = profiles.into_iter().map(|it| (it.node, Arc::new(it)));
         self.profiles.lock().extend(profiles);
+        self.update_names_in_messages();
         self.changed.notify_one();
         Ok(())
+    }
+
+    fn update_names_in_messages(&self) {
+        if self.node.options.names_nodes_in_messages {
+            let profiles = self.profiles.lock();
+            let names = profiles
+                .values()
+                .filter_map(|it| Some((it.node, it.name.clone()?)));
+            messages::set_names(names.collect());
+        }
     }
 
     fn warn_of_duplicate_name(&self, other: &Profile) {

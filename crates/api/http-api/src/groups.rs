@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::NodeNameMap;
 use crate::QueueAnswer;
 use crate::lists::{
     Commits, Findings, Groups, Members, UnavailableEntries, Uncommitted, assignment, list,
@@ -28,6 +29,8 @@ pub struct GroupsAnswer {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
     pub unavailable: Vec<SilentCoordinatorAnswer>,
+    #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
+    pub node_names: NodeNameMap,
 }
 
 /// A group coordinator that did not respond.

@@ -34,6 +34,21 @@ impl Admin {
         change: NodeChange,
         permit: Permit<'_>,
     ) -> Result<(), NodeError> {
+        match self.propose_change(id, change, permit).await {
+            Err(NodeError::Unknown(id)) => {
+                let unknown = self.directory.names().unknown(&id.to_string());
+                Err(NodeError::UnknownId(Box::new(unknown)))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn propose_change(
+        &self,
+        id: NodeId,
+        change: NodeChange,
+        permit: Permit<'_>,
+    ) -> Result<(), NodeError> {
         self.node.registration.check()?;
         let command = match change {
             NodeChange::State(state) => Command::SetNodeState { id, state },

@@ -9,7 +9,8 @@ use super::Line;
 
 const NAMED_MAX: usize = 5;
 
-/// The changes in one catalog update to partitions that have a replica on this node.
+/// The changes in one catalog update: all changes to partitions that have a replica on this node, and the changes of
+/// leader in the users' other partitions.
 pub(super) struct PartitionChanges<'a> {
     catalog: &'a Catalog,
     me: NodeId,
@@ -63,15 +64,18 @@ impl<'a> PartitionChanges<'a> {
         let name = self.catalog.public_name(after);
         let pairs = before.partitions.iter().zip(&after.partitions);
         for (index, (old, new)) in pairs.enumerate() {
-            if old.epoch == new.epoch || !old.is_held_by(self.me) && !new.is_held_by(self.me) {
+            let is_replica = old.is_held_by(self.me) || new.is_held_by(self.me);
+            if old.epoch == new.epoch || !is_replica && name.is_internal() {
                 continue;
             }
             let left = old.isr.iter().filter(|node| !new.isr.contains(node));
             let joined = new.isr.iter().filter(|node| !old.isr.contains(node));
-            let changes = (self.change_of_leader(old, new).into_iter())
-                .chain(left.copied().map(Change::LeftIsr))
+            let of_isr = left
+                .copied()
+                .map(Change::LeftIsr)
                 .chain(joined.copied().map(Change::JoinedIsr));
-            for change in changes {
+            let of_leader = self.change_of_leader(old, new).into_iter();
+            for change in of_leader.chain(of_isr.filter(|_| is_replica)) {
                 self.groups.entry(change).or_default().add(&name, index);
             }
         }

@@ -136,7 +136,7 @@ fn the_life_of_a_topic_is_logged() {
 }
 
 #[test]
-fn large_changes_make_few_lines_about_the_replicas_of_this_node() {
+fn large_changes_make_few_lines_and_only_replicas_log_the_in_sync_set() {
     let catalog = &mut cluster();
     let topics = (1..=50).map(|number| create(number, &format!("t{number}"), 100, [1, 0, 2]));
     let elsewhere = create(51, "elsewhere", 100, [1, 2, 3]);
@@ -147,9 +147,11 @@ fn large_changes_make_few_lines_about_the_replicas_of_this_node() {
         "32 more topics were created, changed or deleted"
     );
     let lines = logged(catalog, [fence(1, true)]);
-    assert_eq!(lines.len(), 2);
     assert_eq!(
-        lines[0],
-        "failover: node 2 takes over 5000 partitions from node 1, which is down or stopping: t1/0, t1/1, t1/2, t1/3, t1/4 and 4995 more"
+        lines,
+        [
+            "failover: node 2 takes over 5100 partitions from node 1, which is down or stopping: elsewhere/0, elsewhere/1, elsewhere/2, elsewhere/3, elsewhere/4 and 5095 more",
+            "node 1 is no longer in sync for 5000 partitions: t1/0, t1/1, t1/2, t1/3, t1/4 and 4995 more"
+        ]
     );
 }

@@ -84,7 +84,14 @@ impl NodeNames {
                     .or(argument)
             }
         };
-        number.ok_or_else(|| self.unknown(text))
+        number.ok_or_else(|| self.unknown(text).into())
+    }
+
+    /// Resolves like [`Self::resolve`], but refuses an id that the cluster never had. The id of a removed node passes, so
+    /// that a removal does not stop the readers that prefer that node.
+    pub fn resolve_known(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
+        let id = Some(self.resolve(text, syntax)?).filter(|id| self.is_taken(*id));
+        id.ok_or_else(|| self.unknown(text).into())
     }
 
     fn is_taken(&self, id: NodeId) -> bool {
@@ -106,12 +113,13 @@ impl NodeNames {
         Ok(nodes.first().copied())
     }
 
-    fn unknown(&self, text: &str) -> NodeError {
+    /// Returns the error that lists the nodes.
+    pub(crate) fn unknown(&self, text: &str) -> NodeNameError {
         let name = text.chars().take(QUOTED_CHARS_MAX).collect();
         let nodes = self.catalog.nodes().map(|node| node.id);
         let nodes = nodes
             .map(|id| (id, self.of(id).map(str::to_owned)))
             .collect();
-        NodeNameError::Unknown { name, nodes }.into()
+        NodeNameError::Unknown { name, nodes }
     }
 }

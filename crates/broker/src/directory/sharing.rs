@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use model::{Incarnation, Instant, NodeId};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{Directory, Profile};
 use crate::error::Outage;
@@ -19,6 +19,9 @@ use crate::revision::RevisionWatcher;
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest time that a slow node can delay a change of subscriptions.
+const SHARE_TIMEOUT: Duration = Duration::from_millis(300);
+const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const RELAY_SUCCESSORS: usize = 2;
 const CONCURRENT_CALLS: usize = 16;
 /// A message is full once its profiles have this many entries.
@@ -60,6 +63,27 @@ impl Directory {
             }
         }
         calls.shutdown().await;
+    }
+
+    /// Waits briefly until the reachable nodes have this node's profile, so that a client sees its change on any of them.
+    pub(crate) async fn until_shared(&self) {
+        let (me, version) = (self.node.id(), self.own().version);
+        let is_awaited = |id: NodeId| {
+            let is_up = self.node.is_up(id);
+            let peers = self.peers.lock();
+            is_up
+                && peers.get(&id).is_some_and(|peer| {
+                    peer.has_profiles == Some(true)
+                        && peer.acknowledged.get(&me).copied().unwrap_or(0) < version
+                })
+        };
+        let shared = async {
+            while self.node.others().into_iter().any(is_awaited) {
+                sleep(SHARE_POLL_INTERVAL).await;
+            }
+        };
+        // The profile is on disk, and is delivered later if this times out.
+        let _ = timeout(SHARE_TIMEOUT, shared).await;
     }
 
     pub(crate) fn note_sender(&self, node: NodeId) {

@@ -8,7 +8,7 @@ use model::limits::{
     MESSAGE_BYTES_LIMIT_MIN, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, TOKENS_PER_USER_MAX,
     TOPICS_AWAITED_MAX,
 };
-use model::{NodeId, Offset, PartitionId, TopicId, TopicName};
+use model::{Offset, PartitionId, TopicId, TopicName};
 use thiserror::Error;
 
 /// The topic that an error refers to: by name, unless the request carried only an id.
@@ -76,8 +76,8 @@ pub enum InvalidSetting {
         wanted: u16,
         nodes: u16,
     },
-    #[error("there is no node {0}; list them with `hark node list`")]
-    UnknownNode(NodeId),
+    #[error("{0}")]
+    UnknownNode(Box<super::NodeNameError>),
     /// A topic name that contains a credential.
     #[error("{0}")]
     Name(Box<login::Invalid>),

@@ -11,6 +11,9 @@ use crate::environment::ProposeError;
 pub enum NodeError {
     #[error("there is no node {0}; list them with `hark node list`")]
     Unknown(NodeId),
+    /// [`Self::Unknown`], with the list of nodes.
+    #[error("{0}")]
+    UnknownId(Box<NodeNameError>),
     #[error("{0}")]
     Name(Box<NodeNameError>),
     #[error(
@@ -45,7 +48,7 @@ pub enum NodeError {
 codes!(NodeError {
     Self::NoLogin(_) => NotAuthenticated;
     Self::Denied(_) => NotAuthorized;
-    Self::Unknown(_) => UnknownNode;
+    Self::Unknown(_) | Self::UnknownId(_) => UnknownNode;
     Self::Name(_) => InvalidNodeId;
     Self::Running(_) => NodeInUse;
     Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse;

@@ -253,7 +253,7 @@ impl Decoder {
 
     fn skip_undecodable(&mut self, span: &mut Span<'_>, last: Offset, why: &str) {
         let (partition, from, to) = (span.partition, span.next, last.saturating_add(1));
-        tracing::warn!(%partition, %from, %to, why, "skipped records that cannot be decoded");
+        tracing::warn!(%partition, start = %from, end = %to, why, "skipped records that cannot be decoded");
         self.gap(span, to, GapReason::Damaged);
     }
 

@@ -3,6 +3,8 @@
 //!
 //! A sender numbers its messages from 0 in each partition, because order is guaranteed only within a partition.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The format version that this release writes and reads.
@@ -64,6 +66,9 @@ pub struct Start {
     pub topic: String,
     /// A human-readable summary of the run's options.
     pub setup: String,
+    /// The names of the nodes, by the text that stands for a node in the other events: `node 2`, or an address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_names: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -80,6 +80,8 @@ pub(crate) struct FaultRow {
 pub(crate) struct SenderRow {
     pub name: String,
     pub node: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_name: Option<String>,
     pub acknowledged: u64,
     pub unacknowledged: u64,
     pub acknowledgement_ms: Option<Percentiles>,
@@ -88,6 +90,11 @@ pub(crate) struct SenderRow {
 #[derive(Debug, Serialize)]
 pub(crate) struct ReceiverRow {
     pub name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_name: Option<String>,
+    /// `name` for the tables, which refer to the node by its name.
+    #[serde(skip)]
+    pub label: String,
     pub received: u64,
     pub corrupted: u64,
     /// Messages published by other programs.
@@ -205,6 +212,7 @@ impl Tally {
         SenderRow {
             name: self.name(id, "sender", ""),
             node: sender.node.clone(),
+            node_name: self.node_name(id, &sender.node).cloned(),
             acknowledged: sender.acknowledged,
             unacknowledged: sender.unacknowledged,
             acknowledgement_ms: sender.waits.percentiles(),
@@ -216,13 +224,26 @@ impl Tally {
             .by_sender
             .values()
             .flat_map(|it| it.numbers.values());
+        // A remark may follow the node, as in `node 2, again`.
+        let node = receiver.name.split(',').next().unwrap_or_default();
+        let node_name = self.node_name(id, node).cloned();
+        let detail = match &node_name {
+            Some(name) => receiver.name.replacen(node, &format!("node {name}"), 1),
+            None => receiver.name.clone(),
+        };
         ReceiverRow {
             name: self.name(id, "receiver", &receiver.name),
+            node_name,
+            label: self.name(id, "receiver", &detail),
             received: numbers.map(Ranges::count).fold(0, u64::saturating_add),
             corrupted: receiver.corrupted,
             foreign: receiver.foreign,
             delivery_ms: receiver.waits.percentiles(),
         }
+    }
+
+    fn node_name(&self, (run, _): Id, node: &str) -> Option<&String> {
+        self.runs.get(&run)?.start.node_names.get(node)
     }
 
     /// Returns the display name of a sender or receiver, prefixed with its log if there are several runs.

@@ -1,5 +1,7 @@
 //! The report's text and tables, shared by the terminal and HTML output.
 
+use std::collections::BTreeMap;
+
 use crate::delivery::Delivery;
 use crate::latency::Percentiles;
 use crate::report::{Report, Verdict};
@@ -139,6 +141,8 @@ impl Report {
             "duplicated",
             "reordered",
         ];
+        let labels = self.receivers.iter().map(|it| (&it.name, &it.label));
+        let labels = BTreeMap::from_iter(labels);
         section("Deliveries", header, deliveries, |it| {
             let result = match (it.correct, it.first_missing) {
                 (true, _) if it.is_checked => "correct".to_owned(),
@@ -155,7 +159,10 @@ impl Report {
                 [it.received, it.missing, it.duplicated, it.reordered].map(grouped);
             [
                 it.sender.clone(),
-                it.receiver.clone(),
+                labels
+                    .get(&it.receiver)
+                    .map_or(&it.receiver, |it| it)
+                    .clone(),
                 result,
                 received,
                 missing,
@@ -204,7 +211,9 @@ impl Report {
             let [acknowledged, open] = [it.acknowledged, it.unacknowledged].map(grouped);
             [
                 it.name.clone(),
-                it.node.clone(),
+                it.node_name
+                    .as_ref()
+                    .map_or_else(|| it.node.clone(), |name| format!("node {name}")),
                 acknowledged,
                 open,
                 p50,
@@ -228,7 +237,15 @@ impl Report {
             let [p50, p99, max] = cells(it.delivery_ms);
             let [received, corrupted, foreign] =
                 [it.received, it.corrupted, it.foreign].map(grouped);
-            [it.name.clone(), received, corrupted, foreign, p50, p99, max]
+            [
+                it.label.clone(),
+                received,
+                corrupted,
+                foreign,
+                p50,
+                p99,
+                max,
+            ]
         })
     }
 

@@ -9,6 +9,7 @@ const T: u64 = 1_800_000_000 * SECOND;
 
 fn start(run: u32, topic: &str) -> Event {
     Event::Start(Start {
+        node_names: std::collections::BTreeMap::new(),
         format: FORMAT,
         at: T,
         run,

@@ -108,6 +108,14 @@ impl LocalCluster {
             .ok_or_else(|| self.unknown(id))
     }
 
+    /// Returns the id of the node with this id or directory name.
+    pub(crate) fn resolve(&self, text: &str) -> Outcome<NodeId> {
+        let is_meant =
+            |node: &&LocalNode| text.parse() == Ok(node.id()) || node.data == Path::new(text);
+        let node = self.nodes().find(is_meant);
+        node.map(LocalNode::id).ok_or_else(|| self.unknown(text))
+    }
+
     /// Formats a `hark local` command for this cluster, to suggest to the user.
     pub fn command(&self, what: &str) -> String {
         command(&self.named, what)
@@ -208,7 +216,7 @@ impl LocalCluster {
         self.write()
     }
 
-    fn unknown(&self, id: NodeId) -> Failure {
+    fn unknown(&self, id: impl std::fmt::Display) -> Failure {
         let known: Vec<String> = self.nodes().map(|node| node.id.to_string()).collect();
         Failure::new(
             Exit::NotFound,
@@ -378,6 +386,14 @@ mod tests {
         assert_eq!(make(Some(3), None).unwrap_err().exit, Exit::Refused);
         assert_eq!(make(None, Some(9001)).unwrap_err().exit, Exit::Refused);
         assert_eq!(created.node(NodeId(7)).unwrap_err().exit, Exit::NotFound);
+        for text in ["1", "001", "node-1"] {
+            assert_eq!(created.resolve(text).unwrap(), NodeId(1));
+        }
+        let unknown = created.resolve("B").unwrap_err();
+        assert_eq!(
+            unknown.message,
+            "the local cluster has no node B; it has 0, 1"
+        );
         // A removed node is not started, but a wipe deletes its data.
         let mut left = created;
         left.mark_removed(NodeId(0)).unwrap();

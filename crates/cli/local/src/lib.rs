@@ -106,9 +106,9 @@ pub struct DownArgs {
 /// One node of the local cluster.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// Id of the node.
+    /// The node's id in decimal (3) or binary (011, 0b11), or the name of its directory (node-3).
     #[arg(value_name = "NODE")]
-    node: NodeId,
+    node: String,
     #[command(flatten)]
     cluster: DirArgs,
 }
@@ -124,7 +124,11 @@ pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
         LocalCommand::Start(args) => start_one(&args, settings, &mut out),
         LocalCommand::Logs(args) => {
             let cluster = LocalCluster::open(&args.cluster.dir)?;
-            show::logs(&cluster, cluster.node(args.node)?, &mut out)
+            show::logs(
+                &cluster,
+                cluster.node(cluster.resolve(&args.node)?)?,
+                &mut out,
+            )
         }
     }?;
     out.flush()
@@ -197,42 +201,44 @@ fn down(args: &DownArgs, out: &mut Out) -> Outcome {
 
 fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
     let mut cluster = LocalCluster::open(&args.cluster.dir)?;
-    let node = cluster.node(args.node)?;
+    let id = cluster.resolve(&args.node)?;
+    let node = cluster.node(id)?;
     if !node.is_running() {
         return Err(Failure::new(
             Exit::Refused,
-            format!("node {} is not running", args.node),
+            format!("node {id} is not running"),
         ));
     }
     node.signal(signal)?;
     if !node.wait_for_exit(NODE_TIMEOUT) {
         return Err(Failure::new(
             Exit::Timeout,
-            format!("node {} has not ended yet", args.node),
+            format!("node {id} has not ended yet"),
         ));
     }
-    cluster.forget_process(args.node)?;
+    cluster.forget_process(id)?;
     let how = match signal {
         Signal::KILL => "killed",
         _ => "stopped",
     };
-    show::print_stopped(how, &[args.node], false, out)
+    show::print_stopped(how, &[id], false, out)
 }
 
 fn start_one(args: &NodeArgs, settings: &Settings, out: &mut Out) -> Outcome {
     variables::check(&[], settings)?;
     let mut cluster = LocalCluster::open(&args.cluster.dir)?;
-    if cluster.node(args.node)?.is_running() {
+    let id = cluster.resolve(&args.node)?;
+    if cluster.node(id)?.is_running() {
         return Err(Failure::new(
             Exit::Refused,
-            format!("node {} is already running", args.node),
+            format!("node {id} is already running"),
         ));
     }
     // Check the ports first, or another program that listens there could be mistaken for the started node.
-    let free = cluster.node(args.node)?.check_ports(OTHER_PORTS);
+    let free = cluster.node(id)?.check_ports(OTHER_PORTS);
     free.map_err(|failure| Failure::failed(failure.message))?;
-    cluster.start(args.node)?;
-    show::print_started(&cluster, args.node, NODE_TIMEOUT, out)
+    cluster.start(id)?;
+    show::print_started(&cluster, id, NODE_TIMEOUT, out)
 }
 
 fn block_on<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {

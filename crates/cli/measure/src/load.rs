@@ -48,18 +48,25 @@ struct Run {
     received: Cell<u64>,
 }
 
+/// The nodes that a run sends and receives through.
+#[derive(Debug)]
+struct Routes {
+    senders: Vec<Node>,
+    receivers: Vec<Node>,
+}
+
 pub fn run(args: LoadArgs, settings: &Settings) -> Outcome {
     args.check()?;
     with_client(settings, |context| load(args, context))
 }
 
 async fn load(args: LoadArgs, mut context: Context) -> Outcome {
-    let nodes = routes(&context.client, args.no_spread).await?;
+    let routes = Routes::find(&context.client, &args).await?;
     let log = Log::create(args.log.as_deref())?;
-    let run = Run::begin(args, log, &context.client).await?;
+    let run = Run::begin(args, log, &context.client, &routes).await?;
     let mut stop = StopSignal::new()?;
     let outcome = tokio::select! {
-        outcome = run.send_and_receive(&nodes) => outcome,
+        outcome = run.send_and_receive(&routes) => outcome,
         () = run.show_progress() => Ok(()),
         () = run.traffic.interrupts(&mut stop) => return Err(Failure::new(Exit::Interrupted, "interrupted")),
     };
@@ -84,20 +91,39 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     }
 }
 
-/// Returns the nodes to send and receive through. Falls back to `--server` if the user may not list the nodes.
-async fn routes(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
-    let named = nodes::named(client);
-    if named.len() > 1 || no_spread {
-        return Ok(named);
+impl Routes {
+    async fn find(client: &Client, args: &LoadArgs) -> Outcome<Self> {
+        if args.node.is_empty() {
+            let senders = spread(client, args.no_spread).await?;
+            return Ok(Self {
+                receivers: senders.clone(),
+                senders,
+            });
+        }
+        let senders = nodes::select(client, &args.node).await?;
+        let mut receivers = match args.no_spread {
+            true => senders.clone(),
+            false => spread(client, false).await?,
+        };
+        // Receivers start at the end of the list, so that they check the delivery to other nodes.
+        receivers.sort_by_key(|node| senders.iter().all(|it| it.name != node.name));
+        Ok(Self { senders, receivers })
+    }
+}
+
+/// Returns the servers of `--server`, or all nodes if it names one and the user may list them.
+async fn spread(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
+    if client.named().len() > 1 || no_spread {
+        return Ok(nodes::named(client).await);
     }
     match nodes::find_named_first(client).await {
-        Err(failure) if failure.exit == Exit::Denied => Ok(named),
+        Err(failure) if failure.exit == Exit::Denied => Ok(nodes::named(client).await),
         found => found,
     }
 }
 
 impl Run {
-    async fn begin(args: LoadArgs, log: Log, client: &Client) -> Outcome<Self> {
+    async fn begin(args: LoadArgs, log: Log, client: &Client, routes: &Routes) -> Outcome<Self> {
         let retry = Retry {
             time: CREATE_TIMEOUT,
             is_explicit: false,
@@ -129,13 +155,15 @@ impl Run {
             acknowledged: Cell::new(0),
             received: Cell::new(0),
         };
-        run.emit(&run.traffic.start("load", run.args.setup()?));
+        let nodes = [routes.senders.as_slice(), &routes.receivers].concat();
+        run.emit(&run.traffic.start("load", run.args.setup()?, &nodes));
         Ok(run)
     }
 
     /// Fixes the receivers' start positions, then runs senders and receivers. Receivers are assigned nodes from the end
     /// of the list, and still finish their checks if a sender fails.
-    async fn send_and_receive(&self, nodes: &[Node]) -> Outcome {
+    async fn send_and_receive(&self, routes: &Routes) -> Outcome {
+        let nodes = &routes.receivers;
         let turn = |id: u32| {
             nodes
                 .len()
@@ -145,7 +173,8 @@ impl Run {
             (0..self.args.receivers).map(|id| Receiver::begin(self, id, nodes, turn(id)));
         let receivers = try_join_all(receivers).await?;
         let sending = async {
-            let sent = try_join_all((0..self.args.senders).map(|id| self.send(id, nodes))).await;
+            let sent =
+                try_join_all((0..self.args.senders).map(|id| self.send(id, &routes.senders))).await;
             self.traffic.written_at.set(Some(Instant::now()));
             sent
         };

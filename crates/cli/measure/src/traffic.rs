@@ -75,7 +75,7 @@ impl Traffic {
         Duration::from_micros(time.saturating_sub(self.began_at))
     }
 
-    pub(crate) fn start(&self, command: &str, setup: String) -> Event {
+    pub(crate) fn start(&self, command: &str, setup: String, nodes: &[nodes::Node]) -> Event {
         Event::Start(Start {
             format: FORMAT,
             at: self.began_at,
@@ -83,6 +83,7 @@ impl Traffic {
             command: command.to_owned(),
             topic: self.topic.to_string(),
             setup,
+            node_names: nodes::names(nodes),
         })
     }
 

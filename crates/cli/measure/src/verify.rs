@@ -74,7 +74,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
         queue::create(&args, &name, &nodes, &context).await?;
     }
     let mut stop = StopSignal::new()?;
-    let run = begin(&args, &topic, log)?;
+    let run = begin(&args, &topic, &nodes, log)?;
     let outcome = work(&run, &args, plan.as_ref(), &nodes, &context, &mut stop).await;
     let layout = layout(&args, plan.as_ref(), &nodes, &topic);
     let outcome = outcome.map(|()| Report::new(&run, layout, &run.state.borrow()));
@@ -113,7 +113,7 @@ async fn clean_up(args: &VerifyArgs, name: &str, is_kept: bool, context: &Contex
     }
 }
 
-fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
+fn begin(args: &VerifyArgs, topic: &TopicAnswer, nodes: &[Node], log: Log) -> Outcome<Run> {
     let mut shape = MessageTemplate::new(
         random(),
         args.partitions_to_choose(),
@@ -134,7 +134,7 @@ fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
         "{senders}, messages of {}, {} per second",
         args.size, args.rate
     );
-    run.emit(&run.traffic.start("verify", setup));
+    run.emit(&run.traffic.start("verify", setup, nodes));
     Ok(run)
 }
 
@@ -190,6 +190,7 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
         size: args.size.0,
         seed: plan.map(|plan| plan.seed),
         read_through: nodes.iter().map(|node| node.name.clone()).collect(),
+        node_names: nodes::names(nodes),
     }
 }
 

@@ -78,8 +78,9 @@ pub(crate) fn preferred_node(
         (Some(_), Some(_)) => Err(GrpcError::request(
             "give 'prefer' or 'prefer_name', not both",
         )),
-        (id, None) => Ok(id.map(NodeId)),
-        (None, Some(name)) => Ok(door.resolve_node(Some(name))?),
+        // The prefix keeps a number from being read as a name.
+        (id, None) => Ok(door.resolve_replica(id.map(|id| format!("0b{id:b}")))?),
+        (None, Some(name)) => Ok(door.resolve_replica(Some(name))?),
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) async fn list(
     let list = door.client().groups().await;
     let silent = list.silent.into_iter().map(|it| SilentCoordinator {
         node: it.node.map(fields::node),
-        reason: it.reason,
+        reason: broker::with_node_names(&it.reason),
     });
     Ok(ListGroupsResponse {
         groups: list.groups.into_iter().map(group).collect(),
@@ -92,6 +92,6 @@ fn position(commit: GroupCommit) -> Position {
         offset: commit.offset.get(),
         end: commit.end.map(|end| end.get()),
         lag: commit.lag,
-        reason: commit.reason.unwrap_or_default(),
+        reason: broker::with_node_names(&commit.reason.unwrap_or_default()),
     }
 }

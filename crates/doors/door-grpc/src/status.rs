@@ -37,6 +37,11 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
             .into_iter()
             .map(|it| node(it, &names))
             .collect(),
+        recent_reads: status
+            .recent_reads
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         subscriptions: status
             .subscriptions
             .iter()

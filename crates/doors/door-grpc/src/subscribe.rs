@@ -286,6 +286,6 @@ pub(crate) fn unavailable(topic: Option<&TopicName>, away: broker::Unavailable) 
         topic: label(topic),
         partition: away.partition.0,
         node: away.node.map(fields::node),
-        reason: away.reason,
+        reason: broker::with_node_names(&away.reason),
     }
 }

@@ -233,7 +233,7 @@ fn partition(partition: &PartitionDescription) -> Partition {
 fn silent(topic: &TopicDescription) -> Vec<Unavailable> {
     let silent = topic.all_partitions().filter_map(|partition| {
         Some(Unavailable {
-            reason: partition.silence.clone()?,
+            reason: broker::with_node_names(partition.silence.as_ref()?),
             partition: partition.index.0,
             node: partition.leader.map(fields::node),
             topic: String::new(),

@@ -108,7 +108,7 @@ pub(crate) async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Repl
     if query == GroupsQuery::default() {
         let list = door.client().groups().await;
         let reports = list.groups.into_iter().map(Into::into).collect();
-        return reply::ok(&groups_answer(reports, list.silent));
+        return reply::ok(&groups_answer(reports, list.silent, door.client()));
     }
     let filter = GroupFilter {
         names: name_filter(query.contains, query.after, query.max)?,
@@ -121,7 +121,7 @@ pub(crate) async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Repl
         return Err(HttpError::new(ErrorCode::InvalidQuery, why));
     }
     let list = door.client().group_page(&filter).await;
-    let mut answer = groups_answer(list.page.entries, list.silent);
+    let mut answer = groups_answer(list.page.entries, list.silent, door.client());
     (answer.total, answer.next) = (Some(list.page.total as u64), list.page.next);
     reply::ok(&answer)
 }

@@ -96,7 +96,7 @@ pub(crate) fn read_options(
     prefer: Option<&NodeRef>,
     order: Option<Order>,
 ) -> Result<ReadOptions, HttpError> {
-    let options = ReadOptions::new(door.resolve_node(prefer)?, order == Some(Order::Hlc));
+    let options = ReadOptions::new(door.resolve_replica(prefer)?, order == Some(Order::Hlc));
     options.map_err(|why| invalid(why.to_owned()))
 }
 
@@ -117,7 +117,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
     if query.group.is_some() {
         // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
-        let prefer = door.resolve_node(query.prefer.as_ref())?;
+        let prefer = door.resolve_replica(query.prefer.as_ref())?;
         let (poll, options) = group_poll(topic, query, door.client().now())?;
         let options = MemberOptions { prefer, ..options };
         if reader.is_head() {

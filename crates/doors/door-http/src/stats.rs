@@ -18,7 +18,7 @@ pub(crate) async fn stats(door: Door, _: NoQuery) -> Reply {
     let unavailable = stats.unavailable.into_iter();
     let unavailable = unavailable.map(|(node, reason)| UnavailableNodeAnswer {
         node: node.0,
-        reason,
+        reason: broker::with_node_names(&reason),
     });
     reply::ok(&StatsAnswer {
         time,

@@ -11,11 +11,14 @@ use crate::reply::{self, Reply};
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let node_names = node_names(door.client());
     let topics = door.client().subscribers().into_iter().map(|found| {
-        let nodes = numbers(&found.nodes);
+        let (nodes, readers) = (numbers(&found.nodes), numbers(&found.readers));
+        let subscribed = nodes.iter().filter(|node| !readers.contains(node));
         TopicSubscribersAnswer {
             topic: found.topic.to_string(),
             mode: found.mode.map(mode_name),
             names: node_names.labels(&nodes),
+            subscribed: subscribed.copied().collect(),
+            readers,
             nodes,
             homes: numbers(&found.homes),
         }

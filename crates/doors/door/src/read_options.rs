@@ -62,6 +62,15 @@ impl Door {
         let resolve = |node: String| self.client().resolve_node(&node, NodeSyntax::Lenient);
         node.map(|it| resolve(it.to_string())).transpose()
     }
+
+    /// Resolves the node whose replicas a reader prefers.
+    pub fn resolve_replica(
+        &self,
+        node: Option<impl ToString>,
+    ) -> Result<Option<NodeId>, NodeError> {
+        node.map(|it| self.client().resolve_replica(&it.to_string()))
+            .transpose()
+    }
 }
 
 /// Parses the cursor of one topic.

@@ -33,11 +33,12 @@ pub enum Details {
 }
 
 impl Refusal {
-    /// Creates a refusal. Redacts secrets in `message`, truncates it, and escapes its control characters.
+    /// Creates a refusal. Names the nodes in `message`, redacts its secrets, truncates it, and escapes its control
+    /// characters.
     pub fn new(code: ErrorCode, message: impl ToString) -> Self {
         Self {
             code,
-            message: printable(&message.to_string()),
+            message: printable(&broker::with_node_names(&message.to_string())),
             details: None,
         }
     }

@@ -122,7 +122,7 @@ async fn list(request: &Request, context: &mut Context) -> Outcome {
     context.out.flush()?;
     for silent in &answer.unavailable {
         let who = match silent.node {
-            Some(node) => format!("coordinated by node {node}"),
+            Some(node) => format!("coordinated by node {}", answer.node_names.label(node)),
             None => "without a coordinator".to_owned(),
         };
         note(&format!(

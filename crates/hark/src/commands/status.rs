@@ -14,7 +14,7 @@ use terminal::text::counted;
 use terminal::time::{rfc3339, rough};
 use terminal::units::Size;
 
-use super::node::{cluster_rows, node_label, nodes_table};
+use super::node::{cluster_rows, node_label, node_name, nodes_table};
 
 pub(crate) async fn run(mut context: Context) -> Outcome {
     let request = Request::get(&["status"]);
@@ -52,7 +52,7 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
 fn table(status: &StatusAnswer) -> Table {
     let counters = &status.counters;
     let uptime = rough(Duration::from_millis(status.uptime_ms));
-    let rows: [(&str, String); 20] = [
+    let rows: [(&str, String); 21] = [
         ("version", status.version.clone()),
         ("health", health(status)),
         ("clients", protection(status)),
@@ -77,6 +77,7 @@ fn table(status: &StatusAnswer) -> Table {
         ),
         ("copies", copies(status)),
         ("subscriptions", subscriptions(status)),
+        ("read recently", topic_list(&status.recent_reads)),
         ("groups", format!("{} coordinated here", status.groups)),
         ("connections", status.connections.to_string()),
         (
@@ -195,7 +196,8 @@ fn lost_majority(status: &StatusAnswer) -> Option<String> {
         return None;
     }
     let silent = status.cluster.silent_voters.iter().copied().map(NodeId);
-    let mut lost = majority::lost(&silent.collect::<Vec<_>>());
+    let lost = majority::lost(&silent.collect::<Vec<_>>());
+    let mut lost = model::name_nodes(&lost, |id| node_name(&status.cluster, id.0));
     if let Some(first) = lost.get_mut(..1) {
         first.make_ascii_uppercase();
     }
@@ -203,7 +205,13 @@ fn lost_majority(status: &StatusAnswer) -> Option<String> {
 }
 
 fn subscriptions(status: &StatusAnswer) -> String {
-    match status.subscriptions.as_slice() {
+    let mut explicit = status.subscriptions.clone();
+    explicit.retain(|topic| !status.recent_reads.contains(topic));
+    topic_list(&explicit)
+}
+
+fn topic_list(topics: &[String]) -> String {
+    match topics {
         [] => "none".to_owned(),
         topics => topics.join(", "),
     }

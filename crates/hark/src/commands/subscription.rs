@@ -3,7 +3,8 @@
 use clap::Args;
 use hark_client::Request;
 use http_api::{
-    NodeRef, SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest,
+    NodeNameMap, NodeRef, SubscribeRequest, SubscribersAnswer, SubscriptionAnswer,
+    TopicSubscribersAnswer, UnsubscribeRequest,
 };
 use model::TopicName;
 use terminal::context::Context;
@@ -68,15 +69,35 @@ async fn change(request: &Request, mut context: Context) -> Outcome {
 
 pub(crate) async fn list(mut context: Context) -> Outcome {
     let request = Request::get(&["subscribers"]);
-    let answer: SubscribersAnswer = context.client.call(&request).await?;
+    let mut answer: SubscribersAnswer = context.client.call(&request).await?;
+    for found in &mut answer.topics {
+        // Earlier releases send only `nodes`.
+        if found.subscribed.is_empty() && found.readers.is_empty() {
+            found.subscribed.clone_from(&found.nodes);
+        }
+    }
     if context.out.format == Format::Json {
         context.out.json(&answer)?;
     } else {
         for found in &answer.topics {
-            let nodes = answer.node_names.labels(&found.nodes);
-            let line = format!("{}: [{}]", found.topic, nodes.join(", "));
-            context.out.line(&line)?;
+            context.out.line(&line(found, &answer.node_names))?;
         }
     }
     context.out.flush()
+}
+
+/// Formats a topic as `chat: [B, C]; read recently on A`.
+fn line(found: &TopicSubscribersAnswer, names: &NodeNameMap) -> String {
+    let line = format!(
+        "{}: [{}]",
+        found.topic,
+        names.labels(&found.subscribed).join(", ")
+    );
+    match found.readers.as_slice() {
+        [] => line,
+        readers => format!(
+            "{line}; read recently on {}",
+            names.labels(readers).join(", ")
+        ),
+    }
 }

@@ -9,7 +9,6 @@ use http_api::{
     EffectName, UserAnswer, UsersAnswer, WhoamiAnswer,
 };
 use login::ANONYMOUS;
-use model::NodeId;
 use serde::de::DeserializeOwned;
 use terminal::access::new_password;
 use terminal::advice;
@@ -170,7 +169,7 @@ async fn first_user_notes(context: &Context) -> Outcome<Vec<String>> {
     let down = down.map(|node| {
         format!(
             "hark: node {} is down: if it runs without reaching the cluster, it requires no login until it is back",
-            NodeId(node.id)
+            super::node::node_label(&cluster, node.id)
         )
     });
     Ok(std::iter::once(effect.to_owned()).chain(down).collect())

@@ -7,7 +7,7 @@ use test_support::eventually;
 use crate::support::{Node, TIMEOUT, lines, node, run, run_with_input};
 
 /// Starts the nodes A, B and C, with the ids 0 to 2.
-fn cluster() -> (TempDir, Vec<Node>) {
+pub(crate) fn cluster() -> (TempDir, Vec<Node>) {
     let (directory, mut nodes) = (tempfile::tempdir().unwrap(), Vec::<Node>::new());
     for (id, name) in [("0", "A"), ("1", "B"), ("2", "C")] {
         let peer = nodes.first().map(|first| first.banner["peer"].clone());
@@ -84,11 +84,25 @@ fn names_are_listed_and_accepted() {
         &[&read[..], &["E"]].concat()[..],
         &["node", "drain", "E"],
         &["subscribe", "chat", "--node", "E"],
+        &["load", "chat", "--node", "E"],
+        &[&read[..], &["7"]].concat(),
+        &[&read[..], &["7", "--group", "g"]].concat(),
+        &["subscribe", "chat", "--node", "7"],
+        &["load", "chat", "--node", "7"],
     ] {
         run(&mut a.hark(command))
             .exits(5)
             .warns("the nodes are A (0), B (1), C (2)");
     }
+    for command in [
+        &["node", "drain", "7"][..],
+        &["node", "remove", "7", "--yes"],
+    ] {
+        run(&mut a.hark(command))
+            .exits(4)
+            .warns("the nodes are A (0), B (1), C (2)");
+    }
+    run(&mut a.hark(&["node", "remove", "B", "--yes"])).warns("node 1 (B) is running");
 
     assert_eq!(
         a.json(&["node", "drain", "B"])["nodes"][1]["state"],
@@ -115,6 +129,84 @@ fn names_are_listed_and_accepted() {
     });
     assert_eq!(row(&a.ok(&["node", "list"]), "2")[1], "C");
     assert_eq!(a.ok(&["subscribers"]), "chat: [C]\nnews: [B]\n");
+}
+
+#[test]
+fn a_read_is_not_listed_as_a_subscription() {
+    let (_directory, nodes) = cluster();
+    let [a, b, c] = &nodes[..] else { panic!() };
+    a.ok(&["topic", "create", "chat", "--mode", "gossip"]);
+    a.ok(&["pub", "chat", "hello"]);
+    a.ok(&["sub", "chat", "--from", "earliest", "-n", "1"]);
+    b.ok(&["subscribe", "chat"]);
+    eventually("another node lists both", TIMEOUT, || {
+        c.ok(&["subscribers"]) == "chat: [B]; read recently on A\n"
+    });
+    let listed = &c.json(&["subscribers"])["topics"][0];
+    assert_eq!(
+        [&listed["nodes"], &listed["subscribed"], &listed["readers"]],
+        [&json!([0, 1]), &json!([1]), &json!([0])]
+    );
+    assert_eq!(a.json(&["status"])["recent_reads"], json!(["chat"]));
+    assert_eq!(row(&a.ok(&["status"]), "subscriptions")[1], "none");
+
+    a.ok(&["subscribe", "chat"]);
+    a.ok(&["unsubscribe", "chat", "--node", "B"]);
+    assert_eq!(a.ok(&["subscribers"]), "chat: [A]\n");
+}
+
+#[test]
+fn load_sends_through_a_named_node_and_reports_show_names() {
+    let (directory, nodes) = cluster();
+    let log = directory.path().join("load.log");
+    let log = log.to_str().unwrap();
+    nodes[0].ok(&["topic", "create", "t", "--mode", "gossip"]);
+    let report = nodes[0].ok(&[
+        "load", "t", "-n", "9", "-s", "2", "--node", "c", "--log", log,
+    ]);
+    assert_eq!(row(&report, "sender")[4..6], ["(node", "B)"], "{report}");
+    assert_eq!(report.matches("node C").count(), 2, "{report}");
+    assert_eq!(nodes[0].ok(&["analyze", log]), report);
+    let sender = &nodes[0].json(&["analyze", log])["senders"][0];
+    assert_eq!([&sender["node"], &sender["node_name"]], ["node 2", "C"]);
+    let logs = &nodes[0].json(&["topic", "describe", "t"])["partitions"];
+    assert_eq!((&logs[0]["leader"], &logs[1]), (&json!(2), &json!(null)));
+
+    let report = nodes[1].ok(&["load", "t", "-n", "1", "--no-spread"]);
+    assert!(report.contains("receiver 0 (node B)"), "{report}");
+    let report = nodes[0].ok(&["verify", "--duration", "1s"]);
+    assert!(
+        report.contains("node 0 (A), node 1 (B), node 2 (C)"),
+        "{report}"
+    );
+}
+
+#[test]
+fn every_log_names_the_nodes_of_a_failover() {
+    let (directory, nodes) = cluster();
+    let created = nodes[0].json(&["topic", "create", "sports", "--rf", "2"]);
+    let replicas = &created["partitions"][0]["replicas"];
+    let [from, to] = [0, 1].map(|at| usize::try_from(replicas[at].as_u64().unwrap()).unwrap());
+    nodes[from].ok(&["pub", "sports", "goal"]);
+    let names = ["A", "B", "C"];
+    eventually("all nodes are voters", TIMEOUT, || {
+        !nodes[0].ok(&["node", "list"]).contains("learner")
+    });
+    nodes[from].signal("KILL");
+    let taken = format!("failover: node {to} ({}) takes over", names[to]);
+    let lost = format!("from node {from} ({}), which is down", names[from]);
+    for name in names.into_iter().filter(|name| *name != names[from]) {
+        let log = directory.path().join(format!("{name}/logs/{name}.log"));
+        eventually(&format!("{name} logs the failover"), TIMEOUT, || {
+            let text = std::fs::read_to_string(&log).unwrap();
+            let is_it = |line: &str| {
+                [&taken, &lost, "sports/0"]
+                    .iter()
+                    .all(|it| line.contains(it))
+            };
+            text.lines().any(is_it)
+        });
+    }
 }
 
 #[test]

@@ -999,6 +999,9 @@ pub struct StatusResponse {
     /// The topics that this node is subscribed to.
     #[prost(string, repeated, tag = "21")]
     pub subscriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The entries of `subscriptions` that are listed only because a client has read them here recently.
+    #[prost(string, repeated, tag = "22")]
+    pub recent_reads: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Node {

@@ -10,60 +10,76 @@ use crate::gossip::Gossip;
 use crate::topic::Topic;
 
 impl Gossip {
+    /// Returns the topics that this node subscribes to, explicitly or through recent reads.
     pub(crate) fn subscribed_topics(&self) -> Vec<TopicName> {
-        let gossiped = self
-            .subscribed()
-            .filter(|(topic, _)| !topic.is_superseded());
-        let mut topics: BTreeSet<_> = gossiped.map(|(topic, _)| topic.name.clone()).collect();
-        let own = self.directory.own();
-        let explicit = own
-            .subscriptions
-            .iter()
-            .filter(|(_, id)| !self.is_deleted(**id));
-        topics.extend(explicit.map(|(topic, _)| topic.clone()));
-        topics.into_iter().collect()
+        self.own_subscriptions().into_keys().collect()
+    }
+
+    /// Returns the topics that this node subscribes to only through recent reads.
+    pub(crate) fn recently_read_topics(&self) -> Vec<TopicName> {
+        let mut own = self.own_subscriptions();
+        own.retain(|_, why| *why == Reason::Read);
+        own.into_keys().collect()
     }
 
     pub(crate) fn subscribers(&self) -> Vec<TopicSubscribers> {
         let topics = self.topics.all().into_iter();
-        let mut all: BTreeMap<TopicName, BTreeSet<NodeId>> = topics
-            .map(|topic| (topic.name.clone(), BTreeSet::new()))
+        let mut all: BTreeMap<TopicName, BTreeMap<NodeId, Reason>> = topics
+            .map(|topic| (topic.name.clone(), BTreeMap::new()))
             .collect();
-        for (node, topic) in self.all_subscriptions() {
-            all.entry(topic).or_default().insert(node);
+        for (node, topic, why) in self.all_subscriptions() {
+            let listed = all.entry(topic).or_default().entry(node).or_insert(why);
+            if why == Reason::Explicit {
+                *listed = why;
+            }
         }
         let entries = all.into_iter().map(|(name, nodes)| {
             let topic = self.topics.by_name(&name);
+            let readers = nodes.iter().filter(|(_, why)| **why == Reason::Read);
             TopicSubscribers {
                 topic: name,
                 mode: topic.as_ref().map(|topic| topic.mode()),
-                nodes: nodes.into_iter().collect(),
+                readers: readers.map(|(node, _)| *node).collect(),
+                nodes: nodes.into_keys().collect(),
                 homes: topic.map(|topic| self.holders(&topic)).unwrap_or_default(),
             }
         });
         entries.collect()
     }
 
-    fn all_subscriptions(&self) -> Vec<(NodeId, TopicName)> {
+    fn own_subscriptions(&self) -> BTreeMap<TopicName, Reason> {
+        let gossiped = self
+            .subscribed()
+            .filter(|(topic, _)| !topic.is_superseded());
+        let mut topics: BTreeMap<_, _> = gossiped
+            .map(|(topic, why)| (topic.name.clone(), why))
+            .collect();
+        let own = self.directory.own();
+        let explicit = own
+            .subscriptions
+            .iter()
+            .filter(|(_, id)| !self.is_deleted(**id));
+        topics.extend(explicit.map(|(topic, _)| (topic.clone(), Reason::Explicit)));
+        topics
+    }
+
+    fn all_subscriptions(&self) -> Vec<(NodeId, TopicName, Reason)> {
         let (me, catalog, profiles) = (
             self.node.id(),
             self.node.catalog(),
             self.directory.current(),
         );
-        let own = self.subscribed_topics().into_iter();
-        let mut all: Vec<_> = own.map(|topic| (me, topic)).collect();
+        let own = self.own_subscriptions().into_iter();
+        let mut all: Vec<_> = own.map(|(topic, why)| (me, topic, why)).collect();
         for profile in &profiles {
             let live = profile
                 .subscriptions
                 .iter()
                 .filter(|(_, id)| !self.is_deleted(**id));
-            all.extend(live.map(|(topic, _)| (profile.node, topic.clone())));
+            all.extend(live.map(|(topic, _)| (profile.node, topic.clone(), Reason::Explicit)));
             let pending = profile.pending.iter();
-            all.extend(
-                pending
-                    .filter(|(node, _)| catalog.node(*node).is_some())
-                    .cloned(),
-            );
+            let pending = pending.filter(|(node, _)| catalog.node(*node).is_some());
+            all.extend(pending.map(|(node, topic)| (*node, topic.clone(), Reason::Explicit)));
         }
         // `__subscriptions` adds the nodes with readers, and the nodes whose release has no profiles.
         let with_profile: BTreeSet<NodeId> = profiles.iter().map(|it| it.node).collect();
@@ -73,12 +89,10 @@ impl Gossip {
             let entries = log.into_iter().flat_map(|log| &log.subscriptions);
             let entries = entries
                 .filter(|(_, why)| **why == Reason::Read || !with_profile.contains(&node.id));
-            let topics = entries.filter_map(|(id, _)| self.topics.by_id(*id));
-            all.extend(
-                topics
-                    .filter(|it| !it.is_superseded())
-                    .map(|it| (node.id, it.name.clone())),
-            );
+            all.extend(entries.filter_map(|(id, why)| {
+                let topic = self.topics.by_id(*id).filter(|it| !it.is_superseded())?;
+                Some((node.id, topic.name.clone(), *why))
+            }));
         }
         all
     }

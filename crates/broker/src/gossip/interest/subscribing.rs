@@ -27,7 +27,8 @@ impl Gossip {
             }
         }
         if self.node.catalog().node(node).is_none() {
-            return Err(TopicError::Setting(InvalidSetting::UnknownNode(node)));
+            let unknown = Box::new(self.directory.names().unknown(&node.to_string()));
+            return Err(TopicError::Setting(InvalidSetting::UnknownNode(unknown)));
         }
         let was_pending = !is_on && self.cancel_pending(topics, node).await?;
         if node == self.node.id() {
@@ -51,10 +52,13 @@ impl Gossip {
     ) -> Result<(), TopicError> {
         self.node.registration.check_not_replaced()?;
         if node == self.node.id() {
-            return self.change_own(topics, is_on).await;
+            self.change_own(topics, is_on).await?;
+        } else {
+            let _lock = self.interests.delivery_lock.lock().await;
+            self.change_pending(node, topics, is_on).await?;
         }
-        let _lock = self.interests.delivery_lock.lock().await;
-        self.change_pending(node, topics, is_on).await
+        self.directory.until_shared().await;
+        Ok(())
     }
 
     /// Serves the request of an earlier release, which names a gossip topic by its id.

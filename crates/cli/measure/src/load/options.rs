@@ -34,7 +34,11 @@ pub struct LoadArgs {
     #[arg(long, short, env = "HARK_LOAD_SENDERS", value_name = "N", default_value_t = 1,
           value_parser = value_parser!(u32).range(..=i64::from(SENDERS_MAX)))]
     pub(super) senders: u32,
-    /// Connect only to the servers of --server, even if it names just one.
+    /// Send through these nodes, given by name or id and separated by commas [default: see --senders].
+    #[arg(long, env = "HARK_LOAD_NODE", value_name = "NODE", value_delimiter = ',',
+          value_parser = NonEmptyStringValueParser::new())]
+    pub(super) node: Vec<String>,
+    /// Connect only to the servers of --server, even if it names just one; with --node, receive at those nodes too.
     #[arg(long, env = "HARK_LOAD_NO_SPREAD", value_parser = BoolishValueParser::new())]
     pub(super) no_spread: bool,
     /// Number of receivers; each reads all messages.
@@ -82,6 +86,12 @@ pub(super) enum Start {
 impl LoadArgs {
     pub(super) fn check(&self) -> Outcome {
         self.size()?;
+        if self.node.len() > self.senders as usize && !(self.senders == 0 && self.no_spread) {
+            let (nodes, senders) = (self.node.len(), counted(self.senders.into(), "sender"));
+            return Err(Failure::usage(format!(
+                "--node needs a sender for each node, but this run has {senders}; add --senders {nodes}"
+            )));
+        }
         match (self.senders + self.receivers, self.duration) {
             (0, _) => Err(Failure::usage(
                 "without senders and receivers there is nothing to do",

@@ -1,17 +1,26 @@
 //! Discovers the cluster's nodes and creates a client pinned to each.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use hark_client::url::ServerUrl;
 use hark_client::{CallError, Client, Request};
 use http_api::{NodeAnswer, StatusAnswer};
-use terminal::exit::{Failure, Outcome};
+use model::NodeId;
+use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
+use tokio::time::timeout;
 
 const NODES_MAX: usize = 16;
+const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Node {
+    /// The text that stands for the node in logs and in JSON: `node 2`, or an address.
     pub name: String,
+    /// The name that the node was started with.
+    given_name: Option<String>,
     url: ServerUrl,
     pub client: Client,
 }
@@ -20,8 +29,16 @@ impl Node {
     fn new(name: String, url: ServerUrl, client: &Client) -> Self {
         Self {
             name,
+            given_name: None,
             client: client.of_servers(vec![url.clone()]),
             url,
+        }
+    }
+
+    fn member(id: u16, of: &StatusAnswer, url: ServerUrl, client: &Client) -> Self {
+        Self {
+            given_name: name_of(id, of).map(str::to_owned),
+            ..Self::new(format!("node {id}"), url, client)
         }
     }
 
@@ -30,10 +47,84 @@ impl Node {
     }
 }
 
-pub(crate) fn named(client: &Client) -> Vec<Node> {
-    let urls = client.named().into_iter();
-    urls.map(|url| Node::new(url.place().to_owned(), url, client))
-        .collect()
+/// Returns the servers of `--server`. Those that do not tell their names promptly are shown by their addresses.
+pub(crate) async fn named(client: &Client) -> Vec<Node> {
+    let nodes = client.named().into_iter().map(async |url| {
+        let mut node = Node::new(url.place().to_owned(), url, client);
+        if let Ok(Ok(status)) = timeout(NAME_TIMEOUT, node.status()).await {
+            node.given_name = name_of(status.cluster.id, &status).map(str::to_owned);
+        }
+        node
+    });
+    join_all(nodes).await
+}
+
+/// Returns the nodes with these names or ids. Fails unless all of them can be reached.
+pub(crate) async fn select(client: &Client, wanted: &[String]) -> Outcome<Vec<Node>> {
+    let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
+    let mut selected = Vec::new();
+    for text in wanted {
+        let node = resolve(text, &status.cluster.nodes)?;
+        let reached = reach(client, node, &status).await.map_err(|why| {
+            let node = label(node);
+            Failure::failed(format!(
+                "--node: cannot reach node {node}; start it, or add its address to --server: {why}"
+            ))
+        });
+        selected.push(reached?);
+    }
+    Ok(selected)
+}
+
+/// Finds a node as the server does: by its decimal id, its name, its name in another case, or its id in binary.
+fn resolve<'a>(text: &str, nodes: &'a [NodeAnswer]) -> Outcome<&'a NodeAnswer> {
+    let readings: [&dyn Fn(&NodeAnswer) -> bool; 4] = [
+        &|node| node.id.to_string() == text,
+        &|node| node.name.as_deref() == Some(text),
+        &|node| {
+            node.name
+                .as_ref()
+                .is_some_and(|it| it.eq_ignore_ascii_case(text))
+        },
+        &|node| text.parse() == Ok(NodeId(node.id)),
+    ];
+    let mut found = readings
+        .iter()
+        .map(|is_meant| Vec::from_iter(nodes.iter().filter(|it| is_meant(it))));
+    let why = match found.find(|it| !it.is_empty()).as_deref() {
+        Some([node]) => return Ok(node),
+        Some(_) => format!("several nodes are named '{text}', so use an id"),
+        None => format!("no node has the name or id '{text}'"),
+    };
+    let known = nodes.iter().map(|node| match &node.name {
+        Some(name) => format!("{name} ({})", node.id),
+        None => node.id.to_string(),
+    });
+    let known = Vec::from_iter(known).join(", ");
+    Err(Failure::new(
+        Exit::Refused,
+        format!("--node: {why}; the nodes are {known}"),
+    ))
+}
+
+/// Returns the names of the nodes that have one, by [`Node::name`].
+pub(crate) fn names(nodes: &[Node]) -> BTreeMap<String, String> {
+    let named = nodes
+        .iter()
+        .filter_map(|it| Some((it.name.clone(), it.given_name.clone()?)));
+    named.collect()
+}
+
+fn name_of(id: u16, status: &StatusAnswer) -> Option<&str> {
+    let node = status.cluster.nodes.iter().find(|node| node.id == id);
+    node?.name.as_deref()
+}
+
+fn label(node: &NodeAnswer) -> String {
+    match &node.name {
+        Some(name) => format!("{} ({name})", node.id),
+        None => node.id.to_string(),
+    }
 }
 
 /// Returns the live nodes that are reachable, at their advertised address or at a `--server` address.
@@ -43,7 +134,7 @@ pub(crate) async fn find(client: &Client) -> Outcome<Vec<Node>> {
     let alive = cluster.nodes.iter().filter(|node| node.liveness == "alive");
     let found = alive
         .take(NODES_MAX)
-        .map(|node| reach(client, node, &status));
+        .map(|node| reach_or_note(client, node, &status));
     let nodes = Vec::from_iter(join_all(found).await.into_iter().flatten());
     if nodes.is_empty() {
         return Err(Failure::failed(
@@ -58,32 +149,38 @@ pub(crate) async fn find_named_first(client: &Client) -> Outcome<Vec<Node>> {
     let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
     let cluster = &status.cluster;
     let named = client.named().into_iter().take(1);
-    let named = named.map(|url| Node::new(format!("node {}", cluster.id), url, client));
+    let named = named.map(|url| Node::member(cluster.id, &status, url, client));
     // Rotate the list, so that runs on different machines start with different nodes.
     let (before, after): (Vec<_>, _) = cluster.nodes.iter().partition(|it| it.id < cluster.id);
     let others = after.into_iter().chain(before);
     let others = others.filter(|node| node.id != cluster.id && node.liveness == "alive");
     let found = others
         .take(NODES_MAX - 1)
-        .map(|node| reach(client, node, &status));
+        .map(|node| reach_or_note(client, node, &status));
     let found = join_all(found).await.into_iter().flatten();
     Ok(named.chain(found).collect())
 }
 
-async fn reach(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Option<Node> {
+async fn reach_or_note(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Option<Node> {
+    let reached = reach(client, node, of).await;
+    let left_out = |why: &String| note(&format!("hark: node {} is left out: {why}", label(node)));
+    reached.inspect_err(left_out).ok()
+}
+
+/// Connects to a node at its advertised address, or at a `--server` address. Fails with the first obstacle.
+async fn reach(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Result<Node, String> {
     let mut first_obstacle = None;
     for url in client.url_of(&node.http).into_iter().chain(client.named()) {
-        let found = Node::new(format!("node {}", node.id), url, client);
+        let found = Node::member(node.id, of, url, client);
         let obstacle = match found.status().await.map(|answer| answer.cluster) {
-            Ok(it) if it.cluster == of.cluster.cluster && it.id == node.id => return Some(found),
+            Ok(it) if it.cluster == of.cluster.cluster && it.id == node.id => return Ok(found),
             Ok(_) => format!("{} is another node here", node.http),
-            Err(error) => error.to_string(),
+            // Later lines advise on `--server`, which has worked.
+            Err(error) => error.to_string().lines().take(1).collect(),
         };
         first_obstacle.get_or_insert(obstacle);
     }
-    let why = first_obstacle.unwrap_or_default();
-    note(&format!("hark: node {} is left out: {why}", node.id));
-    None
+    Err(first_obstacle.unwrap_or_default())
 }
 
 /// Returns each node's gossip redundancy since it started: bytes received per new byte. The ideal is 1.

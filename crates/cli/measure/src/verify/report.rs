@@ -62,6 +62,9 @@ pub(super) struct Layout {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
     pub read_through: Vec<String>,
+    /// The names of the nodes, by their entries in `read_through`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_names: BTreeMap<String, String>,
 }
 
 /// Latency quantiles in milliseconds.
@@ -120,7 +123,14 @@ impl Report {
         let mut table = Table::new(&["TOPIC", &self.topic]);
         let (counts, shape) = (&self.counts, &self.shape);
         let count = |count, name| counted(count, name);
-        let mut row = |name: &str, value: String| table.row([name, &value]);
+        let name_of = |id| {
+            shape
+                .node_names
+                .get(&format!("node {id}"))
+                .map(String::as_str)
+        };
+        let mut row =
+            |name: &str, value: String| table.row([name, &model::name_nodes(&value, name_of)]);
         row(
             "acknowledged",
             format!(

@@ -1,14 +1,18 @@
 //! Formats the fields of an event. Any of them may come from a client, so secrets are masked and control characters are
-//! escaped.
+//! escaped. Nodes get their names.
 
 use std::fmt::{self, Debug};
 
+use broker::with_node_names;
 use redact::escape::escaped;
 use redact::redacted;
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::Writer;
+
+/// The fields that hold a node id, if they hold a number.
+const NODE_FIELDS: [&str; 4] = ["node", "leader", "from", "to"];
 
 /// Writes `message name=value name=value`.
 #[derive(Debug, Clone, Copy)]
@@ -42,7 +46,7 @@ impl Visit for FieldWriter<'_> {
         };
         let space = if self.has_fields { " " } else { "" };
         let equals = if name.is_empty() { "" } else { "=" };
-        let value = format!("{value:?}");
+        let value = named(name, &format!("{value:?}"));
         let written = write!(
             self.to,
             "{space}{name}{equals}{}",
@@ -51,6 +55,16 @@ impl Visit for FieldWriter<'_> {
         self.has_fields = true;
         self.result = self.result.and(written);
     }
+}
+
+fn named(field: &str, value: &str) -> String {
+    let prefix = if NODE_FIELDS.contains(&field) {
+        "node "
+    } else {
+        ""
+    };
+    let mut named = with_node_names(&format!("{prefix}{value}"));
+    named.split_off(prefix.len())
 }
 
 #[cfg(test)]

@@ -145,7 +145,7 @@ fn silent(topic: &TopicDescription) -> Vec<UnavailableAnswer> {
             topic: None,
             partition: partition.index.0,
             node: partition.leader.map(|node| node.0),
-            reason: partition.silence.clone()?,
+            reason: broker::with_node_names(partition.silence.as_ref()?),
         })
     });
     silent.collect()

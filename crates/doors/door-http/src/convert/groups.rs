@@ -15,16 +15,18 @@ use super::records::by_topic;
 pub(crate) fn groups_answer(
     groups: Vec<GroupReport>,
     unavailable: Vec<SilentCoordinator>,
+    client: &broker::Client,
 ) -> GroupsAnswer {
     let silent = |it: SilentCoordinator| SilentCoordinatorAnswer {
         node: it.node.map(|node| node.0),
-        reason: it.reason,
+        reason: broker::with_node_names(&it.reason),
     };
     GroupsAnswer {
         groups: groups.into_iter().map(group_answer).collect(),
         total: None,
         next: None,
         unavailable: unavailable.into_iter().map(silent).collect(),
+        node_names: super::node_names(client),
     }
 }
 
@@ -53,8 +55,8 @@ pub(crate) fn group_answer(report: GroupReport) -> GroupAnswer {
 fn finding(finding: Finding) -> FindingAnswer {
     FindingAnswer {
         reason: Cow::Borrowed(finding.reason),
-        message: finding.message,
-        advice: finding.advice,
+        message: broker::with_node_names(&finding.message),
+        advice: broker::with_node_names(&finding.advice),
     }
 }
 
@@ -76,7 +78,7 @@ fn position(commit: &GroupCommit, oldest_unread: Option<Timestamp>) -> GroupComm
         offset: commit.offset.get(),
         end: commit.end.map(|end| end.get()),
         lag: commit.lag,
-        reason: commit.reason.clone(),
+        reason: commit.reason.as_deref().map(broker::with_node_names),
         oldest_unread: oldest_unread.map(Timestamp::as_millis),
     }
 }

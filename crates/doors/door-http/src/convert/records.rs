@@ -175,7 +175,7 @@ fn unavailable_answer(topic: Option<&TopicName>, it: &Unavailable) -> Unavailabl
         topic: topic.map(TopicName::to_string),
         partition: it.partition.0,
         node: it.node.map(|node| node.0),
-        reason: it.reason.clone(),
+        reason: broker::with_node_names(&it.reason),
     }
 }
 

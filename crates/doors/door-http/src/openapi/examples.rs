@@ -173,7 +173,8 @@ fn topics(schemas: &mut Components) {
         "leader_http": "10.0.0.3:7070", "epoch": 0, "replicas": [3], "isr": [3], "start": 0, "high_watermark": 42}],
     }));
     let subscribers = schemas.add::<TopicSubscribersAnswer>(&json!({
-        "topic": "news", "nodes": [0, 2], "homes": [1, 2, 4], "names": ["A", "C"], "mode": "gossip",
+        "topic": "news", "nodes": [0, 2], "subscribed": [0], "readers": [2],
+        "homes": [1, 2, 4], "names": ["A", "C"], "mode": "gossip",
     }));
     schemas.add::<SubscribersAnswer>(&json!({
         "topics": [subscribers], "node_names": {"0": "A", "1": "B", "2": "C", "3": "D", "4": "E"},

@@ -100,7 +100,7 @@ fn group_poll(
     topics: TopicSet,
     query: PollQuery,
 ) -> Result<MultiGroupPoll, HttpError> {
-    let prefer = door.resolve_node(query.prefer.as_ref())?;
+    let prefer = door.resolve_replica(query.prefer.as_ref())?;
     check_group_query(&query)?;
     let never_commits = query.commit == Some(false);
     let after = query.after.as_deref().map(multi_cursor).transpose()?;
