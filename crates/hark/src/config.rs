@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use hark_client::url::UrlText;
 use serde::{Deserialize, Deserializer};
-use serve::ServeOptions;
+use serve::{ServeOptions, Sources};
 use terminal::access::AccessOptions;
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
 use terminal::exit::{Failure, Outcome};
-use terminal::hand_written;
 use terminal::output::Format;
+use terminal::{hand_written, list};
 
 use crate::cli::secrets::Values;
 
@@ -79,7 +79,7 @@ pub(crate) fn load(
     common: CommonOptions,
     values: &mut Values,
 ) -> Outcome<(Settings, ServeOptions)> {
-    let (file, table) = common
+    let (mut file, table) = common
         .config
         .as_deref()
         .map(ConfigFile::read)
@@ -106,6 +106,9 @@ pub(crate) fn load(
             .or(file.client.output)
             .unwrap_or_default(),
     };
+    if let Some(path) = common.config {
+        file.serve.sources = Sources::of_file(path, settings.serve_keys.clone());
+    }
     Ok((settings, file.serve))
 }
 
@@ -121,8 +124,14 @@ fn serve_keys(file: &toml::Table) -> Vec<String> {
 }
 
 fn joined(servers: &[UrlText]) -> Option<UrlText> {
-    let servers: Vec<&str> = servers.iter().map(UrlText::exposed).collect();
-    (!servers.is_empty()).then(|| servers.join(",").into())
+    let texts: Vec<&str> = servers.iter().map(UrlText::exposed).collect();
+    let text = texts.join(",");
+    // A space may be part of a password, so a list with a login needs commas.
+    let text = match text.contains(char::is_whitespace) && !text.contains('@') {
+        true => Vec::from_iter(list::words(&text)).join(","),
+        false => text,
+    };
+    (!servers.is_empty()).then(|| text.into())
 }
 
 /// Deserializes either `"a,b"` or `["a", "b"]`.
@@ -200,6 +209,13 @@ mod tests {
         let settings = load("", ClientOptions::default()).unwrap();
         assert_eq!(settings.server, SERVER_DEFAULT.into());
         assert_eq!(settings.format, Format::Table);
+    }
+
+    #[test]
+    fn spaces_separate_servers_without_a_login() {
+        for (written, expected) in [("a:1 b:2, c:3", "a:1,b:2,c:3"), ("u:p w@a:1", "u:p w@a:1")] {
+            assert_eq!(joined(&[written.into()]), Some(expected.into()));
+        }
     }
 
     #[test]

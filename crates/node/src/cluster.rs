@@ -79,7 +79,7 @@ impl Cluster for NodeCluster {
             Liveness::Down => fenced || !self.can_be_fenced(node),
             Liveness::Alive | Liveness::Suspected => false,
             // Just after startup gossip has seen no peers, so rely on the catalog.
-            Liveness::NeverSeen => fenced,
+            Liveness::NeverSeen => fenced || self.blocks_registration(node),
         }
     }
 
@@ -208,6 +208,16 @@ impl NodeCluster {
                 return seen.silent;
             }
         }
+    }
+
+    /// Returns true if this node has restarted without a majority, and `node` does not answer its probes. Gossip starts
+    /// only after the registration, so nothing else would report `node` as down.
+    fn blocks_registration(&self, node: NodeId) -> bool {
+        node != self.me
+            && !self.progress.has_responded(node)
+            && !self
+                .progress
+                .has_majority(self.me, &self.control.status().voters)
     }
 
     /// Returns true if a controller other than `node` has a majority, and so can fence `node`.

@@ -45,6 +45,12 @@ impl Service {
         let http = http.redirect(reqwest::redirect::Policy::none()).build()?;
         Ok(Self { http, url })
     }
+
+    /// Returns the host and port of the service.
+    pub(crate) fn address(&self) -> Option<crate::PeerAddress> {
+        let (host, port) = (self.url.host_str()?, self.url.port_or_known_default()?);
+        format!("{host}:{port}").parse().ok()
+    }
 }
 
 impl fmt::Debug for Service {

@@ -26,6 +26,25 @@ pub enum StartError {
         address: ListenAddress,
         cause: ListenError,
     },
+    /// `entry` describes the address, and its place in the peers file.
+    #[error("{entry}: {}", cause.reason(address))]
+    ListenAtEntry {
+        entry: String,
+        address: ListenAddress,
+        cause: ListenError,
+    },
+    /// `other` describes an address, and the setting that it comes from.
+    #[error("{one} and {other} use the same port; {advice}")]
+    SamePort {
+        one: String,
+        other: String,
+        advice: String,
+    },
+    #[error(
+        "{0} can be reached from other machines, and connections between nodes would not be protected; give the \
+         node its certificate with --cluster-dir (see `hark init`), or use 127.0.0.1"
+    )]
+    UnprotectedPeerPort(String),
     #[error("advertise '{0}': not a host name or IP address")]
     InvalidAdvertisedHost(String),
     #[error(transparent)]
@@ -46,6 +65,22 @@ pub enum StartError {
         directory: PathBuf,
         certified: NodeId,
         id: NodeId,
+    },
+    /// The cluster has chosen an id for a name in the peers file, and the loaded certificate is for another one.
+    #[error(
+        "'{name}' has id {id} in this cluster, and --cluster-dir has no certificate for it; start the node with \
+         --cluster-dir DIR/node-{id} (`hark init --dir DIR --ids {}` makes it, where DIR has the ca.key of the cluster)",
+        id.argument()
+    )]
+    NeedsCertificate { name: String, id: NodeId },
+    #[error(
+        "this data directory belongs to node {id}, which is '{owner}' in the peers file; start it with --id {owner}, or \
+         give '{name}' its own directory with --data"
+    )]
+    DirectoryOfOtherName {
+        id: NodeId,
+        owner: String,
+        name: String,
     },
 
     #[error("{0}; choose another with --data DIR")]

@@ -3,6 +3,7 @@
 mod checks;
 mod client;
 mod formation;
+pub(crate) mod id_offer;
 pub(crate) mod messages;
 mod progress;
 mod search;
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 use self::checks::{Duplicate, check_accepted, missed_recovery};
 use self::client::{JoinClient, ProbeError, probe};
 use self::formation::FormationRules;
+use self::id_offer::IdRequest;
 use self::messages::{Candidate, ProbeRequest, ProbeResponse, Stage};
 pub(crate) use self::progress::JoinProgress;
 use self::progress::ProbeRound;
@@ -66,6 +68,10 @@ pub(crate) struct Join {
     pub progress: JoinProgress,
     pub sources: PeerSources,
     introduction: Introduction,
+    /// The node's name in the peers file, if the cluster may choose its id.
+    name: Option<String>,
+    /// The only id for which the node's certificate is valid.
+    certified_id: Option<NodeId>,
     address: PeerAddress,
     /// The time at which a majority of the voters first responded during this boot.
     majority_since: OnceLock<Instant>,
@@ -102,6 +108,10 @@ impl Join {
                 addresses: own.addresses.clone(),
                 rack: plan.rack.clone(),
             },
+            name: (plan.entry.as_ref())
+                .filter(|_| plan.is_id_tentative)
+                .map(|entry| entry.name.clone()),
+            certified_id: None,
             address: own.peer.clone(),
             majority_since: OnceLock::new(),
             on_wait,
@@ -111,6 +121,19 @@ impl Join {
             join.formation = Some(Arc::new(formation));
         }
         join
+    }
+
+    pub(crate) fn with_certified_id(self, certified_id: Option<NodeId>) -> Self {
+        Self {
+            certified_id,
+            ..self
+        }
+    }
+
+    /// Returns true if the node is new, and needs an answer from other nodes before it can serve.
+    pub(crate) fn seeks_first_peers(&self) -> bool {
+        let has_sources = !self.sources.list.is_empty() || self.sources.discovery.is_some();
+        self.formation.is_some() && has_sources
     }
 
     /// Waits, without a timeout, until this boot is registered and appears in the local catalog. Fails if the cluster
@@ -135,19 +158,7 @@ impl Join {
         }
     }
 
-    /// Fails if the configured id differs from the id stored in the data directory.
-    fn check_id(&self) -> Result {
-        let mine = self.control.identity().node();
-        match (mine, self.introduction.id) {
-            (Some(registered), Some(wanted)) if registered != wanted => {
-                Err(Refusal::OtherId { registered }.into())
-            }
-            _ => Ok(()),
-        }
-    }
-
     async fn resume(&self) -> Result<JoinOutcome> {
-        self.check_id()?;
         let mut reported = String::new();
         if self.control.view().nodes().count() <= 1 {
             self.wait_for_duplicates(&mut reported).await?;
@@ -179,10 +190,15 @@ impl Join {
     }
 
     async fn search(&self, formation: Arc<SharedFormation>) -> Result<JoinOutcome> {
-        let registration = self.control.registration(&self.introduction).await;
+        let registration = self.control.registration(&self.introduction).await?;
         let client = JoinClient {
             peers: self.links.peers().clone(),
-            registration: registration?,
+            id_request: self
+                .name
+                .clone()
+                .map(|it| IdRequest::new(it, &registration)),
+            certified_id: self.certified_id,
+            registration,
         };
         let search = Search::new(formation, Arc::new(client), self.sources.clone());
         match search.run(self.on_wait).await? {

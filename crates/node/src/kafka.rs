@@ -65,13 +65,17 @@ fn parse_advertised(text: &str) -> Result<PeerAddress, String> {
 }
 
 impl KafkaPorts {
-    /// Opens the ports. Call it after the node's other ports listen, so that they win a conflict.
-    pub(crate) async fn open(listeners: &[KafkaListener]) -> Self {
-        let (mut ports, mut warnings) = (Vec::new(), Vec::new());
+    /// Opens the ports. Call it after the node's client port and peer port listen, so that they win a conflict. `own` has
+    /// their numbers.
+    pub(crate) async fn open(listeners: &[KafkaListener], own: [u16; 2]) -> Self {
+        let (mut ports, mut warnings) = (Vec::<Option<OpenPort>>::new(), Vec::new());
         for listener in listeners {
             let opened = OpenPort::open(listener).await;
             if let Err(error) = &opened {
-                let warning = warning(error);
+                let kafka = ports.iter().flatten().map(|it| (it.local.port(), "Kafka"));
+                let mut taken = own.into_iter().zip(["client", "peer"]).chain(kafka);
+                let rival = taken.find(|(port, _)| *port == listener.bind.port());
+                let warning = warning(error, rival.map(|(_, name)| name));
                 tracing::warn!("{warning}");
                 warnings.push(warning);
             }
@@ -110,6 +114,10 @@ impl KafkaPorts {
         }
     }
 
+    pub(crate) fn sockets(&self) -> impl Iterator<Item = &TcpListener> {
+        self.ports.iter().flatten().flat_map(|port| &port.sockets)
+    }
+
     pub(crate) fn into_sockets(self) -> Vec<(Port, TcpListener)> {
         let open = self.ports.into_iter().enumerate();
         let open = open.filter_map(|(index, port)| Some((index, port?.sockets)));
@@ -145,14 +153,16 @@ pub(crate) fn own_host(plan: &NodePlan) -> OwnHost {
     }
 }
 
-fn warning(error: &StartError) -> String {
+/// `rival` names the port of this node that has the same number, if there is one.
+fn warning(error: &StartError, rival: Option<&str>) -> String {
+    let by = rival.map_or_else(String::new, |it| format!(" as this node's {it} port"));
     match error {
         StartError::Listen {
             address,
             cause: ListenError::InUse,
             ..
         } => format!(
-            "{address} is in use, so Kafka clients must use the port for HTTP. Choose another with --kafka HOST:PORT, or none \
+            "{address} is in use{by}, so Kafka clients must use the port for HTTP. Choose another with --kafka HOST:PORT, or none \
              with --kafka off"
         ),
         error => format!("{error}. Kafka clients must use the port for HTTP"),

@@ -101,13 +101,7 @@ impl ListenAddress {
     }
 
     pub fn bind_error(&self, option: &'static str, error: io::Error) -> StartError {
-        let cause = match error.kind() {
-            ErrorKind::AddrInUse => ListenError::InUse,
-            ErrorKind::PermissionDenied => ListenError::PrivilegedPort,
-            _ if is_not_local(&error) => ListenError::NotLocal,
-            _ => ListenError::Bind(error),
-        };
-        self.error(option, cause)
+        self.error(option, error.into())
     }
 
     fn error(&self, option: &'static str, cause: ListenError) -> StartError {
@@ -119,34 +113,59 @@ impl ListenAddress {
     }
 }
 
+impl From<io::Error> for ListenError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            ErrorKind::AddrInUse => Self::InUse,
+            ErrorKind::PermissionDenied => Self::PrivilegedPort,
+            _ if is_not_local(&error) => Self::NotLocal,
+            _ => Self::Bind(error),
+        }
+    }
+}
+
 impl ListenError {
     pub(crate) fn describe(&self, option: &str, address: &ListenAddress) -> String {
-        let port = address.port();
-        let (host, wildcard) = match address {
-            ListenAddress::Ip(SocketAddr::V6(it)) => {
-                (it.ip().to_string(), Ipv6Addr::UNSPECIFIED.into())
+        let why = self.reason(address);
+        let advertise = match (self, option) {
+            (Self::InUse, _) => {
+                let other = address.with_port(address.port().checked_add(10).unwrap_or(0));
+                return format!("{why}, as in --{option} {other}");
             }
-            ListenAddress::Ip(it) => (it.ip().to_string(), IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
-            ListenAddress::Name(name, _) => (name.clone(), Ipv4Addr::UNSPECIFIED.into()),
+            (Self::NotLocal, "http") => ", and a public address belongs in --advertise-http",
+            (Self::NotLocal, "peer-address") => ", and a public address belongs in --advertise",
+            _ => "",
         };
-        let why = match self {
+        format!("--{option} {address}: {why}{advertise}")
+    }
+
+    pub(crate) fn reason(&self, address: &ListenAddress) -> String {
+        let port = address.port();
+        let (host, any) = match address {
+            ListenAddress::Ip(it) => (it.ip().to_string(), wildcard(*it)),
+            ListenAddress::Name(name, _) => (name.clone(), (Ipv4Addr::UNSPECIFIED, port).into()),
+        };
+        match self {
             Self::InUse => {
-                let other = address.with_port(port.checked_add(10).unwrap_or(0));
-                return format!(
-                    "{address} is in use: stop what listens there, or choose another port, as in --{option} {other}"
-                );
+                format!("{address} is in use: stop what listens there, or choose another port")
             }
             Self::Resolve(error) => format!("cannot resolve the host name {host}: {error}"),
             Self::PrivilegedPort => {
                 format!("this user may not listen on port {port}; choose one from 1024 on")
             }
             Self::NotLocal => {
-                let wildcard = SocketAddr::new(wildcard, port);
-                format!("{host} is no address of this machine; {wildcard} means all that it has")
+                format!("{host} is no address of this machine; {any} means all that it has")
             }
             Self::Bind(error) => error.to_string(),
-        };
-        format!("--{option} {address}: {why}")
+        }
+    }
+}
+
+/// Returns the same port on all interfaces of the same address family.
+pub(crate) fn wildcard(address: SocketAddr) -> SocketAddr {
+    match address {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, address.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, address.port()).into(),
     }
 }
 
@@ -202,12 +221,19 @@ fn parse_name(text: &str) -> Option<ListenAddress> {
 impl BoundPort {
     /// Binds every local address of the host: some clients try only one address of `localhost`.
     pub async fn bind(option: &'static str, configured: &ListenAddress) -> Result<Self> {
-        let addresses = configured.resolve(option).await?;
+        Self::bind_resolved(option, configured, &configured.resolve(option).await?)
+    }
+
+    pub(crate) fn bind_resolved(
+        option: &'static str,
+        configured: &ListenAddress,
+        addresses: &[SocketAddr],
+    ) -> Result<Self> {
         let is_taken = |error: &io::Error| error.kind() == ErrorKind::AddrInUse;
-        let mut bound = bind_all(&addresses);
+        let mut bound = bind_all(addresses);
         for _ in 1..FREE_PORT_ATTEMPTS {
             if configured.port() == 0 && bound.as_ref().is_err_and(is_taken) {
-                bound = bind_all(&addresses);
+                bound = bind_all(addresses);
             }
         }
         let (local, sockets) = bound.map_err(|error| configured.bind_error(option, error))?;
@@ -228,7 +254,7 @@ impl BoundPort {
 }
 
 /// Binds all local addresses among `addresses` to one port. Returns the first bound address and the sockets.
-pub fn bind_all(addresses: &[SocketAddr]) -> io::Result<(SocketAddr, Vec<TcpSocket>)> {
+fn bind_all(addresses: &[SocketAddr]) -> io::Result<(SocketAddr, Vec<TcpSocket>)> {
     let (mut first, mut sockets) = (None::<SocketAddr>, Vec::new());
     for mut address in addresses.iter().copied() {
         address.set_port(first.unwrap_or(address).port());

@@ -92,10 +92,9 @@ impl Node {
         let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
 
         // Load the node's identity, then start outgoing connections and Raft.
-        let loaded = storage::load_control(plan).await?;
+        let loaded = storage::load_control(plan, &plan.data).await?;
         let state = loaded.observer();
-        let id = state.member().map(|member| member.raft_id.node());
-        let security = plan.cluster.load_security(id)?;
+        let security = plan.cluster.identify(&plan.data, Some(&state))?;
         let (gossip, inbox) = Gossip::new();
         let links = Links::new(security.clone(), state, gossip);
         let control = start_control(loaded, &links, clock).await?;
@@ -103,10 +102,11 @@ impl Node {
 
         // The store recovers while the node joins its cluster. A new node without a key waits until it is admitted,
         // because opening the store would make its data directory unencrypted for good.
-        let may_be_refused = id.is_none() && plan.encryption() == Encryption::Off;
+        let may_be_refused =
+            control.identity().member.is_none() && plan.encryption() == Encryption::Off;
         let store = (!may_be_refused).then(|| storage::recover(plan, Arc::clone(&disk)));
         let join = Join::new(&plan.cluster, &own, &control, &links, clock, on_wait);
-        let join = Arc::new(join);
+        let join = Arc::new(join.with_certified_id(security.node()));
         let opened = services::serve(ports.peer, &join)?;
         let membership = Membership {
             inbox,
@@ -118,9 +118,10 @@ impl Node {
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(membership::watch_name(own.peer.clone()));
         let readable = registration.unless_failed(join.progress.wait_until_readable());
-        let waiting = ports.http.until(plan, join.waits_for(), readable);
+        let waiting = ports.http.until(plan, &join, readable);
         let (readable, http) = waiting.await?;
         readable?;
+        plan.cluster.record_name(&plan.data);
 
         let member = control.identity().member.ok_or(StartError::NotRegistered)?;
         let cluster = Arc::new(NodeCluster {
@@ -133,9 +134,9 @@ impl Node {
         let store = registration.unless_failed(store).await?;
         let store = store.map_err(StartError::during("open the store"))??;
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
-        drop(opened.send(broker.rpc()));
+        drop(opened.send((broker.rpc(), broker.monitor())));
 
-        let (main, kafka) = (http.listen()?, KafkaPorts::open(&plan.kafka).await);
+        let (main, kafka) = http.listen(plan).await?;
         broker.advertise_listeners(kafka.advertised());
         let door = door(plan, own.http, &broker, &kafka).with_node_certificates(security.report());
         let (on_map, kafka_address) = (

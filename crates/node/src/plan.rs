@@ -11,10 +11,8 @@ use door_http::{HostName, Origin};
 use listener::Tls;
 use login::Secret;
 use model::{NodeId, Site};
-use peer::Security;
 use seglog::Sealer;
 
-use crate::error::{Result, StartError};
 use crate::storage::Engine;
 use crate::{KafkaListener, ListenAddress, PeerAddress, discovery};
 
@@ -72,12 +70,14 @@ impl NodePlan {
             shared_settings: Vec::new(),
             cluster: ClusterPlan {
                 wanted: None,
+                is_id_tentative: false,
+                entry: None,
                 site: Site::EVERYWHERE,
                 peers: Vec::new(),
                 discovery: None,
                 bootstrap: false,
                 bind: any_port,
-                may_change_port: false,
+                bind_source: BindSource::PeerAddress,
                 advertise: None,
                 rack: None,
                 directory: None,
@@ -101,6 +101,10 @@ pub struct AccessPlan {
 #[derive(Debug)]
 pub struct ClusterPlan {
     pub wanted: Option<NodeId>,
+    /// True if `wanted` is only the position of a name in the peers file. The data directory, the certificate and the
+    /// cluster each take precedence.
+    pub is_id_tentative: bool,
+    pub entry: Option<PeersEntry>,
     /// The range from which the cluster may assign an id.
     pub site: Site,
     /// The configured peers, not yet resolved.
@@ -108,8 +112,7 @@ pub struct ClusterPlan {
     pub discovery: Option<discovery::Service>,
     pub bootstrap: bool,
     pub bind: ListenAddress,
-    /// True if `bind` is only the default, so that a free port may replace it when it is in use.
-    pub may_change_port: bool,
+    pub bind_source: BindSource,
     /// The host to advertise. By default it is the host in `bind`.
     pub advertise: Option<String>,
     pub rack: Option<String>,
@@ -117,32 +120,24 @@ pub struct ClusterPlan {
     pub directory: Option<PathBuf>,
 }
 
-impl ClusterPlan {
-    /// Loads the certificate and cluster key, and checks that the certificate belongs to this node.
-    ///
-    /// A new node without a configured id adopts the id in its certificate, because peers would reject any other.
-    pub fn load_security(&mut self, registered: Option<NodeId>) -> Result<Security> {
-        let Some(directory) = self.directory.clone() else {
-            return Ok(Security::loopback());
-        };
-        let (known, site) = (registered.or(self.wanted), self.site);
-        let security = Security::load(&directory, known)?;
-        let Some(certified) = security.node() else {
-            return Ok(security);
-        };
-        match known {
-            Some(id) if id != certified => Err(StartError::CertificateOfOtherNode {
-                directory,
-                certified,
-                id,
-            }),
-            None if !site.contains(certified) => {
-                Err(StartError::CertificateOutsideSite { certified, site })
-            }
-            _ => {
-                self.wanted.get_or_insert(certified);
-                Ok(security)
-            }
-        }
-    }
+/// The setting from which the address of the peer port comes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BindSource {
+    /// No setting, so a free port may replace one that is in use.
+    Default,
+    PeerAddress,
+    /// The node's entry, whose address may be on no interface.
+    PeersFile,
+    /// `--advertise`, whose address may be on no interface.
+    Advertise,
+}
+
+/// The entry of the peers file that `--id` names.
+#[derive(Debug, Clone)]
+pub struct PeersEntry {
+    pub file: PathBuf,
+    pub name: String,
+    pub address: PeerAddress,
+    /// The other entries of the file.
+    pub others: Vec<(String, PeerAddress)>,
 }

@@ -1,20 +1,24 @@
 //! Binds a node's ports, and derives the addresses that it advertises.
 
-use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::Addresses;
+use door_kafka::WaitingService;
 use futures_util::future::join_all;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
 
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
-use crate::listen::{BoundPort, is_not_local};
-use crate::plan::{ClusterPlan, NodePlan};
+use crate::join::Join;
+use crate::kafka::KafkaPorts;
+use crate::listen::BoundPort;
+use crate::plan::NodePlan;
+use crate::port_plan::PortPlan;
 
-/// Time for which a starting node refuses client connections. After that, it accepts them and reports why it is not
+/// Time for which a restarting member refuses client connections. After that, it accepts them and reports why it is not
 /// ready.
 const LISTEN_DELAY: Duration = Duration::from_secs(3);
 
@@ -29,8 +33,11 @@ pub(crate) struct Ports {
 #[derive(Debug)]
 pub(crate) enum HttpPort {
     /// Not listening yet. The kernel refuses connections, so clients try another node instead of waiting.
-    Bound(BoundPort),
-    Listening(Vec<TcpListener>),
+    Bound {
+        http: BoundPort,
+        peer_port: u16,
+    },
+    Listening(Vec<TcpListener>, KafkaPorts),
 }
 
 #[derive(Debug, Clone)]
@@ -45,14 +52,18 @@ pub struct NodeAddresses {
 impl Ports {
     /// Binds all ports. Fails if an address is in use, is not local, or cannot be resolved.
     pub(crate) async fn bind(plan: &NodePlan) -> Result<Self> {
-        let http = BoundPort::bind("http", &plan.http).await?;
-        let (peer, gossip) = bind_peer(&plan.cluster).await?;
+        let ports = PortPlan::resolve(plan).await?;
+        let http = ports.bind_http()?;
+        let (peer, gossip) = ports.bind_peer().await?;
         let peer_bind = peer
             .local_addr()
             .map_err(StartError::during("read the address of the peer port"))?;
         let own = NodeAddresses::of(plan, http.local, peer_bind)?;
         Ok(Self {
-            http: HttpPort::Bound(http),
+            http: HttpPort::Bound {
+                http,
+                peer_port: peer_bind.port(),
+            },
             peer,
             gossip,
             own,
@@ -61,67 +72,47 @@ impl Ports {
 }
 
 impl HttpPort {
-    /// Waits for `ready`. If that takes long, starts listening and responds to clients with `waits_for`.
+    /// Waits for `ready`. If that takes long or depends on peers that may never have started, starts listening and
+    /// tells clients what `join` waits for.
     pub(crate) async fn until<T>(
         self,
         plan: &NodePlan,
-        waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
+        join: &Join,
         ready: impl Future<Output = T>,
     ) -> Result<(T, Self)> {
         let mut ready = std::pin::pin!(ready);
-        if let Ok(done) = timeout(LISTEN_DELAY, &mut ready).await {
+        if !join.seeks_first_peers()
+            && let Ok(done) = timeout(LISTEN_DELAY, &mut ready).await
+        {
             return Ok((done, self));
         }
-        let listeners = self.listen()?;
-        let answer_on = |listener| {
-            let (tls, origins) = (plan.access.tls.clone(), plan.origins.clone());
-            door_http::serve_waiting(
-                listener,
-                tls,
-                origins,
-                plan.serves_console,
-                waits_for.clone(),
-            )
+        let (main, kafka) = self.listen(plan).await?;
+        let (origins, waits_for) = (plan.origins.clone(), join.waits_for());
+        let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
+        let handler = door_grpc::waiting_handler(waits_for, http);
+        // Each connection is short, so none is left open when the real doors take over the ports.
+        let answer_on = |port| {
+            let (tls, handler) = (plan.access.tls.clone(), Arc::clone(&handler));
+            door_http::serve_short_requests(port, tls, handler, Arc::new(WaitingService))
         };
         let done = tokio::select! {
             done = &mut ready => done,
-            _ = join_all(listeners.iter().map(answer_on)) => ready.await,
+            _ = join_all(main.iter().chain(kafka.sockets()).map(answer_on)) => ready.await,
         };
-        Ok((done, Self::Listening(listeners)))
+        Ok((done, Self::Listening(main, kafka)))
     }
 
-    /// Starts listening unless it already does. Fails if another process bound the same address and listened first.
-    pub(crate) fn listen(self) -> Result<Vec<TcpListener>> {
+    /// Starts listening unless it already does, also on the ports for Kafka clients. Fails if another process bound the
+    /// same address and listened first.
+    pub(crate) async fn listen(self, plan: &NodePlan) -> Result<(Vec<TcpListener>, KafkaPorts)> {
         match self {
-            Self::Bound(port) => port.listen(),
-            Self::Listening(listeners) => Ok(listeners),
+            Self::Bound { http, peer_port } => {
+                let own = [http.local.port(), peer_port];
+                Ok((http.listen()?, KafkaPorts::open(&plan.kafka, own).await))
+            }
+            Self::Listening(main, kafka) => Ok((main, kafka)),
         }
     }
-}
-
-async fn bind_peer(plan: &ClusterPlan) -> Result<(TcpListener, UdpSocket)> {
-    let mut addresses = plan.bind.resolve("peer-address").await?;
-    let bound = match bind_peer_port(&addresses).await {
-        Err(error) if plan.may_change_port && error.kind() == ErrorKind::AddrInUse => {
-            addresses.iter_mut().for_each(|address| address.set_port(0));
-            bind_peer_port(&addresses).await
-        }
-        bound => bound,
-    };
-    bound.map_err(|error| plan.bind.bind_error("peer-address", error))
-}
-
-/// Binds TCP and UDP on the first local address, because gossip identifies a node by a single address. Prefers IPv4, as
-/// peers do when they resolve a name.
-pub async fn bind_peer_port(addresses: &[SocketAddr]) -> io::Result<(TcpListener, UdpSocket)> {
-    let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
-    for address in addresses.iter().filter(|it| it.is_ipv4() == has_ipv4) {
-        match peer::bind(*address).await {
-            Err(error) if is_not_local(&error) => {}
-            bound => return bound,
-        }
-    }
-    Err(ErrorKind::AddrNotAvailable.into())
 }
 
 impl NodeAddresses {

@@ -57,9 +57,9 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
     }
 }
 
-/// Reads this node's identity and its last known catalog from `control.db`.
-pub(crate) async fn load_control(plan: &NodePlan) -> Result<Loaded> {
-    let path = control::SqliteStore::path_in(&plan.data);
+/// Reads this node's identity and its last known catalog from the `control.db` in `data`.
+pub(crate) async fn load_control(plan: &NodePlan, data: &Path) -> Result<Loaded> {
+    let path = control::SqliteStore::path_in(data);
     let store = spawn_blocking(move || control::SqliteStore::open(&path)).await;
     let store = store.map_err(StartError::during("open the control database"))?;
     let options = ControlOptions {

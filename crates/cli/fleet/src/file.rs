@@ -66,25 +66,27 @@ pub(crate) fn names<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> String {
     Vec::from_iter(hosts.into_iter().map(|host| host.name.as_str())).join(", ")
 }
 
-/// Parses either kind of file. Also returns the text of a peers file.
+/// Parses either kind of file. Also returns the text of a peers file, without the comments that earlier releases refuse.
 fn parse(text: &str) -> Result<(FleetFile, Option<String>), String> {
-    if !text.trim_start().starts_with('{') {
+    let mut lines = text.split(['\n', '\r']).map(str::trim_start);
+    let first = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
+    if !first.is_some_and(|line| line.starts_with(['{', '/'])) {
         return Ok((hand_written::parse_toml(text)?.0, None));
     }
     let peers = PeersFile::parse(text).map_err(|why| format!("as a peers file: {why}"))?;
-    Ok((of_peers(&peers), Some(text.to_owned())))
+    Ok((of_peers(&peers), Some(hand_written::plain_json(text)?)))
 }
 
 fn of_peers(peers: &PeersFile) -> FleetFile {
-    let entry = |(name, host): (&str, &str)| {
+    let entries = peers.entries().map(|(name, address)| {
         let entry = Entry {
-            ssh: Some(host.to_owned()),
+            ssh: Some(address.host().to_owned()),
             ..Entry::default()
         };
         (name.to_owned(), entry)
-    };
+    });
     FleetFile {
-        hosts: peers.hosts().map(entry).collect(),
+        hosts: entries.collect(),
         ..FleetFile::default()
     }
 }

@@ -25,6 +25,8 @@ pub(crate) struct Banner {
     address: SocketAddr,
     /// The URL for clients on this machine.
     http: String,
+    /// The URL for other clients, if `--advertise-http` gives one.
+    advertised_http: Option<String>,
     /// The URL of the web console, unless it is turned off.
     console: Option<String>,
     /// The address to give to Kafka clients.
@@ -63,7 +65,14 @@ impl Banner {
             Some(_) => plan.http.with_port(own.http.port()).local_url(true),
             None => local_url(own.http, false),
         };
+        let scheme = if plan.access.tls.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        let advertised = plan.advertised_http.as_ref();
         Self {
+            advertised_http: advertised.map(|it| format!("{scheme}://{it}")),
             node: plan.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             address: own.http,
@@ -90,7 +99,7 @@ impl Banner {
     pub(crate) fn report(&mut self, event: Event, format: Format) -> Outcome {
         match event {
             Event::Waiting(what) => {
-                let http = &self.http;
+                let http = self.url();
                 output::note(&format!(
                     "waiting for {what}; until then {http} only reads, and accepts messages for gossip topics"
                 ));
@@ -115,7 +124,7 @@ impl Banner {
             Format::Table => out.line(&self.text())?,
         }
         for warning in warnings {
-            let warning = advice::adapt(warning, &self.program());
+            let warning = advice::adapt(warning, &self.program(self.url()));
             output::note(&format!("warning: {warning}"));
         }
         match out.flush() {
@@ -138,6 +147,7 @@ impl Banner {
             NODE_NAME_DEFAULT => String::new(),
             name => format!(", node {name}"),
         };
+        let url = self.url();
         let everywhere = if self.address.ip().is_unspecified() {
             "every address, from here "
         } else {
@@ -146,7 +156,7 @@ impl Banner {
         format!(
             "\
 Hark {version}{name}
-  listens on  {everywhere}{http}{console}
+  listens on  {everywhere}{http}{advertised}{console}
   Kafka at    {kafka}
   clients     HTTP, gRPC and Kafka, TLS {tls}, login {login}
   data in     {data} ({store}, {encrypted})
@@ -155,17 +165,19 @@ Hark {version}{name}
 
 {advice}Try it from another terminal:
   publish     {curl} {publish} -d '{{\"topic\":\"hello\",\"message\":\"world\"}}'
-  follow      {curl} -N '{http}/topics/hello/stream?from=earliest'
+  follow      {curl} -N '{url}/topics/hello/stream?from=earliest'
   look        {curl} {status}",
+            advertised = (self.advertised_http.as_ref())
+                .map_or_else(String::new, |url| format!("\n  reached at  {url}")),
             console = (self.console.as_ref())
-                .map_or_else(String::new, |url| format!("\n  console     {url}")),
-            kafka = self.kafka,
+                .map_or_else(String::new, |_| format!("\n  console     {url}/ui/")),
+            kafka = self.kafka_text(),
             tls = self.tls,
             login = self.login,
             advice = self.advice(),
             curl = self.curl(),
-            publish = quoted(&format!("{}/publish", self.http)),
-            status = quoted(&format!("{}/status", self.http)),
+            publish = quoted(&format!("{url}/publish")),
+            status = quoted(&format!("{url}/status")),
             version = self.version,
             http = self.http,
             data = self.data.display(),
@@ -183,6 +195,20 @@ Hark {version}{name}
         )
     }
 
+    /// Returns the URL to give to clients.
+    fn url(&self) -> &str {
+        self.advertised_http.as_ref().unwrap_or(&self.http)
+    }
+
+    /// Returns the addresses to give to Kafka clients. They can also use the advertised client port.
+    fn kafka_text(&self) -> String {
+        let advertised = self.advertised_http.as_ref();
+        match advertised.and_then(|url| url.split_once("://")) {
+            Some((_, main)) if main != self.kafka => format!("{} or {main}", self.kafka),
+            _ => self.kafka.clone(),
+        }
+    }
+
     /// Explains how to add a user, if login is required.
     fn advice(&self) -> String {
         if self.login != "required" {
@@ -191,13 +217,14 @@ Hark {version}{name}
         let token = quoted(&self.data.join(ADMIN_TOKEN).to_string_lossy());
         format!(
             "On this machine you can always add a user:\n  {} user add NAME --admin --token-file {token}\n\n",
-            self.program()
+            // The token file is on this machine, where the advertised address may not work.
+            self.program(&self.http)
         )
     }
 
     /// Returns the beginning of a command that reaches this node.
-    fn program(&self) -> String {
-        let server = advice::option("server", &self.http);
+    fn program(&self, url: &str) -> String {
+        let server = advice::option("server", url);
         format!("hark{server}{}", self.authority_option("ca"))
     }
 
@@ -246,6 +273,7 @@ mod tests {
             version: "1.2.3".to_owned(),
             address,
             http: local_url(address, false),
+            advertised_http: None,
             console: Some(format!("{}/ui/", local_url(address, false))),
             kafka: "localhost:9092".to_owned(),
             kafka_ports: Vec::new(),
@@ -262,6 +290,27 @@ mod tests {
             protected: false,
             authority: None,
         }
+    }
+
+    #[test]
+    fn commands_use_the_advertised_address() {
+        let banner = Banner {
+            advertised_http: Some("http://hark.example:8000".to_owned()),
+            ..banner(NODE_NAME_DEFAULT, "0.0.0.0:7070")
+        };
+        let text = banner.text();
+        let lines = text
+            .lines()
+            .filter(|line| line.contains(":7070") || line.contains(":8000"));
+        expect![[r#"
+            listens on  every address, from here http://127.0.0.1:7070
+            reached at  http://hark.example:8000
+            console     http://hark.example:8000/ui/
+            Kafka at    localhost:9092 or hark.example:8000
+            publish     curl http://hark.example:8000/publish -d '{"topic":"hello","message":"world"}'
+            follow      curl -N 'http://hark.example:8000/topics/hello/stream?from=earliest'
+            look        curl http://hark.example:8000/status"#]]
+        .assert_eq(&Vec::from_iter(lines.map(str::trim)).join("\n"));
     }
 
     #[test]

@@ -22,6 +22,7 @@ use futures_util::future::join_all;
 use node::listen::{BoundPort, ListenAddress};
 use serde_json::json;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::list::{self, List};
 use terminal::output::{Format, Out};
 use terminal::stop::StopSignal;
 
@@ -45,9 +46,10 @@ pub struct DiscoveryArgs {
         long,
         env = "HARK_DISCOVERY_ALLOW_HOST",
         value_name = "NAME",
-        value_delimiter = ','
+        value_delimiter = ',',
+        num_args = 1..
     )]
-    allow_host: Vec<HostName>,
+    allow_host: Vec<List<HostName>>,
     /// File that stores the list of nodes.
     #[arg(
         long,
@@ -59,7 +61,7 @@ pub struct DiscoveryArgs {
 }
 
 pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
-    let (listen, hosts) = (&args.listen, &args.allow_host);
+    let (listen, hosts) = (&args.listen, list::elements(&args.allow_host));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -77,7 +79,7 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
             .while_doing("start the HTTP client")?;
         let pushing = tokio::spawn(push(registry.changes(), http));
         let own_name = listen.name().and_then(|name| name.parse().ok());
-        let hosts = Vec::from_iter(hosts.iter().cloned().chain(own_name));
+        let hosts = Vec::from_iter(hosts.into_iter().chain(own_name));
         let serve = |listener| {
             door_http::serve_discovery(listener, registry.clone(), &hosts, std::future::pending())
         };

@@ -17,7 +17,7 @@ use terminal::text::quoted;
 pub(crate) fn failure(error: StartError) -> Failure {
     use StartError::*;
     let exit = match &error {
-        Listen { cause, .. } => match cause {
+        Listen { cause, .. } | ListenAtEntry { cause, .. } => match cause {
             ListenError::InUse => Exit::Refused,
             ListenError::PrivilegedPort => Exit::Config,
             ListenError::Resolve(_) | ListenError::NotLocal | ListenError::Bind(_) => Exit::Busy,
@@ -31,10 +31,14 @@ pub(crate) fn failure(error: StartError) -> Failure {
         },
         InvalidAdvertisedHost(_)
         | PeerPort(_)
+        | SamePort { .. }
+        | UnprotectedPeerPort(_)
         | ClusterDirectory(_)
         | CertificateOutsideSite { .. }
         | OtherEngine { .. } => Exit::Config,
         CertificateOfOtherNode { .. }
+        | NeedsCertificate { .. }
+        | DirectoryOfOtherName { .. }
         | Registration(ControlError::Abandoned(_))
         | Refused(_)
         | Rejected(_)

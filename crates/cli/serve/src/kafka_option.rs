@@ -3,8 +3,9 @@
 use std::str::FromStr;
 
 use node::{KafkaListener, ListenAddress};
-use serde::{Deserialize, Deserializer};
+use serde::Deserializer;
 use terminal::exit::{Failure, Outcome};
+use terminal::list::{self, List};
 
 const PORT_DEFAULT: u16 = 9092;
 /// Each listener costs file descriptors that the node's budget does not count.
@@ -28,25 +29,15 @@ impl FromStr for KafkaArg {
     }
 }
 
-/// The key `kafka` in the settings file.
-#[derive(Deserialize)]
-#[serde(
-    untagged,
-    expecting = "write \"HOST:PORT\", a list of them, or \"off\""
-)]
-enum Setting {
-    One(String),
-    List(Vec<String>),
-}
-
-pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<KafkaArg>, D::Error> {
-    let texts = match Setting::deserialize(from)? {
-        Setting::One(text) => vec![text],
-        Setting::List(texts) if texts.is_empty() => return Ok(vec![KafkaArg::Off]),
-        Setting::List(texts) => texts,
-    };
-    let parse = |text: &String| text.parse().map_err(serde::de::Error::custom);
-    texts.iter().map(parse).collect()
+/// Reads the key `kafka` of the settings file, where an empty list means `off`.
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<List<KafkaArg>>, D::Error> {
+    let lists = list::deserialize(from)?;
+    match lists.is_empty() {
+        true => Ok(vec!["off".parse().map_err(serde::de::Error::custom)?]),
+        false => Ok(lists),
+    }
 }
 
 /// Returns the listeners to open. With `--http` there is no default: an upgrade must not take the port of a Kafka broker.

@@ -16,9 +16,11 @@ mod options;
 mod plan;
 mod process;
 mod serve;
+mod sources;
 
 pub use allocator::limit_malloc_arenas;
 pub use data_directory::{lock_directory, standalone_broker};
 pub use options::{EngineArg, ServeOptions};
 pub use process::ProcessPorts;
 pub use serve::serve;
+pub use sources::Sources;

@@ -12,9 +12,11 @@ use model::{NodeId, Site};
 use node::ListenAddress;
 use node::storage::Engine;
 use serde::{Deserialize, Deserializer};
+use terminal::list::{self, List};
 use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
+use crate::Sources;
 use crate::kafka_option::{self, KafkaArg};
 
 /// Headings in the help text.
@@ -40,28 +42,33 @@ pub struct ServeOptions {
         long,
         env = "HARK_KAFKA",
         value_name = "BIND[=ADVERTISED]",
-        value_delimiter = ','
+        value_delimiter = ',',
+        num_args = 1..
     )]
     #[serde(deserialize_with = "kafka_option::deserialize")]
-    pub kafka: Vec<KafkaArg>,
+    pub kafka: Vec<List<KafkaArg>>,
     /// Host name that clients may use for this node besides names without a dot, IP addresses and
     /// --advertise; `*.example.com` allows all names below, `*` every name. Can be repeated.
     #[arg(
         long,
         env = "HARK_ALLOW_HOST",
         value_name = "NAME",
-        value_delimiter = ','
+        value_delimiter = ',',
+        num_args = 1..
     )]
-    pub allow_host: Vec<HostName>,
+    #[serde(deserialize_with = "list::deserialize")]
+    pub allow_host: Vec<List<HostName>>,
     /// Site or app whose web pages may use the node, as in https://app.example,
     /// `https://*.example.com` or capacitor://localhost; can be repeated.
     #[arg(
         long,
         env = "HARK_ALLOW_ORIGIN",
         value_name = "ORIGIN",
-        value_delimiter = ','
+        value_delimiter = ',',
+        num_args = 1..
     )]
-    pub allow_origin: Vec<Origin>,
+    #[serde(deserialize_with = "list::deserialize")]
+    pub allow_origin: Vec<List<Origin>>,
     /// Do not serve the web console at /ui/.
     #[arg(long, env = "HARK_NO_UI", value_parser = BoolishValueParser::new())]
     pub no_ui: bool,
@@ -71,10 +78,11 @@ pub struct ServeOptions {
         long,
         env = "HARK_TRUSTED_PROXY",
         value_name = "ADDRESS",
-        value_delimiter = ','
+        value_delimiter = ',',
+        num_args = 1..
     )]
-    #[serde(deserialize_with = "proxies")]
-    pub trusted_proxy: Vec<TrustedProxy>,
+    #[serde(deserialize_with = "list::deserialize")]
+    pub trusted_proxy: Vec<List<TrustedProxy>>,
     /// Storage engine, chosen at the first start of a data directory [default: log].
     #[arg(long, env = "HARK_STORE", value_name = "ENGINE")]
     pub store: Option<EngineArg>,
@@ -154,14 +162,18 @@ pub struct ServeOptions {
     #[arg(help_heading = CLUSTER, long, env = "HARK_SITE", value_name = "PREFIX")]
     #[serde(deserialize_with = "parsed")]
     pub site: Option<Site>,
-    /// Other nodes of the cluster; a name stands for all its addresses [default port: 7946].
+    /// Peer addresses of the other nodes, separated by spaces or commas; a name stands for all its
+    /// addresses [default port: 7946].
     #[arg(help_heading = CLUSTER, long,
         env = "HARK_PEERS",
-        value_name = "HOST:PORT,…",
-        value_delimiter = ','
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        num_args = 1..
     )]
-    pub peers: Vec<PeerAddress>,
-    /// File that names all nodes: {"A": ["host", port], …}.
+    #[serde(deserialize_with = "list::deserialize")]
+    pub peers: Vec<List<PeerAddress>>,
+    /// File that names all nodes and their peer addresses: {"A": ["host", port], …}; may have
+    /// comments.
     #[arg(help_heading = CLUSTER, long, env = "HARK_PEERS_FILE", value_name = "FILE")]
     pub peers_file: Option<PathBuf>,
     /// Discovery service that knows the other nodes (see `hark discovery`).
@@ -198,6 +210,9 @@ pub struct ServeOptions {
     #[arg(long, value_name = "PID")]
     #[serde(skip)]
     pub check: Option<Option<u32>>,
+    #[arg(skip)]
+    #[serde(skip)]
+    pub sources: Sources,
 }
 
 /// The value of `--store`.
@@ -266,6 +281,7 @@ impl ServeOptions {
             cluster_dir: self.cluster_dir.or(fallback.cluster_dir),
             log_level: self.log_level.or(fallback.log_level),
             check: self.check,
+            sources: self.sources.over(fallback.sources),
         }
     }
 }
@@ -309,12 +325,6 @@ where
     let text = name(deserializer)?;
     text.map(|text| text.parse().map_err(serde::de::Error::custom))
         .transpose()
-}
-
-fn proxies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<TrustedProxy>, D::Error> {
-    let texts = Vec::<String>::deserialize(deserializer)?;
-    let parse = |text: &String| text.parse().map_err(serde::de::Error::custom);
-    texts.iter().map(parse).collect()
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use node::storage::Engine;
 use node::{ListenAddress, NodePlan};
 use seglog::Sealer;
 use terminal::exit::{Failure, Outcome};
+use terminal::list::elements;
 use terminal::mode::ModeArg;
 use terminal::units::Span;
 use zeroize::Zeroizing;
@@ -54,7 +55,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     check_replication_factor(copies)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
-    let kafka = kafka_option::listeners(&options.kafka, options.http.is_some())?;
+    let kafka = kafka_option::listeners(&elements(&options.kafka), options.http.is_some())?;
     let default_http = ListenAddress::Ip(SocketAddr::from(([127, 0, 0, 1], 7070)));
     let http = options.http.unwrap_or(default_http);
     let advertised = [
@@ -66,13 +67,16 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let advertised = advertised.into_iter().filter_map(|it| it?.parse().ok());
     Ok(NodePlan {
         data: options.data.unwrap_or_else(|| PathBuf::from("hark-data")),
-        hosts: options.allow_host.into_iter().chain(advertised).collect(),
+        hosts: elements(&options.allow_host)
+            .into_iter()
+            .chain(advertised)
+            .collect(),
         http,
         advertised_http,
         kafka,
-        origins: options.allow_origin,
+        origins: elements(&options.allow_origin),
         serves_console: !options.no_ui,
-        trusted_proxies: options.trusted_proxy,
+        trusted_proxies: elements(&options.trusted_proxy),
         access,
         engine: options.store.map_or(Engine::Log, EngineArg::engine),
         name,

@@ -1,11 +1,10 @@
 //! `hark serve`: sets up the process, and runs a node until a signal stops it.
 
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::time::Duration;
 
 use model::limits::DISK_READS_MAX;
-use node::{Event, Node, NodePlan};
+use node::{Event, Node, NodePlan, StartError};
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Format, note};
 use terminal::stop::StopSignal;
@@ -14,7 +13,7 @@ use crate::banner::Banner;
 use crate::data_directory::create_directory;
 use crate::exit_code::with_export;
 use crate::plan::{KEY_VARIABLE, plan};
-use crate::{ServeOptions, logging};
+use crate::{ServeOptions, Sources, logging};
 
 /// The log target of this file, chosen so that `--log-level node=…` selects its lines too.
 const TARGET: &str = "node::serve";
@@ -28,42 +27,58 @@ const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Runs a node until a signal stops it. With `--check`, only validates the settings.
 pub fn serve(options: ServeOptions, format: Format) -> Outcome {
+    let sources = Sources::of(&options);
+    run(options, format).map_err(|failure| sources.explain(failure))
+}
+
+fn run(options: ServeOptions, format: Format) -> Outcome {
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
     let key_text = std::env::var(KEY_VARIABLE).ok();
     let key_file = options.encryption_key_file.clone();
     let check = options.check;
-    let plan = plan(options, key_text)?;
+    let mut plan = plan(options, key_text)?;
+    raise_open_file_limit()?;
     if let Some(running) = check {
         logging::parse_level(&level)?;
         return node_runtime()?.block_on(crate::check::check(plan, running, format));
     }
     create_directory(&plan.data)?;
-    raise_open_file_limit()?;
     let _last_lines = logging::start(&plan.data, &plan.name, &level)?;
     memory::watch(plan.broker.memory.limit);
     if let Some(shortage) = plan.broker.memory.shortage() {
         tracing::warn!(target: TARGET, "{shortage}");
     }
-    let runtime = node_runtime()?;
-    let outcome = runtime.block_on(run_node(plan, key_file.as_deref(), format));
-    // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
-    runtime.shutdown_background();
-    outcome
+    loop {
+        let runtime = node_runtime()?;
+        match runtime.block_on(run_node(&mut plan, format)) {
+            // Dropping the runtime ends all parts of the first attempt, and so frees its ports and files.
+            Err(StartError::NeedsCertificate { id, .. }) if plan.cluster.select_certificate(id) => {
+            }
+            outcome => {
+                // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
+                runtime.shutdown_background();
+                return outcome
+                    .map_err(|error| with_export(error, &plan.data, key_file.as_deref()))?;
+            }
+        }
+    }
 }
 
-async fn run_node(mut plan: NodePlan, key_file: Option<&Path>, format: Format) -> Outcome {
+/// Runs the node. The inner error is a failure of the process around it, such as a closed output.
+async fn run_node(plan: &mut NodePlan, format: Format) -> Result<Outcome, StartError> {
     // Listen for signals before starting, because recovery may take long.
-    let mut stop = StopSignal::new()?;
-    let started = tokio::select! {
-        started = Node::start(&mut plan, |what| note(&format!("waiting for {what}"))) => started,
+    let mut stop = match StopSignal::new() {
+        Ok(stop) => stop,
+        Err(failure) => return Ok(Err(failure)),
+    };
+    let node = tokio::select! {
+        started = Node::start(plan, |what| note(&format!("waiting for {what}"))) => started?,
         signal = stop.next() => {
             tracing::info!(target: TARGET, signal, "stopped before the start was done");
-            return Ok(());
+            return Ok(Ok(()));
         }
     };
-    let failure = |error| with_export(error, &plan.data, key_file);
-    let node = started.map_err(failure)?;
-    let (mut banner, mut printed) = (Banner::new(&plan, &node), Ok(()));
+    let (mut banner, mut printed) = (Banner::new(plan, &node), Ok(()));
     let mut print = |event: Event| {
         printed = banner.report(event, format);
         match printed {
@@ -73,7 +88,7 @@ async fn run_node(mut plan: NodePlan, key_file: Option<&Path>, format: Format) -
     };
     let stopped = node.run_until(Box::pin(stop.received()), &mut print).await;
     tracing::info!(target: TARGET, "stopped");
-    stopped.map_err(failure).and(printed)
+    stopped.map(|()| printed)
 }
 
 fn raise_open_file_limit() -> Outcome {

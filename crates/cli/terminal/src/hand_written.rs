@@ -23,7 +23,35 @@ pub fn read<T, E: fmt::Display>(
 }
 
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
-    read(path, |text| http_api::read_json(text.as_bytes()))
+    read(path, parse_json)
+}
+
+/// Parses JSON that may have comments and trailing commas.
+pub fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    http_api::read_json(plain_json(text)?.as_bytes())
+}
+
+/// Replaces comments and trailing commas with spaces. Everything else keeps its line and column.
+pub fn plain_json(text: &str) -> Result<String, String> {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut plain = text.clone().into_bytes();
+    let stripped = json_strip_comments::strip_slice(&mut plain);
+    let (mut line, mut last_changed_line) = (1, 1);
+    for (byte, written) in plain.iter_mut().zip(text.bytes()) {
+        if written == b'\n' {
+            // The library also blanks the line ends in a block comment.
+            *byte = written;
+            line += 1;
+        } else if *byte != written {
+            last_changed_line = line;
+        }
+    }
+    match stripped {
+        Ok(()) => String::from_utf8(plain).map_err(described),
+        Err(_) => Err(format!(
+            "a comment begins with // or /*, not with a single / as at line {last_changed_line}"
+        )),
+    }
 }
 
 /// Parses TOML into `T` and into a table, and registers the passwords in it for redaction.

@@ -5,6 +5,7 @@ pub mod advice;
 pub mod context;
 pub mod exit;
 pub mod hand_written;
+pub mod list;
 pub mod mode;
 pub mod output;
 pub mod peers_file;

@@ -1,4 +1,4 @@
-//! The peers file: one map for all nodes, `{"A": ["host", port], …}`.
+//! The peers file: one map for all nodes, `{"A": ["host", port], …}`. It may have comments and trailing commas.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,20 +32,20 @@ impl PeersFile {
     }
 
     pub fn parse(text: &str) -> Result<Self, String> {
-        http_api::read_json(text.as_bytes())
+        hand_written::parse_json(text)
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
         self.nodes.values()
     }
 
-    pub fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn entries(&self) -> impl Iterator<Item = (&str, &PeerAddress)> {
         let nodes = self.nodes.iter();
-        nodes.map(|(name, address)| (name.as_str(), address.host()))
+        nodes.map(|(name, address)| (name.as_str(), address))
     }
 
     /// Returns the id and address of the named node. If all names in the file are ids, the name is the id. Otherwise
-    /// the id is the name's index in sorted order.
+    /// the id is the name's index in sorted order, which holds only in a new cluster: an edit of the file shifts it.
     pub fn node(&self, name: &str) -> Option<(NodeId, &PeerAddress)> {
         let address = self.nodes.get(name)?;
         let id = match name.parse() {
@@ -67,7 +67,7 @@ impl PeersFile {
         names.join(", ")
     }
 
-    fn names_are_ids(&self) -> bool {
+    pub fn names_are_ids(&self) -> bool {
         self.nodes.keys().all(|name| name.parse::<NodeId>().is_ok())
     }
 
@@ -142,7 +142,7 @@ fn address(written: &Value) -> Option<PeerAddress> {
     let (host, port) = match written {
         Value::String(text) => return text.parse().ok().filter(|it: &PeerAddress| it.port() > 0),
         Value::Array(parts) => match parts.as_slice() {
-            [Value::String(host), port] => (host.trim(), port),
+            [Value::String(host), port] => (without_brackets(host.trim()), port),
             _ => return None,
         },
         _ => return None,
@@ -154,6 +154,12 @@ fn address(written: &Value) -> Option<PeerAddress> {
     // The cast saturates, and both 0 and `u32::MAX` are rejected.
     let port = Some(port as u32).and_then(|port| u16::try_from(port).ok());
     PeerAddress::new(host, port.filter(|port| *port > 0)?)
+}
+
+/// Removes the brackets around an IPv6 address.
+pub fn without_brackets(host: &str) -> &str {
+    let inner = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    inner.filter(|it| it.contains(':')).unwrap_or(host)
 }
 
 pub fn check_name(name: &str) -> Result<(), String> {
@@ -173,7 +179,7 @@ mod tests {
     use super::*;
 
     fn file(text: &str) -> PeersFile {
-        http_api::read_json(text.as_bytes()).unwrap()
+        PeersFile::parse(text).unwrap()
     }
 
     #[test]
@@ -212,6 +218,16 @@ mod tests {
     }
 
     #[test]
+    fn comments_and_trailing_commas_are_ignored() {
+        let plain = file(r#"{"A": ["a", 1], "B": ["::1", 2]}"#);
+        let commented = "// It's \"ours\": Z\u{fc}rich\n{\n \"A\": [\"a\", /* peer *\u{fc} **/ 1,], // http://a\n\
+             # \"C\": [\"c\", 3],\n \"B\": [\"[::1]\", 2], /* the\n last */\n} // end";
+        for line_end in ["\n", "\r\n", "\r"] {
+            assert_eq!(file(&commented.replace('\n', line_end)), plain);
+        }
+    }
+
+    #[test]
     fn an_invalid_file_is_refused_with_a_position() {
         let wrong = [
             "[]",
@@ -220,7 +236,8 @@ mod tests {
             r#"{"A": ["a"]}"#,
             r#"{"A": ["a", 1, 2]}"#,
             "{\"A\": [\"a\", 1],\n \"B\": [\"b\", \"x\"]}",
-            "{\"A\": [\"a\", 1], // the first\n \"B\": [\"b\", 2]}",
+            "{/* one\n two */\n \"B\": [\"b\"]}",
+            "{\n\"A\": [\"a\", 1] / the first\n}",
             r#"{"A": ["a", 0]}"#,
             r#"{"A": ["a", 65536]}"#,
             r#"{"A": ["a b", 1]}"#,
@@ -232,7 +249,7 @@ mod tests {
         let messages: Vec<String> = wrong
             .iter()
             .map(|text| {
-                let error = http_api::read_json::<PeersFile>(text.as_bytes()).unwrap_err();
+                let error = PeersFile::parse(text).unwrap_err();
                 format!("{error}\n")
             })
             .collect();
@@ -243,7 +260,8 @@ mod tests {
             ["a"]: write ["host", 7946] at line 1 column 12
             ["a",1,2]: write ["host", 7946] at line 1 column 18
             ["b","x"]: write ["host", 7946] at line 2 column 17
-            JSON has no comments: remove the one at line 1 column 17
+            ["b"]: write ["host", 7946] at line 3 column 12
+            a comment begins with // or /*, not with a single / as at line 2
             ["a",0]: write ["host", 7946] at line 1 column 15
             ["a",65536]: write ["host", 7946] at line 1 column 19
             ["a b",1]: write ["host", 7946] at line 1 column 17
@@ -259,7 +277,7 @@ mod tests {
         let read = |nodes: usize, address: &str| {
             let entries = (0..nodes).map(|node| format!(r#""n{node}": {address}"#));
             let text = format!("{{{}}}", entries.collect::<Vec<_>>().join(","));
-            http_api::read_json::<PeersFile>(text.as_bytes())
+            PeersFile::parse(&text)
         };
         assert!(read(NODES_MAX, r#""a:1""#).is_ok());
         let refusal = read(NODES_MAX + 1, r#""a:1""#).unwrap_err();

@@ -22,6 +22,8 @@ mod subscribe;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod topics;
+mod waiting;
 mod work;
 
 pub use serve::handler;
+pub use waiting::waiting_handler;

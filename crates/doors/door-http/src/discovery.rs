@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use listener::{LimitError, Limits, Listener, SharedPort, Tls, Unavailable};
+use listener::{LimitError, Limits, Listener, Service, SharedPort, Tls, Unavailable};
 use listener_http::{Connection, Handler, HttpService, Reuse};
 use model::limits::{BROKER_MAP_BYTES_MAX, DISCOVERY_CONNECTIONS_MAX};
 use serde::de::DeserializeOwned;
@@ -60,7 +60,7 @@ pub async fn serve_discovery(
     shutdown: impl Future<Output = ()>,
 ) {
     tokio::select! {
-        () = serve_short_requests(&listener, None, router(registry, names)) => {}
+        () = serve_short_requests(&listener, None, handler_of(router(registry, names)), Arc::new(Unavailable)) => {}
         () = shutdown => {}
     }
 }
@@ -87,18 +87,24 @@ async fn guard(State(hosts): State<Arc<Hosts>>, request: Request, next: Next) ->
     }
 }
 
-/// Serves one small request per connection.
-pub(crate) async fn serve_short_requests(port: &TcpListener, tls: Option<Tls>, router: Router) {
+/// Serves one small request per connection, until the future is dropped. `kafka` gets the connections of Kafka clients.
+pub async fn serve_short_requests(
+    port: &TcpListener,
+    tls: Option<Tls>,
+    handler: Arc<dyn Handler>,
+    kafka: Arc<impl Service>,
+) {
     let limits = Limits {
         connections_max: DISCOVERY_CONNECTIONS_MAX,
         ..Limits::default()
     };
     let listener = Listener::new(limits, tls);
-    let handler = Arc::new(RouterHandler(TowerToHyperService::new(router)));
     let http = HttpService::new(handler, Reuse::SingleRequest);
-    // Kafka clients are disconnected, and try again.
-    let service = SharedPort::new(http, Arc::new(Unavailable));
-    listener.accept(port, service).await;
+    listener.accept(port, SharedPort::new(http, kafka)).await;
+}
+
+pub(crate) fn handler_of(router: Router) -> Arc<dyn Handler> {
+    Arc::new(RouterHandler(TowerToHyperService::new(router)))
 }
 
 struct RouterHandler(TowerToHyperService<Router>);

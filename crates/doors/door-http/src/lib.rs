@@ -50,9 +50,9 @@ mod waiting;
 mod ws;
 
 pub use brokers::BrokerMapListener;
-pub use discovery::{Registry, RegistryError, serve_discovery};
+pub use discovery::{Registry, RegistryError, serve_discovery, serve_short_requests};
 pub use hosts::HostName;
 pub use listener::Limits;
 pub use origin::Origin;
 pub use serve::{ServerOptions, handler};
-pub use waiting::serve_waiting;
+pub use waiting::waiting_handler;

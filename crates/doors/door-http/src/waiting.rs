@@ -1,24 +1,23 @@
 //! The door of a node that has not joined a cluster yet. It refuses every API request, and says what it waits for.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::http::request::Parts;
-use listener::Tls;
-use tokio::net::TcpListener;
+use listener_http::Handler;
 
-use crate::discovery::serve_short_requests;
+use crate::discovery::handler_of;
 use crate::error::HttpError;
 use crate::serve::refused;
 use crate::{Origin, console};
 
-/// Refuses API requests until the future is dropped. `waits_for` completes the message "waiting for …", which pages of
-/// `origins` may read. Each connection serves one request, so none is left open when the real door takes over the port.
-pub async fn serve_waiting(
-    listener: &TcpListener,
-    tls: Option<Tls>,
+/// Returns a handler that refuses API requests. `waits_for` completes the message "waiting for …", which pages of
+/// `origins` may read.
+pub fn waiting_handler(
     origins: Vec<Origin>,
     serves_console: bool,
     waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
-) {
+) -> Arc<dyn Handler> {
     let refuse = move |request: Parts| {
         let page = console::respond(&request).filter(|_| serves_console);
         let response = page.unwrap_or_else(|| {
@@ -27,5 +26,5 @@ pub async fn serve_waiting(
         });
         async { response }
     };
-    serve_short_requests(listener, tls, Router::new().fallback(refuse)).await;
+    handler_of(Router::new().fallback(refuse))
 }

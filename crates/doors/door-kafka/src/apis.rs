@@ -1,7 +1,7 @@
 //! The table of the APIs that the door serves, which is also what it advertises. Each API has a file.
 
 // The cluster.
-mod api_versions;
+pub(crate) mod api_versions;
 mod describe_cluster;
 mod metadata;
 

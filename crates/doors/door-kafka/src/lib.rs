@@ -21,8 +21,10 @@ mod membership;
 mod redirects;
 mod service;
 mod session;
+mod waiting;
 
 #[doc(hidden)]
 pub use apis::{decode_request, is_served};
 pub use brokers::OwnHost;
 pub use service::{KafkaDoor, KafkaService, Port};
+pub use waiting::WaitingService;

@@ -10,6 +10,7 @@ use peer::pki::{self, ClientSide, Holder, Made};
 use serde_json::json;
 use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome};
+use terminal::list::{self, List};
 use terminal::output::{self, Format, Out};
 use terminal::text::quoted;
 
@@ -49,10 +50,11 @@ pub(crate) struct InitArgs {
     #[arg(
         long,
         env = "HARK_INIT_HOSTS",
-        value_name = "HOST,…",
-        value_delimiter = ','
+        value_name = "HOST",
+        value_delimiter = ',',
+        num_args = 1..
     )]
-    pub hosts: Vec<String>,
+    pub hosts: Vec<List<String>>,
     /// Client certificates with which these users log in.
     #[arg(
         long,
@@ -109,7 +111,8 @@ fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
             "--renew takes only --hosts and --dir; certificates of nodes and users are valid for 20 years",
         ));
     }
-    let certificate = pki::renew_server(&args.dir, &args.hosts).map_err(refused)?;
+    let certificate =
+        pki::renew_server(&args.dir, &list::elements(&args.hosts)).map_err(refused)?;
     let mut out = Out::new(settings.format)?;
     match settings.format {
         Format::Json => out.json(&json!({ "dir": args.dir, "renewed": certificate }))?,
@@ -124,7 +127,11 @@ fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
 impl InitArgs {
     fn sides(&self) -> Outcome<Vec<(ClientSide, PathBuf)>> {
         let mut sides = Vec::<(ClientSide, PathBuf)>::new();
-        let server = (!self.hosts.is_empty()).then(|| ClientSide::Server(self.hosts.clone()));
+        let hosts = list::elements(&self.hosts);
+        if hosts.is_empty() && !self.hosts.is_empty() {
+            return Err(Failure::usage("--hosts names no host"));
+        }
+        let server = (!hosts.is_empty()).then_some(ClientSide::Server(hosts));
         for name in &self.users {
             login::check_user_name(name).map_err(|why| Failure::usage(why.0))?;
         }

@@ -49,21 +49,7 @@ fn a_wrong_file_ends_with_78_and_names_file_and_key() {
         let answer = serve(directory.path(), &config);
         assert_eq!(answer.code, Some(78), "{file}: {answer:?}");
         assert!(answer.stderr.contains(named), "{file}: {answer:?}");
-        let from_file = ![
-            "retention-interval",
-            "default-partitions",
-            "node-name",
-            "retention must",
-            "segment_bytes",
-            "max_message_bytes",
-            "log-level",
-        ]
-        .contains(&named);
-        assert_eq!(
-            answer.stderr.contains("hark.toml"),
-            from_file,
-            "{file}: {answer:?}"
-        );
+        assert!(answer.stderr.contains("hark.toml"), "{file}: {answer:?}");
     }
 }
 

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use test_support::eventually;
 
-use crate::support::{Node, Running, TIMEOUT, hark, hark_serve, run, unreachable_url};
+use crate::forming::free;
+use crate::support::{Node, Running, TIMEOUT, hark, hark_serve, run};
 
 /// A `Metadata` request of version 1, for no topic.
 const METADATA: &[u8] = b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x07\xff\xff\0\0\0\0";
@@ -201,15 +202,27 @@ fn plain_text_is_closed_silently_if_tls_is_required() {
 }
 
 #[test]
-fn a_node_that_waits_for_its_peers_closes_silently() {
+fn a_node_that_waits_for_its_peers_reports_topics_without_a_leader() {
     let data = tempfile::tempdir().unwrap();
-    let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = unreachable_url().replace("http://", "");
-    let mut serve = hark(&["serve", "--peer-address=127.0.0.1:0", "--http", &address]);
-    serve.arg(format!("--peers={}", silent_peer.local_addr().unwrap()));
+    let addresses = Vec::from_iter(free(3).iter().map(ToString::to_string));
+    let mut serve = hark(&["serve", "--peer-address=127.0.0.1:0"]);
+    for (option, address) in ["--http", "--kafka", "--peers"].iter().zip(&addresses) {
+        serve.args([option, &**address]);
+    }
     let _node = Running::start(serve.arg("--data").arg(data.path()));
-    eventually("it listens", TIMEOUT, || {
-        TcpStream::connect(&address).is_ok()
-    });
-    assert_closed_silently(&address);
+    for address in &addresses[..2] {
+        eventually("it listens", TIMEOUT, || {
+            TcpStream::connect(address).is_ok()
+        });
+        let mut stream = TcpStream::connect(address).unwrap();
+        // Metadata of version 1, for the topic `t`.
+        let request = b"\0\0\0\x11\0\x03\0\x01\0\0\0\x07\xff\xff\0\0\0\x01\0\x01t";
+        stream.write_all(request).unwrap();
+        // No broker, no controller, and the error LEADER_NOT_AVAILABLE.
+        let expected =
+            b"\0\0\0\x1a\0\0\0\x07\0\0\0\0\xff\xff\xff\xff\0\0\0\x01\0\x05\0\x01t\0\0\0\0\0";
+        let mut response = vec![0; expected.len()];
+        stream.read_exact(&mut response).unwrap();
+        assert_eq!(response, expected);
+    }
 }

@@ -3,24 +3,30 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::Registration;
+use catalog::{Refusal, Registration};
 use control::{Joined, NotJoined};
 use futures_util::future::BoxFuture;
+use model::NodeId;
 use peer::{CallError, Peers, Rejection, RejectionCode, Service, Target};
 use redact::escape::escaped;
 
+use super::id_offer::{IdOffer, IdRequest};
 use super::messages::{MessageError, ProbeRequest, ProbeResponse, decode_joined, encode_join};
 use super::search::{JoinTransport, ProbeFailure};
-use crate::PeerAddress;
+use crate::{PeerAddress, StartError};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Long enough for the cluster to elect a controller.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct JoinClient {
     pub peers: Peers,
     pub registration: Registration,
+    /// Set if the id in `registration` is tentative.
+    pub id_request: Option<IdRequest>,
+    /// The only id for which the node's certificate is valid.
+    pub certified_id: Option<NodeId>,
 }
 
 #[derive(Debug)]
@@ -100,14 +106,66 @@ impl JoinTransport for JoinClient {
         Box::pin(async move { response.await.map_err(ProbeFailure::from) })
     }
 
-    fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Joined> {
-        let request = encode_join(self.registration.clone());
-        let response = call(&self.peers, &peer, Service::Join, request, JOIN_TIMEOUT);
-        Box::pin(async move {
-            let response = response.await.map_err(|no| NotJoined::NotNow(no.why))?;
-            let joined = decode_joined(&response);
-            joined.map_err(|error| NotJoined::NotNow(error.to_string()))?
+    fn join(
+        &self,
+        peer: PeerAddress,
+        members: Vec<PeerAddress>,
+    ) -> BoxFuture<'static, Result<Joined, StartError>> {
+        Box::pin(self.clone().join_through(peer, members))
+    }
+}
+
+impl JoinClient {
+    async fn join_through(
+        mut self,
+        peer: PeerAddress,
+        members: Vec<PeerAddress>,
+    ) -> Result<Joined, StartError> {
+        let mut offer = match self.id_offer(&peer).await {
+            Ok(offer) => offer,
+            Err(error) => return Ok(Err(NotJoined::NotNow(error.why))),
+        };
+        // During a rolling upgrade, only some members make offers.
+        for other in members.iter().filter(|other| **other != peer) {
+            if offer.is_none() {
+                offer = self.id_offer(other).await.ok().flatten();
+            }
+        }
+        if let (Some(offer), Some(request)) = (offer, self.id_request.take()) {
+            self.registration.id = offer.id();
+            if let (Some(id), Some(certified)) = (offer.id(), self.certified_id)
+                && id != certified
+            {
+                let name = request.name;
+                return Err(StartError::NeedsCertificate { name, id });
+            }
+        }
+        Ok(match (offer, self.register(&peer).await) {
+            (
+                Some(IdOffer::Free(id)),
+                Ok(Err(Refusal::IdTaken(..) | Refusal::OtherDisk { .. } | Refusal::Removed(_))),
+            ) => Err(NotJoined::NotNow(format!(
+                "another node has just got id {id}"
+            ))),
+            (_, joined) => joined,
         })
+    }
+
+    /// Asks for an id, if this node's is tentative. A member of an earlier release makes no offer.
+    async fn id_offer(&self, peer: &PeerAddress) -> Result<Option<IdOffer>, ProbeError> {
+        let Some(request) = self.id_request.as_ref().map(IdRequest::encode) else {
+            return Ok(None);
+        };
+        let response = call(&self.peers, peer, Service::Discover, request, PROBE_TIMEOUT).await?;
+        let offer = (!response.is_empty()).then(|| IdOffer::decode(&response));
+        Ok(offer.transpose()?)
+    }
+
+    async fn register(&self, peer: &PeerAddress) -> Joined {
+        let request = encode_join(self.registration.clone());
+        let response = call(&self.peers, peer, Service::Join, request, JOIN_TIMEOUT).await;
+        let response = response.map_err(|no| NotJoined::NotNow(no.why))?;
+        decode_joined(&response).map_err(|error| NotJoined::NotNow(error.to_string()))?
     }
 }
 

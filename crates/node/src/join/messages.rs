@@ -131,10 +131,10 @@ pub(crate) fn decode_joined(bytes: &[u8]) -> Result<Joined, MessageError> {
     Ok(Err(refusal))
 }
 
-struct JoinFormat;
+pub(super) struct JoinFormat;
 
-type Reader<'a> = codec::Reader<'a, JoinFormat>;
-type Writer = codec::Writer<JoinFormat>;
+pub(super) type Reader<'a> = codec::Reader<'a, JoinFormat>;
+pub(super) type Writer = codec::Writer<JoinFormat>;
 
 impl Format for JoinFormat {
     const NAME: &str = "the protocol for finding peers";

@@ -31,7 +31,12 @@ pub(crate) trait JoinTransport: Send + Sync + 'static {
         request: ProbeRequest,
     ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>>;
 
-    fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Joined>;
+    /// Sends the join request to `peer`, which is one of `members`.
+    fn join(
+        &self,
+        peer: PeerAddress,
+        members: Vec<PeerAddress>,
+    ) -> BoxFuture<'static, Result<Joined>>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -176,8 +181,8 @@ impl Search {
         cluster: ClusterId,
         through: Vec<PeerAddress>,
     ) -> Result<Option<SearchOutcome>> {
-        for peer in through {
-            match self.transport.join(peer.clone()).await {
+        for peer in through.clone() {
+            match self.transport.join(peer.clone(), through.clone()).await? {
                 Ok(Ok(outcome)) => {
                     tracing::info!(%cluster, through = %peer, "joined a cluster");
                     return Ok(Some(SearchOutcome::Joined(outcome)));
@@ -206,7 +211,10 @@ impl Search {
             return;
         }
         tracing::info!(%waiting, "no cluster yet");
-        on_wait(&format!("{waiting}{advice}"));
+        let own = &self.seeker.request.address;
+        on_wait(&format!(
+            "{waiting}{advice}; this node's peer address is {own}"
+        ));
         self.reported = waiting;
     }
 }
@@ -260,9 +268,9 @@ mod tests {
             })
         }
 
-        fn join(&self, _: PeerAddress) -> BoxFuture<'static, Joined> {
+        fn join(&self, _: PeerAddress, _: Vec<PeerAddress>) -> BoxFuture<'static, Result<Joined>> {
             let refusal = self.0.refuses.clone();
-            Box::pin(async move { Ok(refusal.map_or(Ok(RegistrationOutcome::Done), Err)) })
+            Box::pin(async move { Ok(Ok(refusal.map_or(Ok(RegistrationOutcome::Done), Err))) })
         }
     }
 

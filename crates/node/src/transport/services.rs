@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Rpc;
+use broker::{Monitor, Rpc};
 use bytes::{Buf as _, Bytes};
 use catalog::{RaftId, Registration};
 use control::{Control, Joined, Network, NetworkError, Newcomer, NotJoined};
@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use super::{CatalogAdmission, Links};
 use crate::error::Result;
+use crate::join::id_offer::IdRequest;
 use crate::join::messages::{
     Candidate, ProbeRequest, ProbeResponse, Stage, decode_join, encode_joined,
 };
@@ -31,12 +32,12 @@ struct Router {
     links: Links,
     /// Responds to probes until this node is a member.
     formation: Option<Arc<SharedFormation>>,
-    broker: Shared<oneshot::Receiver<Rpc>>,
+    broker: Shared<oneshot::Receiver<(Rpc, Monitor)>>,
 }
 
 /// Starts accepting peer calls. Raft calls are served at once, so that Raft does not wait for store recovery. Broker
 /// calls wait until the broker is sent through the returned channel.
-pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sender<Rpc>> {
+pub(crate) fn serve(listener: TcpListener, join: &Join) -> Result<oneshot::Sender<(Rpc, Monitor)>> {
     let (decode_control_response, broker) = oneshot::channel();
     let router = Router {
         control: join.control.clone(),
@@ -52,12 +53,15 @@ impl Services for Router {
     fn handle(&self, from: Caller, service: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             match (service, from.node()) {
-                (Service::Discover, node) => self.discover(node, &body),
+                (Service::Discover, node) => match IdRequest::decode(&body) {
+                    Ok(request) => self.offer_id(&request).await,
+                    Err(_) => self.discover(node, &body),
+                },
                 (Service::Join, _) => encode_joined(&self.join(&from, &body).await),
                 (Service::Control, Some(node)) => self.consensus(node, from.claim.boot, body).await,
                 (Service::Broker, Some(node)) => {
                     match self.broker.clone().await {
-                        Ok(broker) => broker.answer(node, body).await,
+                        Ok((broker, _)) => broker.answer(node, body).await,
                         // Startup has failed, and the process is about to exit.
                         Err(_) => std::future::pending().await,
                     }
@@ -122,6 +126,15 @@ impl Router {
             response.known.retain(|address| !address.is_loopback());
         }
         response.encode()
+    }
+
+    async fn offer_id(&self, request: &IdRequest) -> Bytes {
+        let Ok((_, monitor)) = self.broker.clone().await else {
+            // Startup has failed. An empty response would mean that this release makes no offers.
+            return std::future::pending().await;
+        };
+        let names = monitor.node_names().unambiguous();
+        request.offer(&self.control.view(), &names).encode()
     }
 
     fn of_member(&self, cluster: ClusterId) -> ProbeResponse {

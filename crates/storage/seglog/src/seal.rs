@@ -34,7 +34,7 @@ use model::PartitionId;
 use thiserror::Error;
 use wire::Batch;
 
-pub use check::KEY_CHECK_FILE;
+pub use check::{KEY_CHECK_FILE, verify_keys};
 pub(crate) use check::{Visit, check_or_create};
 pub use envelope::{ENVELOPE_HEAD_BYTES, ENVELOPE_OVERHEAD_BYTES};
 pub(crate) use envelope::{Envelope, Head, MAGIC};

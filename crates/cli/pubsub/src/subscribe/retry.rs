@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hark_client::{Backoff, CallError};
+use model::ErrorCode;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::units::Span;
@@ -19,7 +20,8 @@ static HAS_REPORTED_CERTIFICATE: AtomicBool = AtomicBool::new(false);
 pub(super) struct Retry {
     backoff: Backoff,
     lasting: Duration,
-    is_explicit: bool,
+    /// True if the full retry period applies before any request has succeeded.
+    is_lasting: bool,
     has_reached: bool,
     has_warned: bool,
     /// The number of topics that are retrying. The user is notified when it leaves zero and when it returns to zero.
@@ -31,7 +33,7 @@ impl Retry {
     pub(super) fn new(lasting: Option<Span>, retrying_topics: Rc<Cell<usize>>) -> Self {
         Self {
             backoff: initial_backoff(lasting),
-            is_explicit: lasting.is_some(),
+            is_lasting: lasting.is_some(),
             lasting: lasting.map_or(Duration::MAX, |span| span.0),
             has_reached: false,
             has_warned: false,
@@ -98,13 +100,18 @@ impl Retry {
             // applies.
             self.reached();
         }
+        if error.code() == Some(ErrorCode::NotRegistered) && !self.is_lasting {
+            // The address is right, and the node waits for its peers. Wait with it, and say so.
+            self.is_lasting = true;
+            self.expect_server();
+        }
         self.last_error = Some(error.to_string());
         let is_new_cause = error.has_certificate_error()
             && !HAS_REPORTED_CERTIFICATE.swap(true, Ordering::Relaxed);
         if is_new_cause && self.has_warned {
             note(&format!("hark: {error}\nhark: trying again"));
         }
-        if (self.has_reached || self.is_explicit)
+        if (self.has_reached || self.is_lasting)
             && !std::mem::replace(&mut self.has_warned, true)
             && self.retrying_topics.replace(self.retrying_topics.get() + 1) == 0
         {

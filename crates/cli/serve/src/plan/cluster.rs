@@ -5,10 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use hark_client::url::UrlText;
 use http_api::{PEER_PORT_DEFAULT, PeerAddress};
 use model::{NodeId, Site};
-use node::{ClusterPlan, ListenAddress, discovery};
+use node::{BindSource, ClusterPlan, ListenAddress, PeersEntry, discovery};
 use reqwest::Url;
 use terminal::exit::{Failure, Outcome, While as _};
-use terminal::peers_file::PeersFile;
+use terminal::list;
+use terminal::peers_file::{PeersFile, without_brackets};
 
 use crate::ServeOptions;
 
@@ -17,25 +18,34 @@ const RACK_BYTES_MAX: usize = 64;
 pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     let file = options.peers_file.as_deref().map(PeersFile::read);
     let file = file.transpose()?;
-    let me = LocalIdentity::find(options.id.as_deref(), file.as_ref())?;
-    let bind = options.peer_address.clone();
-    let bind = bind.or_else(|| me.bind().map(ListenAddress::Ip));
-    let advertise = options.advertise.clone().or_else(|| me.host());
-    check_advertised(advertise.as_deref(), bind.as_ref())?;
+    let (wanted, entry) = identity(options, file.as_ref())?;
+    let own = entry.as_ref().map(|entry| &entry.address);
+    let advertise = options.advertise.as_deref().map(without_brackets);
+    let advertise = advertise.or_else(|| own.map(PeerAddress::host));
+    check_advertised(advertise, options.peer_address.as_ref())?;
     check_rack(options.rack.as_deref())?;
-    check_site(options.site, me.id)?;
+    let is_id_tentative = entry.is_some() && !file.as_ref().is_some_and(PeersFile::names_are_ids);
+    check_site(options.site, wanted.filter(|_| !is_id_tentative))?;
+    let mut peers = list::elements(&options.peers);
+    if peers.is_empty() && !options.peers.is_empty() {
+        return Err(Failure::config(
+            "peers: the list is empty; write HOST:PORT, or leave it out for a single node",
+        ));
+    }
     let of_file = file.iter().flat_map(PeersFile::addresses);
-    let others = of_file.filter(|address| Some(*address) != me.address.as_ref());
-    let default_bind = SocketAddr::from((Ipv4Addr::LOCALHOST, PEER_PORT_DEFAULT));
+    peers.extend(of_file.filter(|it| Some(*it) != own).cloned());
+    let (bind, bind_source) = peer_bind(options, own, advertise, &peers);
     Ok(ClusterPlan {
-        wanted: me.id,
+        wanted,
+        is_id_tentative,
         site: options.site.unwrap_or(Site::EVERYWHERE),
-        peers: options.peers.iter().chain(others).cloned().collect(),
+        peers,
         discovery: options.discovery.as_ref().map(discovery).transpose()?,
         bootstrap: options.bootstrap,
-        may_change_port: bind.is_none(),
-        bind: bind.unwrap_or(ListenAddress::Ip(default_bind)),
-        advertise,
+        bind,
+        bind_source,
+        advertise: advertise.map(str::to_owned),
+        entry,
         rack: options.rack.clone(),
         directory: options.cluster_dir.clone(),
     })
@@ -43,6 +53,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
 
 fn discovery(url: &UrlText) -> Outcome<discovery::Service> {
     let wrong = |why: &str| Failure::config(format!("discovery '{url}': {why}"));
+    redact::check_login(url.exposed()).map_err(wrong)?;
     let text = match url.exposed() {
         text if text.contains("://") => text.to_owned(),
         text => format!("http://{text}"),
@@ -54,52 +65,80 @@ fn discovery(url: &UrlText) -> Outcome<discovery::Service> {
     discovery::Service::new(parsed, hark_client::plain_http()).while_doing("start the HTTP client")
 }
 
-/// This node's identity according to `--id` and the peers file.
-#[derive(Debug, Default)]
-struct LocalIdentity {
-    id: Option<NodeId>,
-    address: Option<PeerAddress>,
+/// Resolves `--id`, first as a name in the peers file and then as a number.
+fn identity(
+    options: &ServeOptions,
+    file: Option<&PeersFile>,
+) -> Outcome<(Option<NodeId>, Option<PeersEntry>)> {
+    let Some(text) = options.id.as_deref() else {
+        return Ok((None, None));
+    };
+    if let (Some(file), Some(path)) = (file, &options.peers_file)
+        && let Some((id, address)) = file.node(text)
+    {
+        let others = file.entries().filter(|(name, _)| *name != text);
+        let others = Vec::from_iter(others.map(|(name, it)| (name.to_owned(), it.clone())));
+        let twin = others.iter().find(|(_, other)| other == address);
+        if let (Some((twin, _)), None) = (twin, &options.peer_address) {
+            return Err(Failure::config(format!(
+                "peers file {}: '{text}' and '{twin}' both have the address {address}; give each node its own",
+                path.display()
+            )));
+        }
+        let entry = PeersEntry {
+            file: path.clone(),
+            name: text.to_owned(),
+            address: address.clone(),
+            others,
+        };
+        return Ok((Some(id), Some(entry)));
+    }
+    let names = file.map_or_else(String::new, |file| {
+        format!("; the names in the peers file are {}", file.names())
+    });
+    match text.parse() {
+        Ok(id) => Ok((Some(id), None)),
+        Err(error) => Err(Failure::config(format!("id '{text}': {error}{names}"))),
+    }
 }
 
-impl LocalIdentity {
-    /// Resolves `--id`, first as a name in the peers file and then as a number.
-    fn find(id: Option<&str>, file: Option<&PeersFile>) -> Outcome<Self> {
-        let Some(text) = id else {
-            return Ok(Self::default());
+/// Chooses the address of the peer port. `own` is the node's address in the peers file.
+fn peer_bind(
+    options: &ServeOptions,
+    own: Option<&PeerAddress>,
+    advertise: Option<&str>,
+    peers: &[PeerAddress],
+) -> (ListenAddress, BindSource) {
+    if let Some(given) = &options.peer_address {
+        return (given.clone(), BindSource::PeerAddress);
+    }
+    if let Some(own) = own {
+        return (listen_address(own), BindSource::PeersFile);
+    }
+    // A protected node that gives its peers an address on the network must listen there.
+    let has_peers = !peers.is_empty() || options.discovery.is_some();
+    let public = advertise.and_then(|host| PeerAddress::new(host, PEER_PORT_DEFAULT));
+    let public = public.filter(|it| !it.is_loopback());
+    if let Some(public) = public.filter(|_| has_peers && options.cluster_dir.is_some()) {
+        let listed = Vec::from_iter(peers.iter().filter(|it| it.host() == public.host()));
+        let own = match listed[..] {
+            [only] => only,
+            _ => &public,
         };
-        if let Some((id, address)) = file.and_then(|file| file.node(text)) {
-            return Ok(Self {
-                id: Some(id),
-                address: Some(address.clone()),
-            });
-        }
-        let names = file.map_or_else(String::new, |file| {
-            format!("; the names in the peers file are {}", file.names())
-        });
-        match text.parse() {
-            Ok(id) => Ok(Self {
-                id: Some(id),
-                address: None,
-            }),
-            Err(error) => Err(Failure::config(format!("id '{text}': {error}{names}"))),
-        }
+        return (listen_address(own), BindSource::Advertise);
     }
+    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, PEER_PORT_DEFAULT));
+    (ListenAddress::Ip(loopback), BindSource::Default)
+}
 
-    /// Derives the listen address from the peers file. A host name other than `localhost` binds all interfaces.
-    fn bind(&self) -> Option<SocketAddr> {
-        let address = self.address.as_ref()?;
-        let ip = match address.literal() {
-            Some(literal) => literal.ip(),
-            None if address.host() == "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
-            None => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        };
-        Some(SocketAddr::new(ip, address.port()))
-    }
-
-    fn host(&self) -> Option<String> {
-        let address = self.address.as_ref()?;
-        Some(address.host().to_owned())
-    }
+/// Derives a listen address from an advertised one. A host name other than `localhost` binds all interfaces.
+fn listen_address(advertised: &PeerAddress) -> ListenAddress {
+    let ip = match advertised.literal() {
+        Some(literal) => literal.ip(),
+        None if advertised.is_loopback() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        None => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+    };
+    ListenAddress::Ip(SocketAddr::new(ip, advertised.port()))
 }
 
 fn check_advertised(advertise: Option<&str>, bind: Option<&ListenAddress>) -> Outcome {
@@ -189,10 +228,33 @@ mod tests {
             let plan = plan(&options).unwrap();
             assert_eq!(plan.wanted, wanted.map(NodeId), "{id}");
             assert_eq!(plan.bind.to_string(), bind, "{id}");
-            assert_eq!(plan.may_change_port, advertise.is_none(), "{id}");
+            let is_default = plan.bind_source == BindSource::Default;
+            assert_eq!(is_default, advertise.is_none(), "{id}");
             assert_eq!(plan.advertise.as_deref(), advertise, "{id}");
             let peers: Vec<String> = plan.peers.iter().map(ToString::to_string).collect();
             assert_eq!(peers.join(" "), others, "{id}");
+        }
+    }
+
+    #[test]
+    fn a_protected_node_with_peers_listens_where_it_advertises() {
+        // `--advertise`, `--peers`, whether there is a `--cluster-dir`, and the address to listen on.
+        let cases = [
+            ("192.0.2.1", "192.0.2.1:1 b:2", true, "192.0.2.1:1"),
+            ("[2001:db8::1]", "b:2", true, "[2001:db8::1]:7946"),
+            ("a", "b:2", true, "0.0.0.0:7946"),
+            ("a", "b:2", false, "127.0.0.1:7946"),
+            ("a", "", true, "127.0.0.1:7946"),
+            ("localhost", "b:2", true, "127.0.0.1:7946"),
+        ];
+        for (advertise, peers, is_protected, bind) in cases {
+            let options = ServeOptions {
+                advertise: Some(advertise.to_owned()),
+                peers: list::words(peers).map(|it| it.parse().unwrap()).collect(),
+                cluster_dir: is_protected.then(|| "keys".into()),
+                ..ServeOptions::default()
+            };
+            assert_eq!(plan(&options).unwrap().bind.to_string(), bind, "{peers}");
         }
     }
 
@@ -208,7 +270,8 @@ mod tests {
     #[test]
     fn invalid_options_are_refused() {
         type Change = fn(&mut ServeOptions);
-        let cases: [(&str, Change); 6] = [
+        let cases: [(&str, Change); 7] = [
+            ("list is empty", |o| o.peers = vec![" ".parse().unwrap()]),
             ("id 'x'", |o| o.id = Some("x".into())),
             ("--advertise", |o| o.peer_address = "0.0.0.0:1".parse().ok()),
             ("without a port", |o| o.advertise = Some("h:1".into())),

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::path::{Path, absolute};
 
+use terminal::list::elements;
+
 use crate::ServeOptions;
 
 #[derive(Debug, Default)]
@@ -21,9 +23,9 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     all.file("tls-client-ca", options.tls_client_ca.as_deref());
     all.switch("tls-only", options.tls_only);
     all.switch("require-login", options.require_login);
-    all.values("allow-host", &options.allow_host);
-    all.values("allow-origin", &options.allow_origin);
-    all.values("trusted-proxy", &options.trusted_proxy);
+    all.values("allow-host", elements(&options.allow_host));
+    all.values("allow-origin", elements(&options.allow_origin));
+    all.values("trusted-proxy", elements(&options.trusted_proxy));
     all.switch("no-ui", options.no_ui);
     all.switch("no-auto-create-topics", options.no_auto_create_topics);
     all.values("default-partitions", options.default_partitions);

@@ -293,7 +293,9 @@ async fn register(
             has_reached = true;
             backoff = lasting();
         }
-        let is_worth_a_notice = retry.is_explicit || matches!(error, CallError::Proxy(_));
+        let is_worth_a_notice = retry.is_explicit
+            || matches!(error, CallError::Proxy(_))
+            || error.code() == Some(ErrorCode::NotRegistered);
         if is_worth_a_notice && error.is_retryable() && !std::mem::replace(&mut is_reported, true) {
             notify(Notice::Retrying(&error));
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use door_http::{Limits, ServerOptions, serve_waiting};
+use door_http::{Limits, ServerOptions, serve_short_requests, waiting_handler};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -203,7 +203,9 @@ async fn browsers_come_back_after_a_refused_stream() {
     let waits = waiting.local_addr().unwrap();
     tokio::spawn(async move {
         let origins = vec![PAGE.parse().unwrap()];
-        serve_waiting(&waiting, None, origins, true, || "its peers".to_owned()).await;
+        let handler = waiting_handler(origins, true, || "its peers".to_owned());
+        let kafka = std::sync::Arc::new(listener::Unavailable);
+        serve_short_requests(&waiting, None, handler, kafka).await;
     });
     for (address, path, code) in [
         (full.address, "/topics/t/stream", "too_many_connections"),

@@ -10,24 +10,28 @@ use super::{Api, SERVED};
 use crate::session::Context;
 
 pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVersionsResponse> {
+    ready(respond(cx.version, request))
+}
+
+pub(crate) fn respond(version: i16, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let software = [
         request.client_software_name,
         request.client_software_version,
     ];
     let response = ApiVersionsResponse::default();
-    if cx.version >= 3 && !software.iter().all(|text| is_software_name(text)) {
-        return ready(response.with_error_code(ResponseError::InvalidRequest.code()));
+    if version >= 3 && !software.iter().all(|text| is_software_name(text)) {
+        return response.with_error_code(ResponseError::InvalidRequest.code());
     }
     // Its language bindings name the library in either field.
     let is_librdkafka = software.iter().any(|text| text.contains("rdkafka"));
     let is_shown = |api: &&Api| is_librdkafka || api.key != ApiKey::ConsumerGroupHeartbeat as i16;
     let mut apis: Vec<ApiVersion> = SERVED.iter().filter(is_shown).map(advertised).collect();
     apis.sort_by_key(|api| api.api_key);
-    ready(response.with_api_keys(apis))
+    response.with_api_keys(apis)
 }
 
 /// Returns the response to a newer version, from which the client learns the version to use instead (KIP-511).
-pub(super) fn unsupported() -> ApiVersionsResponse {
+pub(crate) fn unsupported() -> ApiVersionsResponse {
     let own = SERVED
         .iter()
         .filter(|api| api.key == ApiKey::ApiVersions as i16);

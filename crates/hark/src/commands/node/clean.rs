@@ -13,7 +13,7 @@ use terminal::output::{Format, Out};
 
 /// The files listed in `docs/formats.md`. The ones that identify a data directory are deleted last, so that an
 /// interrupted run can be repeated.
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "hark.db",
     "hark-log.sqlite",
     "hark-log.reserve",
@@ -25,6 +25,7 @@ const FILES: [&str; 14] = [
     "admin.token",
     "signing.key",
     "KEY_CHECK",
+    "PEER_NAME",
     "LOCK",
     "ENGINE",
     "NODE.LOCK",

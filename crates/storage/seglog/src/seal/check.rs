@@ -61,17 +61,32 @@ pub(crate) fn check_or_create(
                  --encryption-key-file or HARK_STORAGE_KEY, and the file is written again"
             ))),
         },
-        (None, Some(entries)) => Err(refuse(format!(
-            "the records in this data directory are encrypted with key {}; give it with \
-             --encryption-key-file or HARK_STORAGE_KEY",
-            list(&entries)
-        ))),
+        (None, Some(entries)) => verify(None, &entries),
         (Some(sealer), None) if has_records => recreate(disk, sealer, keys_of(Some(sealer), show)?),
         (Some(sealer), known) => {
             let entries = known.unwrap_or_default();
-            entries.iter().try_for_each(|entry| check(sealer, entry))?;
+            verify(Some(sealer), &entries)?;
             remember(disk, sealer, entries, [sealer.current()])
         }
+    }
+}
+
+/// Checks the configured keys against `KEY_CHECK`, and writes nothing. Returns false if the directory has no such file.
+pub fn verify_keys(disk: &dyn Disk, sealer: Option<&Sealer>) -> Result<bool, StoreError> {
+    match load(disk)? {
+        Some(entries) => verify(sealer, &entries).map(|()| true),
+        None => Ok(false),
+    }
+}
+
+fn verify(sealer: Option<&Sealer>, entries: &[Entry]) -> Result<(), StoreError> {
+    match sealer {
+        Some(sealer) => entries.iter().try_for_each(|entry| check(sealer, entry)),
+        None => Err(refuse(format!(
+            "the records in this data directory are encrypted with key {}; give it with \
+             --encryption-key-file or HARK_STORAGE_KEY",
+            list(entries)
+        ))),
     }
 }
 

@@ -1,0 +1,144 @@
+//! Tells the user where the settings in an error message were given.
+//!
+//! Messages name a setting by its option. A user who set a variable or wrote a settings file has never typed that.
+
+use std::path::{Path, PathBuf};
+
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+use terminal::exit::Failure;
+use terminal::serve_variables;
+
+use crate::ServeOptions;
+
+/// The settings that were given, by their long option without the dashes.
+#[derive(Debug, Clone, Default)]
+pub struct Sources {
+    typed: Vec<String>,
+    variables: Vec<String>,
+    file: Option<(PathBuf, Vec<String>)>,
+    /// The settings that name a file. An error about a file has its path, and not the option.
+    paths: Vec<(&'static str, PathBuf)>,
+}
+
+impl Sources {
+    /// Reads the command line and the environment of `hark serve`.
+    pub fn of_arguments(matches: &ArgMatches) -> Self {
+        let is_typed = |id: &&str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let typed = matches.ids().map(clap::Id::as_str).filter(is_typed);
+        Self {
+            typed: typed.map(option_name).collect(),
+            variables: serve_variables::in_environment(),
+            ..Self::default()
+        }
+    }
+
+    pub fn of_file(path: PathBuf, keys: Vec<String>) -> Self {
+        Self {
+            file: Some((path, keys)),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn over(self, fallback: Self) -> Self {
+        Self {
+            file: fallback.file,
+            ..self
+        }
+    }
+
+    pub(crate) fn of(options: &ServeOptions) -> Self {
+        let paths = [
+            ("data", &options.data),
+            ("encryption-key-file", &options.encryption_key_file),
+            ("tls-cert", &options.tls_cert),
+            ("tls-key", &options.tls_key),
+            ("tls-client-ca", &options.tls_client_ca),
+            ("first-user-file", &options.first_user_file),
+            ("peers-file", &options.peers_file),
+        ];
+        let paths = paths.map(|(name, path)| Some((name, path.clone()?)));
+        Self {
+            paths: paths.into_iter().flatten().collect(),
+            ..options.sources.clone()
+        }
+    }
+
+    /// Adds a line for each setting that the message refers to, and that was not typed.
+    pub(crate) fn explain(&self, failure: Failure) -> Failure {
+        let mut message = failure.message.clone();
+        for (name, source) in self.untyped() {
+            if !self.is_mentioned(&name, &failure.message) {
+                continue;
+            }
+            if message.starts_with(&format!("--{name} ")) {
+                message.replace_range(.."--".len(), "");
+            }
+            message = format!("{message}\n{name} is set {source}");
+        }
+        Failure::new(failure.exit, message)
+    }
+
+    /// Returns the settings that come from a variable or from the file, each with a description of that source.
+    fn untyped(&self) -> Vec<(String, String)> {
+        let variables = self.variables.iter().map(|variable| {
+            let name = option_name(variable.trim_start_matches("HARK_"));
+            (name, format!("by {variable}"))
+        });
+        let keys = self.file.iter().flat_map(|(path, keys)| {
+            let keys = keys.iter();
+            keys.map(|key| (key.clone(), format!("in {}", path.display())))
+        });
+        let mut found = Vec::<(String, String)>::new();
+        for (name, source) in variables.chain(keys) {
+            if !self.typed.contains(&name) && found.iter().all(|(known, _)| *known != name) {
+                found.push((name, source));
+            }
+        }
+        found
+    }
+
+    fn is_mentioned(&self, name: &str, message: &str) -> bool {
+        let is_separator = |it: char| it.is_whitespace() || ":;,'`()".contains(it);
+        let mut words = message.split(is_separator);
+        let has_path = |path: &Path| {
+            let path = path.to_string_lossy();
+            let mut rests = message.split(&*path).skip(1);
+            rests.any(|rest| rest.is_empty() || rest.starts_with(is_separator))
+        };
+        // A name without a hyphen, such as `data`, is also an ordinary word.
+        let is_compound = |word: &str| name.contains('-') && word.replace('_', "-") == name;
+        message.split(is_separator).next() == Some(name)
+            || words.any(|it| it.strip_prefix("--") == Some(name) || is_compound(it))
+            || message.contains(&format!(": {name} must "))
+            || (self.paths.iter()).any(|(option, path)| *option == name && has_path(path))
+    }
+}
+
+fn option_name(identifier: &str) -> String {
+    identifier.to_lowercase().replace('_', "-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_mentioned_settings_that_were_not_typed_are_explained() {
+        let strings = |text: &str| text.split(' ').map(str::to_owned).collect();
+        let sources = Sources {
+            typed: strings("rack"),
+            variables: strings("HARK_HTTP HARK_RACK"),
+            file: Some(("h.toml".into(), strings("http data tls-key"))),
+            paths: vec![("data", "/d".into()), ("tls-key", "/d/key".into())],
+        };
+        for (message, expected) in [
+            ("--http a:1: no", "http a:1: no\nhttp is set by HARK_HTTP"),
+            ("/d/key: no", "/d/key: no\ntls-key is set in h.toml"),
+            ("rack '': no", "rack '': no"),
+            ("no data, --https", "no data, --https"),
+        ] {
+            assert_eq!(sources.explain(Failure::config(message)).message, expected);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The door of a node that has not joined a cluster yet.
+//!
+//! The protocol has no text for this state. Metadata lists no broker, and reports `LEADER_NOT_AVAILABLE` for each topic,
+//! which clients retry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
+use kafka_protocol::protocol::SegmentedBuf;
+use listener::{Connection, Service, Stream, UNCOUNTED_BYTES};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::apis::{api_versions, is_served};
+use crate::codec::{Prefix, decode, encode};
+
+/// Connections are short, so that none is left when the real door takes over the port.
+const LIFETIME: Duration = Duration::from_secs(2);
+const FIELDS_MAX: usize = 1024;
+
+/// Answers ApiVersions and Metadata, and closes the connection at any other request.
+#[derive(Debug)]
+pub struct WaitingService;
+
+impl Service for WaitingService {
+    async fn serve(self: Arc<Self>, mut stream: Stream, _connection: Connection) {
+        let requests = async { while exchange(&mut stream).await.is_some() {} };
+        drop(timeout(LIFETIME, requests).await);
+    }
+
+    fn lifetime_max(&self) -> Option<Duration> {
+        Some(LIFETIME)
+    }
+}
+
+/// Answers one request. Returns `None` if the connection must end.
+async fn exchange(stream: &mut Stream) -> Option<()> {
+    let length = usize::try_from(stream.read_i32().await.ok()?).ok();
+    let mut frame = vec![0; length.filter(|length| *length <= UNCOUNTED_BYTES)?];
+    stream.read_exact(&mut frame).await.ok()?;
+    let mut response = respond(&frame.into())?;
+    stream.write_all_buf(&mut response).await.ok()?;
+    stream.flush().await.ok()
+}
+
+fn respond(frame: &Bytes) -> Option<SegmentedBuf> {
+    let Prefix {
+        key,
+        version,
+        correlation_id,
+    } = Prefix::parse(frame).ok()?;
+    let encoded = match (ApiKey::try_from(key).ok()?, is_served(frame)) {
+        (ApiKey::ApiVersions, false) => encode(&api_versions::unsupported(), 0, correlation_id),
+        (ApiKey::ApiVersions, true) => {
+            let request = decode(frame, version, FIELDS_MAX).ok()?.request;
+            let response = api_versions::respond(version, request);
+            encode(&response, version, correlation_id)
+        }
+        (ApiKey::Metadata, true) => {
+            let request = decode(frame, version, FIELDS_MAX).ok()?.request;
+            encode(&without_leaders(request), version, correlation_id)
+        }
+        _ => return None,
+    };
+    encoded.ok()
+}
+
+fn without_leaders(request: MetadataRequest) -> MetadataResponse {
+    let topics = request.topics.into_iter().flatten().map(|topic| {
+        MetadataResponseTopic::default()
+            .with_name(topic.name)
+            .with_topic_id(topic.topic_id)
+            .with_error_code(ResponseError::LeaderNotAvailable.code())
+    });
+    MetadataResponse::default().with_topics(topics.collect())
+}

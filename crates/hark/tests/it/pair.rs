@@ -1,0 +1,143 @@
+//! Two gossiping brokers that name each other with `--peers`.
+
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::process::Command;
+
+use grpc_api::{StatusRequest, StatusResponse};
+use hyper::http::uri::PathAndQuery;
+use test_support::eventually;
+use tonic::transport::Endpoint;
+
+use crate::forming::free;
+use crate::http::{block_on, get};
+use crate::support::{Running, TIMEOUT, hark, run};
+
+struct Pair {
+    directory: tempfile::TempDir,
+    http: [String; 2],
+    peer: [String; 2],
+}
+
+impl Pair {
+    fn new() -> Self {
+        let addresses = free(4);
+        Self {
+            directory: tempfile::tempdir().unwrap(),
+            http: [0, 1].map(|it| addresses[it].to_string()),
+            peer: [2, 3].map(|it| addresses[it].to_string()),
+        }
+    }
+
+    fn serve(&self, broker: usize) -> Command {
+        let mut command = hark(&["serve", "--default-mode=gossip", "--store=sqlite"]);
+        command.args(["--id", &broker.to_string(), "--data", &broker.to_string()]);
+        command.args(["--log-level=error", "--http", &self.http[broker]]);
+        command.args(["--peer-address", &self.peer[broker]]);
+        command.current_dir(self.directory.path());
+        command
+    }
+
+    fn start(&self, broker: usize) -> Running {
+        self.listening(broker, self.serve(broker).arg("--peers").args(&self.peer))
+    }
+
+    fn listening(&self, broker: usize, command: &mut Command) -> Running {
+        let running = Running::start(command);
+        eventually("the broker listens", TIMEOUT, || {
+            TcpStream::connect(&self.http[broker]).is_ok()
+        });
+        running
+    }
+
+    fn hark(&self, broker: usize, args: &str) -> Command {
+        let mut command = hark(&Vec::from_iter(args.split(' ')));
+        command.env("HARK_SERVER", &self.http[broker]);
+        command
+    }
+
+    fn ok(&self, broker: usize, args: &str) -> String {
+        run(&mut self.hark(broker, args)).exits(0).stdout
+    }
+
+    fn until_waiting_for(&self, broker: usize, peer: &str) {
+        eventually("it names its peer", TIMEOUT, || {
+            let body = get(&format!("http://{}/readyz", self.http[broker])).body;
+            body.contains("not_registered") && body.contains(peer)
+        });
+    }
+}
+
+#[test]
+fn the_first_broker_names_the_second_and_its_clients_wait() {
+    let pair = Pair::new();
+    let _first = pair.start(0);
+    let [subscriber, _publisher] = ["sub news --from earliest", "pub news early"].map(|args| {
+        let path = pair.directory.path().join(args);
+        let running = Running::start(pair.hark(0, args).stderr(File::create(&path).unwrap()));
+        eventually("the client says why it waits", TIMEOUT, || {
+            let printed = fs::read_to_string(&path).unwrap();
+            printed.contains("not ready: waiting for") && printed.contains("trying again")
+        });
+        running
+    });
+    pair.until_waiting_for(0, &pair.peer[1]);
+    for command in ["ready", "status"] {
+        run(&mut pair.hark(0, command))
+            .exits(6)
+            .warns(&pair.peer[1]);
+    }
+    let refusal = block_on(grpc_status(&pair.http[0])).unwrap_err();
+    assert_eq!(refusal.code(), tonic::Code::Unavailable);
+    assert!(refusal.message().contains(&pair.peer[1]), "{refusal}");
+
+    let _second = pair.start(1);
+    pair.ok(1, "pub news hello");
+    subscriber.until_printed("hello");
+    subscriber.until_printed("early");
+}
+
+async fn grpc_status(address: &str) -> Result<tonic::Response<StatusResponse>, tonic::Status> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let mut grpc = tonic::client::Grpc::new(endpoint.connect().await.unwrap());
+    grpc.ready().await.unwrap();
+    let path = PathAndQuery::from_static("/hark.v1.Hark/Status");
+    let request = tonic::Request::new(StatusRequest::default());
+    grpc.unary(request, path, tonic_prost::ProstCodec::default())
+        .await
+}
+
+/// Only the first broker is a voter, so the second restarts without a majority.
+#[test]
+fn a_broker_restarts_and_serves_new_topics_while_the_other_is_down() {
+    let pair = Pair::new();
+    let both = [pair.start(0), pair.start(1)];
+    pair.ok(1, "ready -t 30s");
+    pair.ok(1, "pub old first");
+    pair.ok(0, "sub old --group g --from earliest --count 1");
+    drop(both);
+
+    let _second = pair.start(1);
+    pair.ok(1, "pub new alone");
+    let read = pair.ok(1, "sub new --group h --from earliest --count 1");
+    assert_eq!(read, "alone\n");
+    let _first = pair.start(0);
+    assert_eq!(pair.ok(0, "sub new --from earliest --count 1"), "alone\n");
+}
+
+#[test]
+fn spaces_separate_peers_in_every_source() {
+    for source in ["option", "variable", "file"] {
+        let pair = Pair::new();
+        let (list, mut serve) = (pair.peer.join(" "), pair.serve(0));
+        let settings = format!("[serve]\npeers = '{list}'");
+        fs::write(pair.directory.path().join("hark.toml"), settings).unwrap();
+        match source {
+            "option" => serve.args(["--peers", &list]),
+            "variable" => serve.env("HARK_PEERS", &list),
+            _ => serve.arg("--config=hark.toml"),
+        };
+        let _first = pair.listening(0, &mut serve);
+        pair.until_waiting_for(0, &pair.peer[1]);
+    }
+}

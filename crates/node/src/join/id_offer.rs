@@ -1,0 +1,150 @@
+//! Finds the id of a node that has an empty data directory and a name from the peers file.
+//!
+//! The position of the name is its id only until the file is edited. So the node asks a member before it registers. The
+//! offer reserves nothing: the catalog decides the registration, and the node asks again if it loses a race.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use catalog::{Catalog, Registration};
+use model::{NodeId, StorageId};
+
+use super::messages::{JoinFormat, MessageError, Reader, Writer};
+
+/// The first byte of the request, which shares the service `Discover` with probes. Releases before 0.3.0 take it for an
+/// unknown version of a probe, and respond with no bytes.
+const VERSION: u8 = 2;
+
+/// Layout: `version u8`, then the fields in this order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct IdRequest {
+    storage: StorageId,
+    pub name: String,
+    address: String,
+    preferred: Option<NodeId>,
+    /// The first and the last id of the node's site.
+    site: (NodeId, NodeId),
+}
+
+/// Layout: `version u8`, the variant's number `u8`, and its id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IdOffer {
+    /// The member with this directory, name or address. A new directory needs `hark node replace` to become it.
+    Member(NodeId),
+    Free(NodeId),
+    SiteFull,
+}
+
+impl IdRequest {
+    pub(crate) fn new(name: String, registration: &Registration) -> Self {
+        let ids = registration.site.ids();
+        Self {
+            storage: registration.storage,
+            name,
+            address: registration.addresses.peer.clone(),
+            preferred: registration.id,
+            site: (NodeId(*ids.start()), NodeId(*ids.end())),
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        Writer::default().u8(VERSION).put(self).finish().into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        Ok(Reader::new(bytes).version(VERSION)?.last()?)
+    }
+
+    /// Chooses the id on a member. `names` are the names of the cluster's nodes.
+    pub(crate) fn offer(&self, catalog: &Catalog, names: &BTreeMap<NodeId, String>) -> IdOffer {
+        let mut nodes = catalog.nodes();
+        let member = (catalog.node_of_storage(self.storage))
+            .or_else(|| {
+                catalog
+                    .nodes()
+                    .find(|it| names.get(&it.id) == Some(&self.name))
+            })
+            .or_else(|| nodes.find(|it| it.addresses.peer == self.address));
+        if let Some(member) = member {
+            return IdOffer::Member(member.id);
+        }
+        let (NodeId(first), NodeId(last)) = self.site;
+        let mut ids = self.preferred.into_iter().chain((first..=last).map(NodeId));
+        let free = ids.find(|id| catalog.node(*id).is_none() && !catalog.is_removed(*id));
+        free.map_or(IdOffer::SiteFull, IdOffer::Free)
+    }
+}
+
+impl IdOffer {
+    pub(crate) const fn id(self) -> Option<NodeId> {
+        match self {
+            Self::Member(id) | Self::Free(id) => Some(id),
+            Self::SiteFull => None,
+        }
+    }
+
+    pub(crate) fn encode(self) -> Bytes {
+        Writer::default().u8(VERSION).put(&self).finish().into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        Ok(Reader::new(bytes).version(VERSION)?.last()?)
+    }
+}
+
+wire::coded! { JoinFormat:
+    struct IdRequest { storage, name, address, preferred, site }
+    enum IdOffer { 0 => Member(id), 1 => Free(id), 2 => SiteFull }
+}
+
+#[cfg(test)]
+mod tests {
+    use catalog::{Addresses, Command};
+    use model::{BootId, ClusterId, Site, Timestamp};
+
+    use super::super::messages::ProbeRequest;
+    use super::*;
+
+    fn registration(storage: u8, id: u16, peer: &str) -> Registration {
+        Registration {
+            id: Some(NodeId(id)),
+            site: Site::EVERYWHERE,
+            storage: StorageId::from_bytes([storage; 16]),
+            boot: BootId::from_bytes([storage; 16]),
+            known_boots: Vec::new(),
+            addresses: Addresses {
+                peer: peer.to_owned(),
+                ..Addresses::default()
+            },
+            rack: None,
+            holder_is_alive: false,
+            at: Timestamp::default(),
+        }
+    }
+
+    #[test]
+    fn a_known_node_gets_its_id_and_a_new_one_a_free_id() {
+        use IdOffer::{Free, Member};
+        let mut catalog = Catalog::default();
+        let cluster = ClusterId::from_bytes([9; 16]);
+        catalog.apply(&Command::Found { cluster }).unwrap();
+        for member in [registration(1, 0, "b:1"), registration(2, 1, "c:1")] {
+            catalog.apply(&Command::Register(member)).unwrap();
+        }
+        let names = BTreeMap::from([(NodeId(0), "B".to_owned())]);
+        let cases = [
+            ("A", registration(3, 0, "a:1"), Free(NodeId(2))),
+            ("F", registration(3, 5, "f:1"), Free(NodeId(5))),
+            ("B", registration(3, 1, "moved:1"), Member(NodeId(0))),
+            ("C", registration(3, 2, "c:1"), Member(NodeId(1))),
+            ("D", registration(2, 3, "moved:1"), Member(NodeId(1))),
+        ];
+        for (name, registration, expected) in cases {
+            let sent = IdRequest::new(name.to_owned(), &registration).encode();
+            assert!(ProbeRequest::decode(&sent).is_err());
+            let offer = IdRequest::decode(&sent).unwrap().offer(&catalog, &names);
+            assert_eq!(IdOffer::decode(&offer.encode()), Ok(expected), "{name}");
+            assert!((0..sent.len()).all(|end| IdRequest::decode(&sent[..end]).is_err()));
+        }
+    }
+}

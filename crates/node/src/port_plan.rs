@@ -1,0 +1,200 @@
+//! Resolves the addresses that a node listens on, and checks them against each other before any is bound.
+
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::time::timeout;
+
+use crate::error::{Result, StartError};
+use crate::listen::{BoundPort, is_not_local, wildcard};
+use crate::plan::{BindSource, ClusterPlan, NodePlan};
+use crate::{ListenAddress, PeerAddress};
+
+/// Time that startup waits to learn the address family of the advertised name.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct PortPlan<'a> {
+    node: &'a NodePlan,
+    http: Vec<SocketAddr>,
+    /// A single address, because gossip identifies a node by one.
+    pub peer: SocketAddr,
+}
+
+impl<'a> PortPlan<'a> {
+    pub(crate) async fn resolve(node: &'a NodePlan) -> Result<Self> {
+        let cluster = &node.cluster;
+        let mut plan = Self {
+            node,
+            http: node.http.resolve("http").await?,
+            peer: peer_address(cluster).await?,
+        };
+        if plan.http.iter().any(|http| overlap(*http, plan.peer)) {
+            if cluster.bind_source != BindSource::Default {
+                return Err(plan.shared_with_clients());
+            }
+            plan.peer.set_port(0);
+        }
+        if cluster.directory.is_none() && !plan.peer.ip().to_canonical().is_loopback() {
+            return Err(StartError::UnprotectedPeerPort(describe_peer_port(cluster)));
+        }
+        plan.check_discovery()?;
+        Ok(plan)
+    }
+
+    pub(crate) fn bind_http(&self) -> Result<BoundPort> {
+        BoundPort::bind_resolved("http", &self.node.http, &self.http)
+    }
+
+    /// Binds the peer port for TCP and UDP.
+    pub(crate) async fn bind_peer(&self) -> Result<(TcpListener, UdpSocket)> {
+        let cluster = &self.node.cluster;
+        let may_change_port = cluster.bind_source == BindSource::Default;
+        let bound = match peer::bind(self.peer).await {
+            Err(error) if may_change_port && error.kind() == ErrorKind::AddrInUse => {
+                peer::bind(SocketAddr::new(self.peer.ip(), 0)).await
+            }
+            bound => bound,
+        };
+        bound.map_err(|error| peer_port_error(cluster, error))
+    }
+
+    fn shared_with_clients(&self) -> StartError {
+        let http = &self.node.http;
+        let other = http.with_port(http.port().checked_add(1000).unwrap_or(0));
+        StartError::SamePort {
+            one: describe_peer_port(&self.node.cluster),
+            other: format!("the client address {http}"),
+            advice: format!(
+                "that one is for other nodes, so give clients their own, as in --http {other}"
+            ),
+        }
+    }
+
+    /// Fails if the address of the discovery service is one of the node's own, where it would never find the service.
+    fn check_discovery(&self) -> Result {
+        let cluster = &self.node.cluster;
+        let Some(service) = cluster.discovery.as_ref().and_then(|it| it.address()) else {
+            return Ok(());
+        };
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, service.port()));
+        let local = service.literal().filter(|it| is_local(*it));
+        let local = local.or_else(|| service.is_loopback().then_some(loopback));
+        let other = match local {
+            Some(local) if self.http.iter().any(|http| overlap(*http, local)) => {
+                format!("--http {}", self.node.http)
+            }
+            Some(local)
+                if overlap(self.peer, local) && cluster.bind_source != BindSource::Default =>
+            {
+                describe_peer_port(cluster)
+            }
+            _ => return Ok(()),
+        };
+        Err(StartError::SamePort {
+            one: format!("--discovery {service}"),
+            other,
+            advice: "`hark discovery` is another process, and needs a port of its own".to_owned(),
+        })
+    }
+}
+
+/// Returns the first local address of the peer port. Prefers IPv4, as peers do when they resolve a name.
+async fn peer_address(plan: &ClusterPlan) -> Result<SocketAddr> {
+    let found = plan.bind.resolve("peer-address").await?;
+    let has_ipv4 = found.iter().any(SocketAddr::is_ipv4);
+    let mut family = found.iter().copied().filter(|it| it.is_ipv4() == has_ipv4);
+    let local = family.find(|it| is_local(*it));
+    let is_derived = matches!(
+        plan.bind_source,
+        BindSource::PeersFile | BindSource::Advertise
+    );
+    match (local, &plan.bind) {
+        (Some(any), _) if is_derived && any.ip().is_unspecified() && is_ipv6_name(plan).await => {
+            Ok((Ipv6Addr::UNSPECIFIED, any.port()).into())
+        }
+        (Some(local), _) => Ok(local),
+        // A cloud machine's public address is on no interface: the provider translates it to a private one.
+        (None, ListenAddress::Ip(public)) if is_derived => {
+            tracing::info!(address = %public, "the peer address is on no interface of this machine; listening on all of them");
+            Ok(wildcard(*public))
+        }
+        (None, _) => Err(peer_port_error(plan, ErrorKind::AddrNotAvailable.into())),
+    }
+}
+
+/// Returns true if the advertised host has only IPv6 addresses.
+async fn is_ipv6_name(plan: &ClusterPlan) -> bool {
+    let host = plan.advertise.as_deref();
+    let Some(name) = host.and_then(|host| PeerAddress::new(host, plan.bind.port())) else {
+        return false;
+    };
+    let found = timeout(LOOKUP_TIMEOUT, peer::names::look_up(&name.to_string())).await;
+    let found = found.ok().and_then(Result::ok).unwrap_or_default();
+    !found.is_empty() && found.iter().all(SocketAddr::is_ipv6)
+}
+
+fn is_local(mut address: SocketAddr) -> bool {
+    address.set_port(0);
+    !std::net::UdpSocket::bind(address).is_err_and(|error| is_not_local(&error))
+}
+
+/// Returns true if two listeners would compete for connections. `[::]` also accepts IPv4.
+fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    let covers = |wide: SocketAddr, narrow: SocketAddr| {
+        let (wide, narrow) = (wide.ip().to_canonical(), narrow.ip().to_canonical());
+        wide == narrow || wide.is_unspecified() && (wide.is_ipv6() || narrow.is_ipv4())
+    };
+    one.port() != 0 && one.port() == other.port() && (covers(one, other) || covers(other, one))
+}
+
+/// Names the address of the peer port as the user gave it.
+fn describe_peer_port(plan: &ClusterPlan) -> String {
+    match (plan.bind_source, &plan.entry) {
+        (BindSource::PeersFile, Some(entry)) => format!(
+            "the address {} of '{}' in {}",
+            entry.address,
+            entry.name,
+            entry.file.display()
+        ),
+        (BindSource::PeerAddress, _) => format!("--peer-address {}", plan.bind),
+        _ => format!("the peer address {}", plan.bind),
+    }
+}
+
+fn peer_port_error(plan: &ClusterPlan, error: io::Error) -> StartError {
+    match plan.bind_source {
+        BindSource::PeersFile => StartError::ListenAtEntry {
+            entry: describe_peer_port(plan),
+            address: plan.bind.clone(),
+            cause: error.into(),
+        },
+        _ => plan.bind.bind_error("peer-address", error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_overlaps_the_addresses_that_it_accepts() {
+        let cases = [
+            ("127.0.0.1:1", "127.0.0.1:1", true),
+            ("127.0.0.1:1", "127.0.0.1:2", false),
+            ("127.0.0.1:1", "127.0.0.2:1", false),
+            ("127.0.0.1:0", "127.0.0.1:0", false),
+            ("0.0.0.0:1", "127.0.0.1:1", true),
+            ("0.0.0.0:1", "[::1]:1", false),
+            ("[::]:1", "127.0.0.1:1", true),
+            ("[::ffff:127.0.0.1]:1", "127.0.0.1:1", true),
+        ];
+        for (one, other, expected) in cases {
+            let (one, other) = (one.parse().unwrap(), other.parse().unwrap());
+            let both = [overlap(one, other), overlap(other, one)];
+            assert_eq!(both, [expected; 2], "{one} {other}");
+        }
+    }
+}
