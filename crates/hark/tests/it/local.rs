@@ -2,6 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use test_support::eventually;
@@ -13,6 +14,8 @@ use crate::support::{Answer, Node, hark, run};
 const DEADLINE: Duration = Duration::from_secs(30);
 /// The offset from a node's HTTP port to its peer port.
 const PEER_PORTS_ABOVE: u16 = 876;
+const BLOCKS: u32 = 800;
+const BLOCK_PORTS: u16 = 12;
 
 pub(crate) struct Local<'a>(pub(crate) &'a Path);
 
@@ -33,14 +36,18 @@ impl Drop for Local<'_> {
 
 /// Returns the first of `nodes` consecutive free HTTP ports whose peer ports are free too.
 pub(crate) fn free_base(nodes: u16) -> u16 {
+    static TRIED: AtomicU32 = AtomicU32::new(0);
     let is_free = |port| {
         TcpListener::bind(("127.0.0.1", port)).is_ok()
             && UdpSocket::bind(("127.0.0.1", port)).is_ok()
     };
-    // Start the search at a different port in each test process.
-    let bases = (20_000..30_000).step_by(usize::from(nodes));
-    let begin = usize::try_from(std::process::id()).unwrap() % bases.len();
-    let base = bases.cycle().skip(begin).find(|base| {
+    // Each test process starts at another block, and never tries one twice: `cargo test` runs tests as its threads.
+    assert!(nodes <= BLOCK_PORTS);
+    let mut bases = (0..BLOCKS).map(|_| {
+        let block = (std::process::id() + TRIED.fetch_add(1, Ordering::Relaxed)) % BLOCKS;
+        20_000 + u16::try_from(block).unwrap() * BLOCK_PORTS
+    });
+    let base = bases.find(|base| {
         (*base..base + nodes).all(|port| is_free(port) && is_free(port + PEER_PORTS_ABOVE))
     });
     base.unwrap()
