@@ -1,0 +1,166 @@
+//! Runs the scripts in `examples/`. Each checks its own results, so these tests check that it reaches its end, that it
+//! notices a wrong result, and that it leaves nothing behind.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, kill_process_group, test_kill_process_group};
+use tempfile::TempDir;
+use test_support::{eventually, has_programs, reset_signals_for_children, search_path};
+
+use super::root;
+use crate::fixtures::{Process, Signal};
+
+const HARK: &str = env!("CARGO_BIN_EXE_hark");
+const DEADLINE: Duration = Duration::from_secs(600);
+/// All programs that every script may use: bash and some of the coreutils.
+const PROGRAMS: &str = "bash cat cut dirname head ln mkdir mktemp od rm sleep tail tr";
+
+#[test]
+fn gossip_pair() {
+    check(
+        "gossip-pair.sh",
+        &[],
+        &["hello from A\nhello from B\n", "SQLite format 3"],
+    );
+}
+
+#[test]
+fn discovery() {
+    check(
+        "discovery.sh",
+        &[],
+        &["first-order\nsecond-order\nthird-order\n"],
+    );
+}
+
+#[test]
+fn hypercube() {
+    check(
+        "hypercube.sh",
+        &[],
+        &["kickoff\ngoal\nfull-time\n", "failover: ", " reclaims "],
+    );
+}
+
+#[test]
+fn two_modes() {
+    check(
+        "two-modes.sh",
+        &[],
+        &["300 messages", "\nfor your eyes only\n"],
+    );
+}
+
+/// Docker is not on the script's path, so it uses processes. `deploy::compose` tests the containers.
+#[test]
+fn containers() {
+    check(
+        "containers.sh",
+        &["curl"],
+        &["chat: [B, D]\nnews: [B]\n", "chat: [D]\n"],
+    );
+}
+
+#[test]
+fn a_wrong_result_fails() {
+    let Some(sandbox) = Sandbox::new(&[]) else {
+        return;
+    };
+    let faulty = sandbox.0.path().join("faulty");
+    let script =
+        format!("#!/bin/sh\n[ \"$1 $2\" != 'sub weather' ] || echo sun\nexec '{HARK}' \"$@\"\n");
+    fs::write(&faulty, script).unwrap();
+    fs::set_permissions(&faulty, fs::Permissions::from_mode(0o755)).unwrap();
+    let script = sandbox.start("gossip-pair.sh", &faulty);
+    let printed = sandbox.finish(script, 1);
+    assert!(
+        printed.contains("FAILED: expected exactly these lines: rain"),
+        "{printed}"
+    );
+}
+
+#[test]
+fn a_signal_leaves_nothing_behind() {
+    for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)] {
+        let Some(sandbox) = Sandbox::new(&[]) else {
+            return;
+        };
+        let script = sandbox.start("discovery.sh", HARK.as_ref());
+        let has_nodes = || sandbox.printed().contains("$ hark node list");
+        eventually("the nodes start", DEADLINE, has_nodes);
+        script.signal(signal).unwrap();
+        sandbox.finish(script, code);
+    }
+}
+
+fn check(name: &str, programs: &[&str], expected: &[&str]) {
+    let Some(sandbox) = Sandbox::new(programs) else {
+        return;
+    };
+    let printed = sandbox.finish(sandbox.start(name, HARK.as_ref()), 0);
+    for text in [&["$ hark serve ", "$ kill -KILL ", "\n== Done: "], expected].concat() {
+        assert!(printed.contains(text), "{text}:\n{printed}");
+    }
+}
+
+/// A directory with a script's `PATH`, its `TMPDIR` and its output.
+struct Sandbox(TempDir);
+
+impl Sandbox {
+    fn new(more_programs: &[&str]) -> Option<Self> {
+        let programs = Vec::from_iter(PROGRAMS.split(' ').chain(more_programs.iter().copied()));
+        has_programs(&programs).then_some(())?;
+        reset_signals_for_children();
+        let directory = TempDir::with_prefix("an example").unwrap();
+        let bin = directory.path().join("bin");
+        fs::create_dir(&bin).unwrap();
+        fs::create_dir(directory.path().join("tmp")).unwrap();
+        let path = search_path();
+        for name in programs {
+            let mut candidates = std::env::split_paths(&path).map(|it| it.join(name));
+            symlink(candidates.find(|it| it.is_file()).unwrap(), bin.join(name)).unwrap();
+        }
+        Some(Self(directory))
+    }
+
+    fn start(&self, name: &str, hark: &Path) -> Process {
+        let at = |name| self.0.path().join(name);
+        let mut script = Command::new(root().join("examples").join(name));
+        script
+            .env_clear()
+            .env("HARK", hark)
+            .env("PATH", at("bin"))
+            .env("TMPDIR", at("tmp"));
+        // The script must ignore its user's settings.
+        script.env("HARK_CONFIG", at("missing.toml"));
+        script.process_group(0).stdin(Stdio::null());
+        Process::start(&mut script, Some(&at("printed"))).unwrap()
+    }
+
+    fn printed(&self) -> String {
+        fs::read_to_string(self.0.path().join("printed")).unwrap()
+    }
+
+    /// Waits for the script, checks its exit code and that it has cleaned up, and returns its output.
+    #[track_caller]
+    fn finish(&self, mut script: Process, code: i32) -> String {
+        let group = Pid::from_child(&script.0);
+        eventually("the script ends", DEADLINE, || {
+            script.0.try_wait().unwrap().is_some()
+        });
+        let printed = self.printed();
+        if test_kill_process_group(group).is_ok() {
+            kill_process_group(group, Signal::KILL).unwrap();
+            unreachable!("the script left processes behind:\n{printed}");
+        }
+        assert_eq!(script.0.wait().unwrap().code(), Some(code), "{printed}");
+        let left = Vec::from_iter(fs::read_dir(self.0.path().join("tmp")).unwrap());
+        assert!(left.is_empty(), "{left:?}");
+        printed
+    }
+}
