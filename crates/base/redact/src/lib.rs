@@ -28,6 +28,7 @@ pub fn without_secrets(text: &str) -> Cow<'_, str> {
     let text = without_passwords(text);
     let mut secrets = shape::find(&text);
     secrets.extend(password::assigned(&text));
+    secrets.extend(password::in_quoted_logins(&text));
     match secrets.is_empty() {
         true => text,
         false => Cow::Owned(mask(&text, secrets)),

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use crate::shape::ends_with;
+use crate::url::password_in;
 
 /// Endings of the names of variables, options and fields that hold a secret.
 const SECRET_NAMES: [&str; 6] = [
@@ -51,6 +52,31 @@ pub(crate) fn assigned(text: &str) -> Vec<Range<usize>> {
     values
 }
 
+/// Finds the passwords of `"NAME:PASSWORD@HOST"`, as the parser of a JSON file quotes an address.
+pub(crate) fn in_quoted_logins(text: &str) -> impl Iterator<Item = Range<usize>> {
+    let (mut start, mut is_escaped) = (0, false);
+    let parts = text.split(move |letter| {
+        let is_quote = letter == '"' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        is_quote
+    });
+    parts.filter_map(move |part| {
+        let at = start;
+        start += part.len() + 1;
+        let (name, rest) = part.split_once(':')?;
+        let is_quoted = at > 0 && start <= text.len();
+        // A space follows the colon in prose, and a URL with a scheme is already masked.
+        let is_login = is_user_name(name) && !rest.starts_with(' ') && !rest.starts_with("//");
+        let password = password_in(part).filter(|_| is_quoted && is_login)?;
+        Some(at + password.start..at + password.end)
+    })
+}
+
+fn is_user_name(name: &str) -> bool {
+    let is_allowed = |it: char| it.is_alphanumeric() || "._-@".contains(it);
+    name.starts_with(char::is_alphabetic) && name.chars().all(is_allowed)
+}
+
 fn value_after(text: &str, separator: usize) -> Option<Range<usize>> {
     let (name, rest) = text.split_at_checked(separator)?;
     let (name, rest, ends): (_, _, &[char]) = match rest.strip_prefix('=') {
@@ -91,8 +117,7 @@ fn in_login(text: &str) -> Option<&str> {
         };
     }
     let (name, rest) = text.split_once(':')?;
-    let is_name = |it: char| it.is_alphanumeric() || "._-@".contains(it);
-    if !name.starts_with(char::is_alphabetic) || !name.chars().all(is_name) {
+    if !is_user_name(name) {
         return None;
     }
     let password = rest.rsplit_once('@').map_or(rest, |(password, _)| password);

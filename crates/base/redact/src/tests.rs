@@ -42,6 +42,7 @@ fn secrets_are_masked_and_the_rest_stays() {
         ("[env: HARK_PASSWORD=ABC]", "[env: HARK_PASSWORD=***"),
         ("/ws?access_token=abc&from=0", "/ws?access_token=***&from=0"),
         (r#"{"password": "a b"}"#, r#"{"password": "***"}"#),
+        (r#"["ann:a, \"b@c@h",1]"#, r#"["ann:***@h",1]"#),
         ("ws://ann:hunter2@h/", "ws://ann:***@h/"),
     ] {
         let (text, expected) = (filled(text), expected.replace("hark_***", "***"));
@@ -63,6 +64,7 @@ fn names_ids_and_paths_stay() {
         "host key SHA256:q3ZxT8/Kd0VbN5mWc7YhR2uLp9GsJ4fAe6XiO1kDtHB",
         "expected -----BEGIN PRIVATE KEY----- in the file",
         "[2001:db8::1]:7070 99999999999999999999999999999999999999999",
+        r#"{"to":"ann@example.org","text":"note: ask bob@example.org"}"#,
         "use ?access_token=TOKEN; the token: it has expired",
     ] {
         let text = filled(text);

@@ -70,73 +70,75 @@ fn rows_become_objects_and_keep_their_lines() {
     }
 }
 
+/// An input, the number of rows that are published, and a part of the error.
+const REFUSED: [(&[u8], usize, &str); 14] = [
+    (
+        b"a,b\n1,2\n3\n",
+        1,
+        "line 3 of the input: it has 1 field, but the header (line 1) has 2",
+    ),
+    (
+        b"a,b\r\"1\r\",2\r3,4,5",
+        1,
+        "line 4 of the input: it has 3 fields",
+    ),
+    (
+        b"a,b\n1,2\n1,5,\n",
+        1,
+        "line 3 of the input: it has 3 fields",
+    ),
+    (
+        b"a,b\n1,2\n3,\"4\n5,6\n",
+        1,
+        "line 3 of the input: the quote in column 2 is never closed",
+    ),
+    (
+        b"a,b\n1,\"2\n3,\"4\"\n",
+        0,
+        "line 2 of the input: the quote in column 2 is not closed at",
+    ),
+    (
+        b"a,b\n\"1\"x,2\n",
+        0,
+        "line 2 of the input: the quote in column 1 is closed before",
+    ),
+    (
+        b"a,b\n1,\"\\\"2\\\"\"\n",
+        0,
+        "line 2 of the input: the quote in column 2 is closed before",
+    ),
+    (
+        b"a,b, a\n1,2,3\n",
+        0,
+        "columns 1 and 3 of the header are both named 'a'",
+    ),
+    (
+        b"Report,,\na,b,c\n",
+        0,
+        "line 2 of the input: column 2 has a value, but no name",
+    ),
+    (
+        b"Report\n\na;b\n1;2\n",
+        0,
+        "line 3 of the input: it has 2 fields separated by ';'",
+    ),
+    (b"a;b,c\n1;2,3\n", 0, "choose with --csv-separator"),
+    (
+        b"a,b\n1,2\n3,\xfc\n",
+        1,
+        "line 3 of the input: column 2 is not UTF-8",
+    ),
+    (b"PK\x03\x04", 0, "save it as CSV"),
+    (
+        b"{\"a\":1,\"b\":2}\n{\"a\":1,\"b\":2}\n",
+        0,
+        "the input is JSON",
+    ),
+];
+
 #[test]
 fn a_doubtful_row_is_refused_after_those_before_it() {
-    let cases: [(&[u8], usize, &str); 14] = [
-        (
-            b"a,b\n1,2\n3\n",
-            1,
-            "line 3 of the input: it has 1 field, but the header (line 1) has 2",
-        ),
-        (
-            b"a,b\r\"1\r\",2\r3,4,5",
-            1,
-            "line 4 of the input: it has 3 fields",
-        ),
-        (
-            b"a,b\n1,2\n1,5,\n",
-            1,
-            "line 3 of the input: it has 3 fields",
-        ),
-        (
-            b"a,b\n1,2\n3,\"4\n5,6\n",
-            1,
-            "line 3 of the input: the quote in column 2 is never closed",
-        ),
-        (
-            b"a,b\n1,\"2\n3,\"4\"\n",
-            0,
-            "line 2 of the input: the quote in column 2 is not closed at",
-        ),
-        (
-            b"a,b\n\"1\"x,2\n",
-            0,
-            "line 2 of the input: the quote in column 1 is closed before",
-        ),
-        (
-            b"a,b\n1,\"\\\"2\\\"\"\n",
-            0,
-            "line 2 of the input: the quote in column 2 is closed before",
-        ),
-        (
-            b"a,b, a\n1,2,3\n",
-            0,
-            "columns 1 and 3 of the header are both named 'a'",
-        ),
-        (
-            b"Report,,\na,b,c\n",
-            0,
-            "line 2 of the input: column 2 has a value, but no name",
-        ),
-        (
-            b"Report\n\na;b\n1;2\n",
-            0,
-            "line 3 of the input: it has 2 fields separated by ';'",
-        ),
-        (b"a;b,c\n1;2,3\n", 0, "choose with --csv-separator"),
-        (
-            b"a,b\n1,2\n3,\xfc\n",
-            1,
-            "line 3 of the input: column 2 is not UTF-8",
-        ),
-        (b"PK\x03\x04", 0, "save it as CSV"),
-        (
-            b"{\"a\":1,\"b\":2}\n{\"a\":1,\"b\":2}\n",
-            0,
-            "the input is JSON",
-        ),
-    ];
-    for (input, rows, expected) in cases {
+    for (input, rows, expected) in REFUSED {
         let read = read(input);
         assert_eq!(read.messages.len(), rows, "{read:?}");
         assert!(
@@ -191,6 +193,17 @@ fn memory_is_bounded() {
 }
 
 proptest! {
+    #[test]
+    fn any_input_gives_the_same_rows_however_it_is_cut(
+        input in "(a|b|[,;\" \r\n]|\u{feff}|sep=){0,24}",
+        piece_bytes in 1..5_usize,
+    ) {
+        let read = |size| read_csv(input.as_bytes(), size, Some(b','));
+        let whole = read(usize::MAX);
+        prop_assert!(whole.messages.is_sorted_by(|a, b| a.0 < b.0));
+        prop_assert_eq!(whole, read(piece_bytes));
+    }
+
     #[test]
     fn written_values_are_read_back(
         rows in prop::collection::vec(["[ a,;\t\"\r\n\\\\ü]{0,6}", "[ a,;\t\"\r\n]{0,3}x"], 0..6),

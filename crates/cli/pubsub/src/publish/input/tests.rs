@@ -27,7 +27,7 @@ fn published(input: &[u8], line_options: LineOptions) -> (String, String) {
             while let Some(outcome) = reader.next_chunk() {
                 match outcome {
                     Ok(chunk) => {
-                        messages.extend(chunk.records.into_iter().map(|it| it.value.unwrap()))
+                        messages.extend(chunk.records.into_iter().map(|it| it.value.unwrap()));
                     }
                     Err(failure) => output.push_str(&format!("! {failure}")),
                 }
