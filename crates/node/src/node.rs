@@ -139,20 +139,14 @@ impl Node {
         let (main, kafka) = http.listen(plan).await?;
         broker.advertise_listeners(kafka.advertised());
         let door = door(plan, own.http, &broker, &kafka).with_node_certificates(security.report());
-        let (on_map, kafka_address) = (
-            map_listener(&control, &links),
-            kafka.bootstrap_address(&own),
-        );
+        let on_map = map_listener(&control, &links);
+        let kafka_address = kafka.bootstrap_address(&own);
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map.clone()));
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
-        tasks.spawn(notices::run(cluster));
-        tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
-        let following = membership::follow_member_list(control.clone(), links.clone());
-        tasks.spawn(following);
-        tasks.spawn(async move { join.announce_to_fenced().await });
+        spawn_cluster_tasks(&mut tasks, cluster, join);
         let handler = handler(plan, &door, &kafka_address, on_map);
         Ok(Self {
             own,
@@ -226,6 +220,14 @@ async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Res
     };
     let control = loaded.start(deps).await;
     control.map_err(StartError::control)
+}
+
+fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join: Arc<Join>) {
+    let (control, links) = (cluster.control.clone(), cluster.links.clone());
+    tasks.spawn(notices::run(cluster));
+    tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
+    tasks.spawn(membership::follow_member_list(control, links));
+    tasks.spawn(async move { join.announce_to_fenced().await });
 }
 
 impl Registration {

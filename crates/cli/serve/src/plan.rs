@@ -29,7 +29,7 @@ pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
 
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
-    let (defaults, topic_defaults) = (BrokerOptions::default(), topic_defaults(&options)?);
+    let broker = broker_options(&options)?;
     let cluster = cluster::plan(&options)?;
     let access = access::plan(&options)?;
     let shared_settings = shared::settings(&options);
@@ -45,14 +45,6 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
     check_name(&name)?;
     let sealer = read_keys(options.encryption_key_file, key_text)?;
-    let partitions = options
-        .default_partitions
-        .unwrap_or(defaults.default_partitions);
-    check_partitions(partitions)?;
-    let copies = options
-        .default_replication_factor
-        .unwrap_or(defaults.default_copies);
-    check_replication_factor(copies)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
     let kafka = kafka_option::listeners(&elements(&options.kafka), options.http.is_some())?;
@@ -86,27 +78,43 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         cluster,
         broker: BrokerOptions {
             node_name,
-            names_nodes_in_messages: true,
-            auto_create_topics: !options.no_auto_create_topics,
-            default_partitions: partitions,
-            default_copies: copies,
-            default_mode: options
-                .default_mode
-                .map_or(defaults.default_mode, ModeArg::mode),
-            preferred_leader_delay: defaults.preferred_leader_delay,
-            commit_retention: options
-                .commit_retention
-                .map_or(defaults.commit_retention, |span| span.0),
-            retention_interval: options
-                .retention_interval
-                .map_or(Ok(defaults.retention_interval), retention_interval)?,
-            initial_rebalance_delay: options
-                .rebalance_delay
-                .map_or(defaults.initial_rebalance_delay, |span| span.0),
-            slow_leader_wait: defaults.slow_leader_wait,
-            topic_defaults,
-            memory: Plan::now(),
+            ..broker
         },
+    })
+}
+
+fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
+    let (defaults, topic_defaults) = (BrokerOptions::default(), topic_defaults(options)?);
+    let partitions = options
+        .default_partitions
+        .unwrap_or(defaults.default_partitions);
+    check_partitions(partitions)?;
+    let copies = options
+        .default_replication_factor
+        .unwrap_or(defaults.default_copies);
+    check_replication_factor(copies)?;
+    Ok(BrokerOptions {
+        node_name: None,
+        names_nodes_in_messages: true,
+        auto_create_topics: !options.no_auto_create_topics,
+        default_partitions: partitions,
+        default_copies: copies,
+        default_mode: options
+            .default_mode
+            .map_or(defaults.default_mode, ModeArg::mode),
+        preferred_leader_delay: defaults.preferred_leader_delay,
+        commit_retention: options
+            .commit_retention
+            .map_or(defaults.commit_retention, |span| span.0),
+        retention_interval: options
+            .retention_interval
+            .map_or(Ok(defaults.retention_interval), retention_interval)?,
+        initial_rebalance_delay: options
+            .rebalance_delay
+            .map_or(defaults.initial_rebalance_delay, |span| span.0),
+        slow_leader_wait: defaults.slow_leader_wait,
+        topic_defaults,
+        memory: Plan::now(),
     })
 }
 
