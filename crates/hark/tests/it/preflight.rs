@@ -30,6 +30,9 @@ fn check(directory: &Path, settings: &str, code: i32, says: &str) {
 
 #[test]
 fn ports_that_collide_are_refused() {
+    if !test_support::resolves_localhost() {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let port = free(1)[0].port().to_string();
     let filled = |text: &str| text.replace("PORT", &port);

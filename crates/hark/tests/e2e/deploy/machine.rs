@@ -119,8 +119,8 @@ fn the_manual_works_as_printed_and_a_failed_step_leaves_the_service_running() {
         example("Install it, and start the node")
     ));
 
-    let steps = ["**Keys.**", "**Install.**", "**Settings.**", "**Start.**"].map(example);
-    machine.ok(&steps.concat().replace(" B C D E F G H I J", ""));
+    let steps = example("On your own machine, create the");
+    machine.ok(&steps.replace(" B C D E F G H I J", ""));
     an_upgrade_waits_for_dpkg(machine);
     tls_is_rolled_out(machine);
 }

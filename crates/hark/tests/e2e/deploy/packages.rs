@@ -123,14 +123,9 @@ fn the_tarball_runs_the_job(shell: &Shell) {
 }
 
 fn a_fleet_is_set_up_and_upgraded(shell: &Shell) {
-    let steps = ["**Keys.**", "**Install.**", "**Settings.**", "**Start.**"].map(example);
-    shell.ok(&format!(
-        "export HARK_FLEET_FILE=peers.json\n{}",
-        steps
-            .concat()
-            .replace("--nodes 10", "--nodes 3")
-            .replace(" D E F G H I J", "")
-    ));
+    let steps = example("On your own machine, create the");
+    let steps = steps.replace("--nodes 10", "--nodes 3");
+    shell.ok(&steps.replace(" D E F G H I J", ""));
     let refused = shell.exits(1, &format!("hark fleet -f peers.json upgrade '{HARK}'"));
     assert!(
         refused.out.contains("needs the Debian package"),
