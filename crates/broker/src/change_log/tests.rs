@@ -150,7 +150,8 @@ fn large_changes_make_few_lines_and_only_replicas_log_the_in_sync_set() {
     assert_eq!(
         lines,
         [
-            "failover: node 2 takes over 5100 partitions from node 1, which is down or stopping: elsewhere/0, elsewhere/1, elsewhere/2, elsewhere/3, elsewhere/4 and 5095 more",
+            "failover: node 2 takes over 5000 partitions from node 1, which is down or stopping: t1/0, t1/1, t1/2, t1/3, t1/4 and 4995 more",
+            "failover: node 3 takes over 100 partitions from node 1, which is down or stopping: elsewhere/0, elsewhere/1, elsewhere/2, elsewhere/3, elsewhere/4 and 95 more",
             "node 1 is no longer in sync for 5000 partitions: t1/0, t1/1, t1/2, t1/3, t1/4 and 4995 more"
         ]
     );

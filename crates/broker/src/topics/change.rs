@@ -222,7 +222,7 @@ impl Topics {
         if let Some(Some(copies)) = changes.copies {
             self.check_replication_factor(copies)?;
         }
-        let kept_min = changes.copies.and(topic.copies().in_sync_min);
+        let kept_min = changes.copies.and_then(|_| topic.copies().in_sync_min);
         if let Some(min) = changes.in_sync_min.unwrap_or(kept_min)
             && topic.needs_leaders()
         {
