@@ -109,44 +109,47 @@ impl JoinTransport for JoinClient {
     fn join(
         &self,
         peer: PeerAddress,
-        members: Vec<PeerAddress>,
+        others: Vec<PeerAddress>,
     ) -> BoxFuture<'static, Result<Joined, StartError>> {
-        Box::pin(self.clone().join_through(peer, members))
+        Box::pin(self.clone().join_through(peer, others))
     }
 }
 
 impl JoinClient {
     async fn join_through(
-        mut self,
+        self,
         peer: PeerAddress,
-        members: Vec<PeerAddress>,
+        others: Vec<PeerAddress>,
     ) -> Result<Joined, StartError> {
-        let mut offer = match self.id_offer(&peer).await {
-            Ok(offer) => offer,
+        let joined = match self.id_offer(&peer).await {
+            Ok(Some(offer)) => return self.accept(offer, &peer).await,
+            Ok(None) => self.register(&peer).await,
             Err(error) => return Ok(Err(NotJoined::NotNow(error.why))),
         };
-        // During a rolling upgrade, only some members make offers.
-        for other in members.iter().filter(|other| **other != peer) {
-            if offer.is_none() {
-                offer = self.id_offer(other).await.ok().flatten();
+        if is_id_unavailable(&joined) {
+            // During a rolling upgrade, only some members make offers.
+            for other in others.iter().filter(|other| **other != peer) {
+                if let Ok(Some(offer)) = self.id_offer(other).await {
+                    return self.accept(offer, &peer).await;
+                }
             }
         }
-        if let (Some(offer), Some(request)) = (offer, self.id_request.take()) {
-            self.registration.id = offer.id();
-            if let (Some(id), Some(certified)) = (offer.id(), self.certified_id)
-                && id != certified
-            {
-                let name = request.name;
-                return Err(StartError::NeedsCertificate { name, id });
-            }
+        Ok(joined)
+    }
+
+    /// Registers with the offered id.
+    async fn accept(mut self, offer: IdOffer, peer: &PeerAddress) -> Result<Joined, StartError> {
+        self.registration.id = offer.id();
+        if let (Some(id), Some(request)) = (offer.id(), self.id_request.take())
+            && self.certified_id.is_some_and(|certified| certified != id)
+        {
+            let name = request.name;
+            return Err(StartError::NeedsCertificate { name, id });
         }
-        Ok(match (offer, self.register(&peer).await) {
-            (
-                Some(IdOffer::Free(id)),
-                Ok(Err(Refusal::IdTaken(..) | Refusal::OtherDisk { .. } | Refusal::Removed(_))),
-            ) => Err(NotJoined::NotNow(format!(
-                "another node has just got id {id}"
-            ))),
+        Ok(match (offer, self.register(peer).await) {
+            (IdOffer::Free(id), joined) if is_id_unavailable(&joined) => Err(NotJoined::NotNow(
+                format!("another node has just got id {id}"),
+            )),
             (_, joined) => joined,
         })
     }
@@ -167,6 +170,15 @@ impl JoinClient {
         let response = response.map_err(|no| NotJoined::NotNow(no.why))?;
         decode_joined(&response).map_err(|error| NotJoined::NotNow(error.to_string()))?
     }
+}
+
+const fn is_id_unavailable(joined: &Joined) -> bool {
+    matches!(
+        joined,
+        Ok(Err(Refusal::IdTaken(..)
+            | Refusal::OtherDisk { .. }
+            | Refusal::Removed(_)))
+    )
 }
 
 fn call(

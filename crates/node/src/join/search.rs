@@ -31,11 +31,11 @@ pub(crate) trait JoinTransport: Send + Sync + 'static {
         request: ProbeRequest,
     ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>>;
 
-    /// Sends the join request to `peer`, which is one of `members`.
+    /// Sends the join request to `peer`. `others` may be asked for an id.
     fn join(
         &self,
         peer: PeerAddress,
-        members: Vec<PeerAddress>,
+        others: Vec<PeerAddress>,
     ) -> BoxFuture<'static, Result<Joined>>;
 }
 
@@ -181,8 +181,9 @@ impl Search {
         cluster: ClusterId,
         through: Vec<PeerAddress>,
     ) -> Result<Option<SearchOutcome>> {
-        for peer in through.clone() {
-            match self.transport.join(peer.clone(), through.clone()).await? {
+        let others = self.seeker.formation.lock().others();
+        for peer in through {
+            match self.transport.join(peer.clone(), others.clone()).await? {
                 Ok(Ok(outcome)) => {
                     tracing::info!(%cluster, through = %peer, "joined a cluster");
                     return Ok(Some(SearchOutcome::Joined(outcome)));
