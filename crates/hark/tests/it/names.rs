@@ -184,14 +184,24 @@ fn load_sends_through_a_named_node_and_reports_show_names() {
 #[test]
 fn every_log_names_the_nodes_of_a_failover() {
     let (directory, nodes) = cluster();
-    let created = nodes[0].json(&["topic", "create", "sports", "--rf", "2"]);
-    let replicas = &created["partitions"][0]["replicas"];
-    let [from, to] = [0, 1].map(|at| usize::try_from(replicas[at].as_u64().unwrap()).unwrap());
-    nodes[from].ok(&["pub", "sports", "goal"]);
-    let names = ["A", "B", "C"];
-    eventually("all nodes are voters", TIMEOUT, || {
-        !nodes[0].ok(&["node", "list"]).contains("learner")
+    // A failover needs a majority without the leader, so the change of the voters must be complete.
+    for node in &nodes {
+        eventually("all nodes are voters", TIMEOUT, || {
+            let cluster = node.json(&["node", "list"]);
+            cluster["voters_changing"] != true
+                && (0..3).all(|id| cluster["nodes"][id]["role"] == "voter")
+        });
+    }
+    nodes[0].ok(&["topic", "create", "sports", "--rf", "2"]);
+    let mut partition = json!(null);
+    eventually("both replicas are in sync", TIMEOUT, || {
+        partition = nodes[0].json(&["topic", "describe", "sports"])["partitions"][0].take();
+        ["replicas", "isr"].map(|it| partition[it].as_array().unwrap().len()) == [2, 2]
     });
+    let [from, to] =
+        [0, 1].map(|at| usize::try_from(partition["replicas"][at].as_u64().unwrap()).unwrap());
+    assert_eq!(partition["leader"], from);
+    let names = ["A", "B", "C"];
     nodes[from].signal("KILL");
     let taken = format!("failover: node {to} ({}) takes over", names[to]);
     let lost = format!("from node {from} ({}), which is down", names[from]);
