@@ -28,8 +28,9 @@ pub use self::access::AccessError;
 pub use self::causes::{
     InvalidGrowth, InvalidSetting, Limit, NotRegistered, StoreFailure, TopicRef,
 };
-pub use self::denied::{COPY_SOURCES_MAX, 
-    Denied, LoginError, MissingRight, OwnedResource, PermissionError, RequiredRight,
+pub use self::denied::{
+    COPY_SOURCES_MAX, Denied, LoginError, MissingRight, OwnedResource, PermissionError,
+    RequiredRight,
 };
 pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
 pub use self::outage::Outage;

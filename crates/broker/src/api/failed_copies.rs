@@ -8,11 +8,11 @@ use model::limits::GROUP_NAME_BYTES_MAX;
 use model::{Header, Record, TopicName};
 use wire::batch::Records;
 
+use crate::error::COPY_SOURCES_MAX;
+
 /// The prefix of the headers that describe a failure.
 pub(crate) const FAILURE_PREFIX: &str = "hark-failed-";
 const QUEUE_HEADER: &[u8] = b"hark-failed-queue";
-/// Each source may cost a call to a coordinator.
-pub(crate) const COPY_SOURCES_MAX: usize = 256;
 
 /// The queue that a copy in a failed topic names, and that queue's topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,8 +8,8 @@ use model::TopicName;
 use super::Operation::Write;
 use super::Resource::Topic;
 use super::{Call, Client};
-use crate::api::{COPY_SOURCES_MAX, CopySource, FailedCopies};
-use crate::error::{Denied, GroupError, Outage, PermissionError, PublishError};
+use crate::api::{CopySource, FailedCopies};
+use crate::error::{COPY_SOURCES_MAX, Denied, GroupError, Outage, PermissionError, PublishError};
 use crate::services::Services;
 
 impl Client {

@@ -6,6 +6,9 @@ use login::{Operation, Resource, operation_name};
 use model::TopicName;
 use thiserror::Error;
 
+/// The number of queues that the records of one publish may name as their source. Each may cost a call to a coordinator.
+pub const COPY_SOURCES_MAX: usize = 256;
+
 /// A request that the client may not make. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Denied {
@@ -75,7 +78,7 @@ pub enum PermissionError {
     )]
     FailedCopy(Box<TopicName>),
     #[error(
-        "the hark-failed-* headers of one request may name at most {max} queues; send fewer records at once", max = crate::api::COPY_SOURCES_MAX
+        "the hark-failed-* headers of one request may name at most {COPY_SOURCES_MAX} queues; send fewer records at once"
     )]
     TooManyFailedCopies,
     #[error(
