@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use catalog::Encryption;
 use control::{Control, ControlDeps, Loaded, Member};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
@@ -30,7 +29,7 @@ use crate::membership::{self, Membership};
 use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
 use crate::ports::{NodeAddresses, Ports};
-use crate::storage;
+use crate::storage::{self, PendingStore};
 use crate::transport::{Links, services};
 
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -100,11 +99,8 @@ impl Node {
         let control = start_control(loaded, &links, clock).await?;
         storage::record_boot(plan, &control).await?;
 
-        // The store recovers while the node joins its cluster. A new node without a key waits until it is admitted,
-        // because opening the store would make its data directory unencrypted for good.
-        let may_be_refused =
-            control.identity().member.is_none() && plan.encryption() == Encryption::Off;
-        let store = (!may_be_refused).then(|| storage::recover(plan, Arc::clone(&disk)));
+        // The store recovers while the node joins its cluster.
+        let store = PendingStore::begin(plan, disk, control.identity().member.is_some()).await?;
         let join = Join::new(&plan.cluster, &own, &control, &links, clock, on_wait);
         let join = Arc::new(join.with_certified_id(security.node()));
         let opened = services::serve(ports.peer, &join)?;
@@ -130,9 +126,7 @@ impl Node {
             links: links.clone(),
             progress: join.progress.clone(),
         });
-        let store = store.unwrap_or_else(|| storage::recover(plan, disk));
-        let store = registration.unless_failed(store).await?;
-        let store = store.map_err(StartError::during("open the store"))??;
+        let store = registration.unless_failed(store.finish(plan)).await??;
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send((broker.rpc(), broker.monitor())));
 

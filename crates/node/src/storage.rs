@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use broker::environment::Cluster;
 use broker::{Broker, StandaloneCluster};
+use catalog::Encryption;
 use control::{Control, ControlOptions, Loaded, Timings};
 use files::data_directory::{ENGINE_MARKER, NODE_LOCK};
 use futures_util::future::BoxFuture;
 use memory::Plan;
 use seglog::disk::{Disk as _, RealDisk};
 use seglog::log::{LogOptions, LogStore};
+use seglog::seal::KEY_CHECK_FILE;
 use seglog::{Sealer, SqliteOptions, SqliteStore, Store, StoreError};
 use system::{OsEntropy, SystemClock};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -84,8 +86,47 @@ pub(crate) async fn record_boot(plan: &NodePlan, control: &Control) -> Result {
         .map_err(StartError::BrokerDatabase)
 }
 
+/// A store that is opened while its node joins the cluster.
+pub(crate) enum PendingStore {
+    Deferred(Arc<RealDisk>),
+    Recovering(JoinHandle<Result<Arc<dyn Store>>>),
+    Open(Arc<dyn Store>),
+}
+
+impl PendingStore {
+    /// Must precede the registration request, which announces the node's encryption.
+    pub(crate) async fn begin(
+        plan: &NodePlan,
+        disk: Arc<RealDisk>,
+        is_member: bool,
+    ) -> Result<Self> {
+        let has_store = plan.data.join(ENGINE_MARKER).exists();
+        let is_encrypted = plan.data.join(KEY_CHECK_FILE).exists();
+        if has_store && is_encrypted != plan.sealer.is_some() {
+            // This start will almost certainly fail, and must do so before the cluster records a wrong announcement.
+            return Self::Deferred(disk).finish(plan).await.map(Self::Open);
+        }
+        // The cluster may refuse a new node that has no key. Opening the store would make it unencrypted for good.
+        Ok(match !is_member && plan.encryption() == Encryption::Off {
+            true => Self::Deferred(disk),
+            false => Self::Recovering(recover(plan, disk)),
+        })
+    }
+
+    pub(crate) async fn finish(self, plan: &NodePlan) -> Result<Arc<dyn Store>> {
+        let recovery = match self {
+            Self::Deferred(disk) => recover(plan, disk),
+            Self::Recovering(recovery) => recovery,
+            Self::Open(store) => return Ok(store),
+        };
+        recovery
+            .await
+            .map_err(StartError::during("open the store"))?
+    }
+}
+
 /// Opens the store on a blocking thread, because recovery may take long.
-pub(crate) fn recover(plan: &NodePlan, disk: Arc<RealDisk>) -> JoinHandle<Result<Arc<dyn Store>>> {
+fn recover(plan: &NodePlan, disk: Arc<RealDisk>) -> JoinHandle<Result<Arc<dyn Store>>> {
     let (data, engine) = (plan.data.clone(), plan.engine);
     let sealer = plan.sealer.clone();
     spawn_blocking(move || open(engine, &data, disk, sealer))
@@ -109,9 +150,7 @@ pub fn standalone_broker(plan: &NodePlan) -> BoxFuture<'_, Result<Broker>> {
     Box::pin(async move {
         let clock = SystemClock::new();
         let disk = directory(&plan.data)?;
-        let store = recover(plan, disk)
-            .await
-            .map_err(StartError::during("open the store"))??;
+        let store = PendingStore::Deferred(disk).finish(plan).await?;
         let alone = StandaloneCluster::open(&plan.data, Arc::new(clock), Arc::new(OsEntropy)).await;
         open_broker(plan, store, alone.map_err(StartError::Broker)?, clock).await
     })

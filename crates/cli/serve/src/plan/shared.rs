@@ -38,9 +38,12 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
         options.default_replication_factor,
     );
     all.values("retention", options.retention);
-    all.values("retention-bytes", options.retention_bytes);
-    all.values("segment-bytes", options.segment_bytes);
-    all.values("max-message-bytes", options.max_message_bytes);
+    all.values("retention-bytes", options.retention_bytes.map(|it| it.0));
+    all.values("segment-bytes", options.segment_bytes.map(|it| it.0));
+    all.values(
+        "max-message-bytes",
+        options.max_message_bytes.map(|it| it.0),
+    );
     all.values("retention-interval", options.retention_interval);
     all.values("commit-retention", options.commit_retention);
     all.values("rebalance-delay", options.rebalance_delay);
@@ -79,7 +82,7 @@ mod tests {
         let given = "store=sqlite encryption-key-file=/k tls-cert=/c tls-key=/p tls-client-ca=/a tls-only require-login \
             allow-host=*.a.example allow-host=* allow-origin=https://*.b.example:* allow-origin=http://c:81 \
             trusted-proxy=10.0.0.0/24 no-ui no-auto-create-topics default-partitions=4 default-mode=gossip \
-            default-replication-factor=2 retention=7d retention-bytes=1GiB segment-bytes=2MiB max-message-bytes=100001 \
+            default-replication-factor=2 retention=7d retention-bytes=1073741825 segment-bytes=2097152 max-message-bytes=100001 \
             retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1";
         let given = Vec::from_iter(given.split(' '));
         let serve = ServeOptions::augment_args(Command::new("serve").no_binary_name(true));

@@ -29,6 +29,7 @@ async fn the_cluster_is_shown_in_the_status_and_alone() {
     let alone = &cluster["nodes"][0];
     let expected = json!({
         "id": 0, "corner": "000", "liveness": "alive", "since": alone["since"], "controller": true,
+        "encrypted": false,
         "role": "voter", "state": "active", "fenced": false, "neighbours": [], "peer": "",
         "http": "", "slot": 0, "incarnation": alone["incarnation"], "health": "ok", "disk": alone["disk"],
     });
