@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -129,11 +129,20 @@ impl LookupCache {
 }
 
 fn resolve_with_system(name: &str) -> io::Result<Vec<SocketAddr>> {
-    let found: Vec<SocketAddr> = name.to_socket_addrs()?.collect();
+    let found = name.to_socket_addrs().map(Vec::from_iter);
+    let found = found.or_else(|error| loopback_for(name).map(|it| vec![it]).ok_or(error))?;
     if found.is_empty() {
         return Err(io::Error::other("the name has no address"));
     }
     Ok(found)
+}
+
+/// Resolves `localhost:PORT` (RFC 6761, section 6.3), which a system without `/etc/hosts` cannot.
+fn loopback_for(name: &str) -> Option<SocketAddr> {
+    let (host, port) = name.rsplit_once(':')?;
+    let address = (Ipv4Addr::LOCALHOST, port.parse().ok()?);
+    host.eq_ignore_ascii_case("localhost")
+        .then(|| address.into())
 }
 
 #[cfg(test)]
@@ -186,8 +195,12 @@ mod tests {
     async fn ip_addresses_need_no_lookup() {
         let found = look_up("[::1]:7").await.unwrap();
         assert_eq!(found, ["[::1]:7".parse().unwrap()]);
-        if test_support::resolves_localhost() {
-            assert!(!look_up("localhost:7").await.unwrap().is_empty());
-        }
+    }
+
+    #[tokio::test]
+    async fn localhost_needs_no_hosts_file() {
+        assert!(!look_up("localhost:7").await.unwrap().is_empty());
+        assert_eq!(loopback_for("LocalHost:7"), "127.0.0.1:7".parse().ok());
+        assert_eq!(loopback_for("localhost.example:7"), None);
     }
 }

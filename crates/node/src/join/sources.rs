@@ -106,9 +106,6 @@ mod tests {
 
     #[tokio::test]
     async fn names_are_looked_up_and_numbers_are_not() {
-        if !test_support::resolves_localhost() {
-            return;
-        }
         let list = ["localhost:1", "192.0.2.1:2"].map(|text| text.parse().unwrap());
         let sources = PeerSources {
             list: list.to_vec(),
