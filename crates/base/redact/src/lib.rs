@@ -3,9 +3,12 @@
 //! Tokens and keys are recognised by their shape, also when they are truncated or mistyped. Passwords have no shape: they
 //! are recognised by their context, such as a URL, or because the process has [registered](register) them.
 //!
+//! [`escape`] and [`mentions`] prepare the same texts for their reader.
+//!
 //! Data, such as messages and new tokens, never passes through this crate.
 
 pub mod escape;
+pub mod mentions;
 mod password;
 mod registry;
 mod shape;

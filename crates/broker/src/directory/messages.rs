@@ -12,7 +12,7 @@ static NAMES: RwLock<BTreeMap<NodeId, String>> = RwLock::new(BTreeMap::new());
 /// [`BrokerOptions::names_nodes_in_messages`](crate::BrokerOptions::names_nodes_in_messages).
 pub fn with_node_names(message: &str) -> String {
     let names = NAMES.read();
-    model::name_nodes(message, |id| names.get(&id).map(String::as_str))
+    redact::mentions::name_nodes(message, |id| names.get(&NodeId(id)).map(String::as_str))
 }
 
 pub(super) fn set_names(names: BTreeMap<NodeId, String>) {

@@ -197,7 +197,7 @@ fn lost_majority(status: &StatusAnswer) -> Option<String> {
     }
     let silent = status.cluster.silent_voters.iter().copied().map(NodeId);
     let lost = majority::lost(&silent.collect::<Vec<_>>());
-    let mut lost = model::name_nodes(&lost, |id| node_name(&status.cluster, id.0));
+    let mut lost = redact::mentions::name_nodes(&lost, |id| node_name(&status.cluster, id));
     if let Some(first) = lost.get_mut(..1) {
         first.make_ascii_uppercase();
     }

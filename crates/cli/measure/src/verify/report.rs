@@ -129,8 +129,9 @@ impl Report {
                 .get(&format!("node {id}"))
                 .map(String::as_str)
         };
-        let mut row =
-            |name: &str, value: String| table.row([name, &model::name_nodes(&value, name_of)]);
+        let mut row = |name: &str, value: String| {
+            table.row([name, &redact::mentions::name_nodes(&value, name_of)])
+        };
         row(
             "acknowledged",
             format!(

@@ -239,6 +239,7 @@ impl State {
 
 fn options(scenario: Scenario) -> BrokerOptions {
     BrokerOptions {
+        names_nodes_in_messages: false,
         node_name: None,
         auto_create_topics: scenario == Scenario::NewTopics,
         default_partitions: 1,

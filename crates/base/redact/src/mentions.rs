@@ -3,10 +3,6 @@
 //! Most of the code that writes `node 2 is down` knows only ids, and the text may come from another node. So names are
 //! added once, where a message leaves the program.
 
-use alloc::string::{String, ToString as _};
-
-use crate::NodeId;
-
 /// The words that precede one id.
 const BEFORE_ONE: [&str; 2] = ["node ", "Node "];
 /// The words that precede a list of ids.
@@ -15,7 +11,7 @@ const LIST_SEPARATORS: [&str; 2] = [", ", " and "];
 
 /// Rewrites `node 2` to `node 2 (C)`, and `nodes 1 and 2` to `nodes 1 (B) and 2 (C)`. Leaves quoted words, options and ids
 /// that are already followed by their name unchanged.
-pub fn name_nodes<'a>(text: &str, name_of: impl Fn(NodeId) -> Option<&'a str>) -> String {
+pub fn name_nodes<'a>(text: &str, name_of: impl Fn(u16) -> Option<&'a str>) -> String {
     let (mut named, mut rest) = (String::with_capacity(text.len()), text);
     let mut is_in_list = false;
     while let Some((before, from_digits)) = rest
@@ -30,7 +26,7 @@ pub fn name_nodes<'a>(text: &str, name_of: impl Fn(NodeId) -> Option<&'a str>) -
         let is_mention = is_in_list || ends_with_word(&named, &BEFORE_ONE);
         named.push_str(digits);
         rest = after;
-        let id = digits.parse().ok().map(NodeId);
+        let id = digits.parse::<u16>().ok();
         let id = id.filter(|id| is_mention && id.to_string() == digits && ends_word(after));
         if let Some(name) = id.and_then(&name_of) {
             let suffix = [" (", name, ")"].concat();
@@ -57,7 +53,7 @@ mod tests {
     use super::*;
 
     fn named(text: &str) -> String {
-        name_nodes(text, |id| ["A", "B", "010"].get(usize::from(id.0)).copied())
+        name_nodes(text, |id| ["A", "B", "010"].get(usize::from(id)).copied())
     }
 
     #[test]
