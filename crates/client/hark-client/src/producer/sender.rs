@@ -166,6 +166,8 @@ impl BatchSender {
         let in_flight = InFlightGuard::new(self, batch);
         loop {
             let tried = Instant::now();
+            // A predecessor may complete between the rejection of this attempt and the arrival of that response.
+            let had_predecessor = in_flight.has_predecessor();
             let answer = match batch.has_id {
                 true => self.call(&request).await.map(of_one_record),
                 false => self.call::<BatchReceipt>(&request).await,
@@ -181,7 +183,9 @@ impl BatchSender {
                 }
                 Err(error) => error,
             };
-            if in_flight.is_early(&error) && !self.stopped.load(Relaxed) {
+            let is_early = error.code() == Some(ErrorCode::OutOfOrderSequence)
+                && (had_predecessor || in_flight.has_predecessor());
+            if is_early && !self.stopped.load(Relaxed) {
                 tokio::time::sleep(OUT_OF_ORDER_DELAY).await;
                 continue;
             }
@@ -245,12 +249,11 @@ impl<'a> InFlightGuard<'a> {
         Self { producer, batch }
     }
 
-    /// Returns whether the batch was rejected only because an earlier batch is still in flight.
-    fn is_early(&self, error: &CallError) -> bool {
+    /// Returns whether an earlier batch of the same partition is in flight.
+    fn has_predecessor(&self) -> bool {
         let (partition, _) = self.batch;
         let in_flight = self.producer.in_flight.lock();
-        let before = in_flight.range((partition, 0)..self.batch).next();
-        error.code() == Some(ErrorCode::OutOfOrderSequence) && before.is_some()
+        in_flight.range((partition, 0)..self.batch).next().is_some()
     }
 }
 
@@ -304,3 +307,6 @@ async fn register(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
