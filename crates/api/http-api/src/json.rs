@@ -83,7 +83,9 @@ fn whole_number(text: &[u8], error: &serde_json::Error) -> Option<(Range<usize>,
         return None;
     }
     // Pad with spaces so that later errors still report the original columns.
-    Some((place, format!("{value:<length$}")))
+    let whole = value.to_string();
+    let padding = " ".repeat(length.saturating_sub(whole.len()));
+    Some((place, whole + &padding))
 }
 
 /// Parses JSON, rewriting integral floats where an integer is expected. On failure, also returns the text that the
@@ -217,6 +219,13 @@ mod tests {
         );
         assert_eq!(request.config.retention_ms, Some(60_000));
         assert_eq!(request.config.segment_bytes, Some(1 << 20));
+    }
+
+    #[test]
+    fn a_fraction_may_have_any_length() {
+        let text = format!(r#"{{"name":"t","partitions":3.{}}}"#, "0".repeat(70_000));
+        let request: CreateTopicRequest = read_json(text.as_bytes()).unwrap();
+        assert_eq!(request.partitions, Some(3));
     }
 
     /// Each repair parses the whole input again, so without a limit a long list of floats would take hours.

@@ -156,10 +156,10 @@ impl Table {
 }
 
 fn aligned(row: &[String], widths: &[usize]) -> String {
-    let cells = row
-        .iter()
-        .zip(widths)
-        .map(|(cell, &width)| format!("{cell:<width$}"));
+    // `format!` panics at a width above 65,535.
+    let padding = |cell: &str, width: usize| " ".repeat(width - cell.chars().count());
+    let cells = row.iter().zip(widths);
+    let cells = cells.map(|(cell, &width)| cell.clone() + &padding(cell, width));
     cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
 }
 
@@ -186,6 +186,14 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
+
+    #[test]
+    fn a_cell_may_have_any_length() {
+        let (mut table, long) = (Table::default(), "7".repeat(70_000));
+        table.row(["a", "b"]);
+        table.row(["missing", &long]);
+        assert_eq!(table.text(), format!("a        b\nmissing  {long}"));
+    }
 
     #[test]
     fn contents_are_text_on_a_terminal_and_their_own_bytes_elsewhere() {
