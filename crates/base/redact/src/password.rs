@@ -113,7 +113,7 @@ fn in_login(text: &str) -> Option<&str> {
         return match rest.rsplit_once('@') {
             Some((login, _)) => Some(login.split_once(':')?.1),
             // Without an `@`, the URL may be a login whose host was left out: `http://NAME:PASSWORD`.
-            None => in_login(rest.split(['/', ',']).next()?),
+            None => in_login(rest.split(',').next()?),
         };
     }
     let (name, rest) = text.split_once(':')?;

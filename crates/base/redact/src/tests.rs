@@ -98,11 +98,8 @@ fn passwords_in_arguments_are_masked_in_messages() {
         ("HARK_PASSWORD", "Hunter2!", "***"),
         ("data", "ann:Hunter2!", "ann:***"),
         ("data", "ann:sesame", "***"),
-        (
-            "server",
-            "https://ann:Hunter2!/hark",
-            "https://ann:***/hark",
-        ),
+        ("server", "https://ann:Hunter2!/hark", "https://ann:***"),
+        ("server", "https://ann:Tr0ub/4dor&3", "https://ann:***"),
         ("server", "https://ann:sesame", "***"),
         (
             "server",
