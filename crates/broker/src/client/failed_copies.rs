@@ -1,7 +1,8 @@
 //! Keeps a queue's failed topic from bypassing the right to write to the queue's topic.
 //!
 //! A redrive recognises a queue's copies by their headers alone. Publishing such a record to the failed topic therefore
-//! adds a message to the queue. Other topics accept it, so that failed messages can be archived.
+//! adds a message to the queue. So would one that is in flight while its topic becomes the failed topic. Only a queue that
+//! has another failed topic lets it pass, so that failed messages can be archived.
 
 use model::TopicName;
 
@@ -22,7 +23,10 @@ impl Client {
     ) -> Result<(), PublishError> {
         for source in self.unwritable_sources(copies)? {
             let services = self.authorize(Write, Topic(target))?;
-            if failed_topic_of(services, &source.queue).await?.as_ref() == Some(target) {
+            if failed_topic_of(services, &source.queue)
+                .await?
+                .is_none_or(|it| it == *target)
+            {
                 return Err(denied(source).into());
             }
         }

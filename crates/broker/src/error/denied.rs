@@ -74,7 +74,7 @@ pub enum PermissionError {
     )]
     QueueWithoutTopic,
     #[error(
-        "a redrive would deliver a record with these hark-failed-* headers as a message of topic '{0}', so it needs the right 'write' on that topic too"
+        "a redrive could deliver a record with these hark-failed-* headers as a message of topic '{0}', so it needs the right 'write' on that topic too"
     )]
     FailedCopy(Box<TopicName>),
     #[error(

@@ -106,9 +106,13 @@ async fn a_writer_of_the_failed_topic_cannot_add_a_message_to_the_queue() {
         "not_authorized"
     );
 
-    for (to, queue) in [("archive", "q"), ("dead", "unknown"), ("dead", "")] {
-        ann.publish(publish(to, queue), Acks::Usual).await.unwrap();
-    }
+    // This queue may be created while the publish is in flight.
+    let early = ann.publish(publish("archive", "later"), Acks::Usual);
+    assert_eq!(error_code!(early), "not_authorized");
+
+    ann.publish(publish("archive", "q"), Acks::Usual)
+        .await
+        .unwrap();
     assert_eq!(ann.redrive("q", None).await.unwrap().count, 0);
     take(&node.broker, []).await;
 }
