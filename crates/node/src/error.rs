@@ -110,7 +110,9 @@ pub enum StartError {
     /// The handshake with a member showed that this process cannot take part in the cluster.
     #[error("{}", .0.reason)]
     Rejected(Rejection),
-    /// The node may not join its peers, for this reason.
+    #[error(transparent)]
+    Unencrypted(#[from] catalog::EncryptionRequired),
+    /// A member permanently denied the join request, with this message.
     #[error("{0}")]
     JoinDenied(String),
     #[error(

@@ -223,8 +223,7 @@ impl Join {
 
     async fn found(&self) -> Result<JoinOutcome> {
         let peers = self.configured_peers();
-        let checked = encryption::check_founder(&self.control, self.links.peers(), peers).await;
-        checked.map_err(|why| StartError::JoinDenied(why.to_string()))?;
+        encryption::check_founder(&self.control, self.links.peers(), peers).await?;
         let mut reported = String::new();
         let mut founded = self.control.found(&self.introduction).await;
         while let Err(ControlError::Unavailable(why)) = founded {

@@ -100,7 +100,7 @@ impl Node {
         storage::record_boot(plan, &control).await?;
 
         // The store recovers while the node joins its cluster.
-        let store = PendingStore::begin(plan, disk, control.identity().member.is_some()).await?;
+        let store = PendingStore::begin(plan, disk).await?;
         let join = Join::new(&plan.cluster, &own, &control, &links, clock, on_wait);
         let join = Arc::new(join.with_certified_id(security.node()));
         let opened = services::serve(ports.peer, &join)?;
@@ -126,6 +126,7 @@ impl Node {
             links: links.clone(),
             progress: join.progress.clone(),
         });
+        store.check_encryption(&control.view())?;
         let store = registration.unless_failed(store.finish(plan)).await??;
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send((broker.rpc(), broker.monitor())));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use broker::environment::Cluster;
 use broker::{Broker, StandaloneCluster};
-use catalog::Encryption;
+use catalog::{Catalog, Encryption, EncryptionRequired};
 use control::{Control, ControlOptions, Loaded, Timings};
 use files::data_directory::{ENGINE_MARKER, NODE_LOCK};
 use futures_util::future::BoxFuture;
@@ -95,11 +95,7 @@ pub(crate) enum PendingStore {
 
 impl PendingStore {
     /// Must precede the registration request, which announces the node's encryption.
-    pub(crate) async fn begin(
-        plan: &NodePlan,
-        disk: Arc<RealDisk>,
-        is_member: bool,
-    ) -> Result<Self> {
+    pub(crate) async fn begin(plan: &NodePlan, disk: Arc<RealDisk>) -> Result<Self> {
         let has_store = plan.data.join(ENGINE_MARKER).exists();
         let is_encrypted = plan.data.join(KEY_CHECK_FILE).exists();
         if has_store && is_encrypted != plan.sealer.is_some() {
@@ -107,10 +103,18 @@ impl PendingStore {
             return Self::Deferred(disk).finish(plan).await.map(Self::Open);
         }
         // The cluster may refuse a new node that has no key. Opening the store would make it unencrypted for good.
-        Ok(match !is_member && plan.encryption() == Encryption::Off {
+        Ok(match !has_store && plan.encryption() == Encryption::Off {
             true => Self::Deferred(disk),
             false => Self::Recovering(recover(plan, disk)),
         })
+    }
+
+    /// Refuses to create an unencrypted store in a cluster that encrypts. A member of an earlier release admits any node.
+    pub(crate) fn check_encryption(&self, catalog: &Catalog) -> Result {
+        match self {
+            Self::Deferred(_) if catalog.encrypts() => Err(EncryptionRequired::NoKey.into()),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) async fn finish(self, plan: &NodePlan) -> Result<Arc<dyn Store>> {

@@ -42,6 +42,7 @@ pub(crate) fn failure(error: StartError) -> Failure {
         | Registration(ControlError::Abandoned(_))
         | Refused(_)
         | Rejected(_)
+        | Unencrypted(_)
         | JoinDenied(_)
         | PeersOfOtherCluster(_)
         | PeersOfSeveralClusters(..) => Exit::Refused,

@@ -77,7 +77,8 @@ impl Catalog {
         (!ids.is_empty() && self.encrypts()).then_some(UnencryptedNodes(ids))
     }
 
-    fn encrypts(&self) -> bool {
+    /// Returns true if any node encrypts its records.
+    pub fn encrypts(&self) -> bool {
         let mut nodes = self.nodes();
         nodes.any(|node| Encryption::of(node.boot) == Some(Encryption::On))
     }

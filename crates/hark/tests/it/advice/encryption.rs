@@ -96,6 +96,18 @@ fn a_node_without_a_key_is_refused_and_joins_once_it_has_one() {
     assert_eq!(encrypted(&first), json!([true, true]));
 }
 
+/// A member of an earlier release registers any node. That leaves a member without a store, as this test does.
+#[test]
+fn a_registered_node_creates_no_store_without_a_key() {
+    let mut shell = shell_with_key();
+    let (_first, peers) = founder(&mut shell, KEY);
+    let second = format!("{} {peers}", serve("second"));
+    stop(shell.node(&format!("{second} --allow-unencrypted")));
+    fs::remove_file(shell.at("second/ENGINE")).unwrap();
+    let refusal = shell.refused(&second);
+    assert!(refusal.contains("--encryption-key-file"), "{refusal}");
+}
+
 #[test]
 fn the_operator_can_allow_a_node_without_a_key() {
     let mut shell = shell_with_key();
