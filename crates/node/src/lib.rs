@@ -24,6 +24,8 @@ mod port_plan;
 mod ports;
 pub mod preflight;
 pub mod storage;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod transport;
 
 pub use error::StartError;
