@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use crate::api::{
     Extent, NodeStatus, PartitionCounts, PartitionDescription, ReadMode, StoreStatus,
 };
-use crate::directory::Directory;
+use crate::directory::{Directory, with_node_names};
 use crate::error::{FetchError, Outage, StoreFailure, TopicRef};
 use crate::gossip::Gossip;
 use crate::groups::Groups;
@@ -80,7 +80,11 @@ impl Admin {
                 unavailable: health.unavailable_partitions(),
             },
             groups: self.groups.coordinators.groups(),
-            waits_for: self.node.registration.waits_for(),
+            waits_for: self
+                .node
+                .registration
+                .waits_for()
+                .map(|it| with_node_names(&it)),
             subscriptions: self.gossip.subscribed_topics(),
             recent_reads: self.gossip.recently_read_topics(),
             clocks_off: self.watchdog.clocks.off(me).into_iter().collect(),

@@ -179,6 +179,7 @@ impl Directory {
         if let Some(name) = &other.name
             && is_new_name
             && other.node != self.node.id()
+            && !self.node.catalog().is_removed(other.node)
             && other.name == self.node.options.node_name
         {
             tracing::warn!(

@@ -17,7 +17,8 @@ pub enum NodeError {
     #[error("{0}")]
     Name(Box<NodeNameError>),
     #[error(
-        "node {0} is running, or has ended a moment ago; drain it with `hark node drain {0}`, or stop it first, and try again in a few seconds"
+        "node {0} is running, or has ended a moment ago; stop it first, and try again in a few seconds. To remove a running node, drain it with `hark node drain {arg}`",
+        arg = .0.argument()
     )]
     Running(NodeId),
     #[error(
@@ -61,7 +62,7 @@ codes!(NodeError {
 pub enum NodeNameError {
     #[error("several nodes are named '{name}'; use one of their ids: {}", list(.ids.iter().map(ToString::to_string)))]
     Ambiguous { name: String, ids: Vec<NodeId> },
-    #[error("no node has the name or id '{}'; the nodes are {}", .name.escape_debug(), list(.nodes.iter().map(label)))]
+    #[error("no node has the name or id '{}'; the nodes are {}; list them with `hark node list`", .name.escape_debug(), list(.nodes.iter().map(label)))]
     Unknown {
         name: String,
         nodes: Vec<(NodeId, Option<String>)>,

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
+use terminal::peers_file::spelling;
 use terminal::units::Span;
 
 use crate::FleetArgs;
@@ -25,15 +26,17 @@ pub(crate) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(crate) fn new(args: &FleetArgs, hosts: &'a [Host], format: Format) -> Outcome<Self> {
-        let is_known = |name: &&String| hosts.iter().any(|host| host.name == **name);
-        if let Some(unknown) = args.only.iter().find(|name| !is_known(name)) {
+        let known = || hosts.iter().map(|host| host.name.as_str());
+        let only = Vec::from_iter(args.only.iter().map(|name| spelling(name, known())));
+        let is_known = |name: &&&str| known().any(|it| it == **name);
+        if let Some(unknown) = only.iter().find(|name| !is_known(name)) {
             let why = format!(
                 "--only: there is no host '{unknown}'; the fleet has {}",
                 names(hosts)
             );
             return Err(Failure::usage(why));
         }
-        let is_selected = |host: &&Host| args.only.is_empty() || args.only.contains(&host.name);
+        let is_selected = |host: &&Host| only.is_empty() || only.contains(&host.name.as_str());
         Ok(Self {
             all: hosts.iter().collect(),
             selected: hosts.iter().filter(is_selected).collect(),

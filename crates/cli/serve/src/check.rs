@@ -9,13 +9,14 @@ use serde_json::json;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out, note};
 
-use crate::ProcessPorts;
 use crate::exit_code::failure;
+use crate::{ProcessPorts, logging};
 
 /// Checks the data directory, the cluster's keys and the addresses, which planning does not cover. `running` is the
 /// process id of the node that is to be replaced.
 pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Format) -> Outcome {
-    check_writable(&plan.data)?;
+    check_writable(&plan.data, &plan.data)?;
+    check_writable(&plan.data, &plan.data.join(logging::DIRECTORY))?;
     let ports = running.map(ProcessPorts::of);
     // If the process cannot be inspected, assume that it owns any port that is in use.
     let has_port = |port| match &ports {
@@ -37,10 +38,11 @@ pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Form
     out.flush()
 }
 
-/// Checks that the data directory is writable or can be created, without creating it.
-fn check_writable(data: &Path) -> Outcome {
-    let data = std::path::absolute(data).unwrap_or_else(|_| data.to_owned());
-    let mut paths = data.ancestors();
+/// Checks that a directory under `data` is writable or can be created, without creating it.
+fn check_writable(data: &Path, directory: &Path) -> Outcome {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let (data, directory) = (absolute(data), absolute(directory));
+    let mut paths = directory.ancestors();
     let Some(existing) = paths.find(|path| path.symlink_metadata().is_ok()) else {
         return Ok(());
     };

@@ -23,10 +23,13 @@ const FILES_KEPT: u32 = 4;
 /// Capacity of the queue to the log file. Further lines are dropped, so that logging never blocks on the disk.
 const QUEUED_LINES_MAX: usize = 4096;
 
+/// The directory of the log files, under the data directory.
+pub(crate) const DIRECTORY: &str = "logs";
+
 /// Starts logging to standard error and to `logs/<node>.log` under `data`. Dropping the guard flushes the file.
 pub(crate) fn start(data: &Path, node: &str, level: &str) -> Outcome<WorkerGuard> {
     let filter = parse_level(level)?;
-    let directory = data.join("logs");
+    let directory = data.join(DIRECTORY);
     fs::create_dir_all(&directory).while_doing(format_args!("create {}", directory.display()))?;
     let path = directory.join(format!("{node}.log"));
     let file =

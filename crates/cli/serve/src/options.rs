@@ -182,8 +182,8 @@ pub struct ServeOptions {
     /// Found a cluster if no peer has one, without waiting for silent peers.
     #[arg(help_heading = CLUSTER, long, env = "HARK_BOOTSTRAP", value_parser = BoolishValueParser::new())]
     pub bootstrap: bool,
-    /// Address for other nodes, TCP and UDP; port 0 chooses a free port [default: 127.0.0.1:7946,
-    /// or a free port if that is taken].
+    /// Address for other nodes, TCP and UDP; port 0 chooses a free port [default: from the
+    /// peers file or --advertise, else 127.0.0.1:7946, or a free port if that is taken].
     #[arg(help_heading = CLUSTER, long, env = "HARK_PEER_ADDRESS", value_name = "HOST:PORT")]
     pub peer_address: Option<ListenAddress>,
     /// Host name or address at which other nodes and clients reach this node [default: the address
@@ -205,8 +205,8 @@ pub struct ServeOptions {
     /// [default: info].
     #[arg(long, env = "HARK_LOG_LEVEL", value_name = "FILTER")]
     pub log_level: Option<String>,
-    /// Check the settings, the files that they name and the addresses, and exit. The ports of the
-    /// running node with this process id count as free.
+    /// Run the checks of a start (settings, ports, id, keys, data directory), and exit. The ports and
+    /// the directory of the running node with this process id count as free.
     #[arg(long, value_name = "PID")]
     #[serde(skip)]
     pub check: Option<Option<u32>>,

@@ -34,7 +34,8 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let access = access::plan(&options)?;
     let shared_settings = shared::settings(&options);
     // The prefix `0d` marks a decimal id, and is not part of the name.
-    let id = options.id.map(|id| match id.strip_prefix("0d") {
+    let listed = cluster.entry.as_ref().map(|entry| entry.name.clone());
+    let id = listed.or(options.id).map(|id| match id.strip_prefix("0d") {
         Some(digits) => digits.to_owned(),
         None => id,
     });

@@ -62,6 +62,11 @@ impl PeersFile {
         Some((id, address))
     }
 
+    /// Returns the name as the file spells it.
+    pub fn spelling<'a>(&'a self, name: &'a str) -> &'a str {
+        spelling(name, self.nodes.keys().map(String::as_str))
+    }
+
     pub fn names(&self) -> String {
         let names: Vec<&str> = self.nodes.keys().map(String::as_str).collect();
         names.join(", ")
@@ -172,6 +177,14 @@ pub fn check_name(name: &str) -> Result<(), String> {
     ))
 }
 
+/// Returns the one known name that differs from `name` at most in case, or else `name`.
+pub fn spelling<'a>(name: &'a str, known: impl Iterator<Item = &'a str>) -> &'a str {
+    match Vec::from_iter(known.filter(|it| it.eq_ignore_ascii_case(name)))[..] {
+        [only] => only,
+        _ => name,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
@@ -207,6 +220,13 @@ mod tests {
         assert_eq!(file(by_name).names(), "7, A, B, C10");
         let addresses: Vec<String> = file(by_id).addresses().map(ToString::to_string).collect();
         assert_eq!(addresses, ["a:1", "b:2", "c:3"]);
+    }
+
+    #[test]
+    fn case_matters_only_if_it_distinguishes_two_names() {
+        let file = file(r#"{"A": ["a", 1], "Bc": ["b", 1], "bC": ["c", 1]}"#);
+        let names = ["a", "Bc", "bC", "bc", "d"].map(|name| file.spelling(name));
+        assert_eq!(names, ["A", "Bc", "bC", "bc", "d"]);
     }
 
     #[test]

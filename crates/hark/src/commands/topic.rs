@@ -355,12 +355,14 @@ async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
     context.out.show(&topic, || summary(&topic))?;
     context.out.flush()?;
     note_offset_jump(before.as_ref(), &topic);
-    note_down_nodes(context).await;
+    if before.is_none_or(|it| it.mode == ModeName::Gossip) && topic.mode == ModeName::Leader {
+        note_down_nodes(context).await;
+    }
     Ok(())
 }
 
-/// Warns that consumers will wait for nodes that are down. Stays silent if the nodes cannot be listed, because the mode
-/// change has already succeeded.
+/// Warns that consumers of a topic that leaves gossip mode will wait for nodes that are down. Stays silent if the nodes
+/// cannot be listed, because the mode change has already succeeded.
 async fn note_down_nodes(context: &Context) {
     let request = Request::get(&["admin", "nodes"]);
     let Ok(answer) = context.client.call::<ClusterAnswer>(&request).await else {

@@ -130,11 +130,15 @@ fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
         "--bootstrap",
     ];
     for (options, advice) in [
-        (&options[..6], "all nodes the same 'cluster.key')\n"),
+        (
+            &options[..6],
+            "all nodes the same 'cluster.key'); this node's",
+        ),
         (&options[..], "founds no cluster while a peer refuses"),
     ] {
         let (_child, printed) = first_stderr_line(&directory.path().join("d1"), options);
         assert!(printed.contains("the cluster keys differ"), "{printed}");
+        assert!(!printed.contains("founds it at once"), "{printed}");
         assert!(printed.contains(advice), "{printed}");
     }
 }

@@ -105,3 +105,20 @@ fn settings_that_contradict_the_data_directory_are_refused() {
     }
     check(directory.path(), &right, 5, "hark.db");
 }
+
+#[test]
+fn a_file_in_place_of_a_directory_is_refused() {
+    for file in ["data", "data/logs"] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "").unwrap();
+        let settings = "--http=127.0.0.1:0 --peer-address=127.0.0.1:0 --data=data";
+        run(serve(directory.path(), settings).arg("--check"))
+            .exits(78)
+            .warns(file);
+        run(&mut serve(directory.path(), settings))
+            .exits(1)
+            .warns(file);
+    }
+}

@@ -10,9 +10,6 @@ use tokio::sync::watch;
 
 use crate::PeerAddress;
 
-/// Node ids are shown in binary with at least this many digits, as in `hark node list`.
-const ID_DIGITS_MIN: usize = 3;
-
 /// Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct JoinProgress(Arc<Inner>);
@@ -106,8 +103,7 @@ impl JoinProgress {
         if let Some(reason) = &round.missed_recovery {
             return Some(format!("an operator: {reason}"));
         }
-        let binary = |id: NodeId| id.binary(ID_DIGITS_MIN).to_string();
-        let silent: Vec<String> = silent.into_iter().map(binary).collect();
+        let silent = Vec::from_iter(silent.into_iter().map(|id| format!("node {id}")));
         Some(format!("a majority of the voters: {}", silent.join(", ")))
     }
 
@@ -136,7 +132,7 @@ mod tests {
         let voters: BTreeSet<RaftId> = [1, 3, 5].map(|id| RaftId::new(NodeId(id), 0)).into();
         let progress = JoinProgress::default();
         let waits = || progress.waits_for(NodeId(1), &voters);
-        let alone = Some("a majority of the voters: 011, 101");
+        let alone = Some("a majority of the voters: node 3, node 5");
         assert_eq!(waits().as_deref(), alone);
         progress.set_round(round(&[9]));
         progress.set_member();

@@ -73,6 +73,7 @@ fn identity(
     let Some(text) = options.id.as_deref() else {
         return Ok((None, None));
     };
+    let text = file.map_or(text, |file| file.spelling(text));
     if let (Some(file), Some(path)) = (file, &options.peers_file)
         && let Some((id, address)) = file.node(text)
     {

@@ -39,7 +39,7 @@ async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
         first.get("/healthz").await.is_ok()
     })
     .await;
-    let waits_for = "a majority of the voters: 000, 010";
+    let waits_for = "a majority of the voters: node 0, node 2";
     let status = first.get("/status").await.unwrap();
     assert_eq!(status["waits_for"], waits_for, "{status}");
     assert_eq!(status["health"], "ok");

@@ -90,6 +90,8 @@ fn a_node_that_never_comes_back() {
     eventually("the cluster notices", TIMEOUT, || {
         pair.shell.ok("hark node list").contains(" down ")
     });
+    let printed = pair.shell.ok("hark topic mode new gossip");
+    assert!(!printed.contains("--lose-partitions"), "{printed}");
     let printed = pair.shell.ok("hark topic mode new leader");
     pair.confirmed(&between(&printed, "has: `", "`"));
     let printed = pair.shell.refused(&second);
