@@ -80,28 +80,7 @@ fn names_are_listed_and_accepted() {
         "--prefer-replica",
     ];
     assert_eq!(a.ok(&[&read[..], &["B"]].concat()), "hello\n");
-    for command in [
-        &[&read[..], &["E"]].concat()[..],
-        &["node", "drain", "E"],
-        &["subscribe", "chat", "--node", "E"],
-        &["load", "chat", "--node", "E"],
-        &[&read[..], &["7"]].concat(),
-        &[&read[..], &["7", "--group", "g"]].concat(),
-        &["subscribe", "chat", "--node", "7"],
-        &["load", "chat", "--node", "7"],
-    ] {
-        run(&mut a.hark(command))
-            .exits(5)
-            .warns("the nodes are A (0), B (1), C (2)");
-    }
-    for command in [
-        &["node", "drain", "7"][..],
-        &["node", "remove", "7", "--yes"],
-    ] {
-        run(&mut a.hark(command))
-            .exits(4)
-            .warns("the nodes are A (0), B (1), C (2)");
-    }
+    check_unknown_nodes(a, &read);
     run(&mut a.hark(&["node", "remove", "B", "--yes"])).warns("node 1 (B) is running");
 
     assert_eq!(
@@ -129,6 +108,32 @@ fn names_are_listed_and_accepted() {
     });
     assert_eq!(row(&a.ok(&["node", "list"]), "2")[1], "C");
     assert_eq!(a.ok(&["subscribers"]), "chat: [C]\nnews: [B]\n");
+}
+
+/// Checks that commands refuse an unknown name or id. `read` is a subscriber's command that ends with an option for a node.
+fn check_unknown_nodes(node: &Node, read: &[&str]) {
+    for command in [
+        &[read, &["E"]].concat()[..],
+        &["node", "drain", "E"],
+        &["subscribe", "chat", "--node", "E"],
+        &["load", "chat", "--node", "E"],
+        &[read, &["7"]].concat(),
+        &[read, &["7", "--group", "g"]].concat(),
+        &["subscribe", "chat", "--node", "7"],
+        &["load", "chat", "--node", "7"],
+    ] {
+        run(&mut node.hark(command))
+            .exits(5)
+            .warns("the nodes are A (0), B (1), C (2)");
+    }
+    for command in [
+        &["node", "drain", "7"][..],
+        &["node", "remove", "7", "--yes"],
+    ] {
+        run(&mut node.hark(command))
+            .exits(4)
+            .warns("the nodes are A (0), B (1), C (2)");
+    }
 }
 
 #[test]

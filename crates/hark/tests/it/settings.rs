@@ -1,9 +1,37 @@
 //! A command that changes something prints the state after its change, whichever node it is sent to.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::names::cluster;
 use crate::support::run;
+
+/// Lines of `COMMAND | POINTER | VALUE`: the JSON value that the command prints at the pointer. They run in order.
+const CHANGES: &str = r#"
+topic create t | /replication_factor | 3
+topic config t --rf 2 | /replication_factor | 2
+topic config t | /effective/min_isr | 1
+topic config t --rf 1 | /replication_factor | 1
+topic config t --rf default | /effective/min_isr | 2
+topic config t --min-isr 3 | /effective/min_isr | 3
+topic config t --min-isr default | /effective/min_isr | 2
+topic config t --retention 1s | /effective/retention_ms | 1000
+topic config t --cleanup compact | /effective/cleanup | "compact"
+topic config t -p 2 --rf 2 | /replication_factor | 2
+topic config t -p 3 --min-isr 2 | /effective/min_isr | 2
+topic config t -p 4 | /partitions/3/partition | 3
+topic config t --cleanup delete --min-isr 1 | /effective/min_isr | 1
+topic mode t gossip | /replication_factor | 2
+topic config t --rf 1 | /replication_factor | 1
+topic config t --rf 3 --retention 2s | /replication_factor | 3
+topic mode t leader | /effective/retention_ms | 2000
+group create q --queue --max-attempts 2 | /queue/config/max_attempts | 2
+group config q --max-attempts 3 | /queue/config/max_attempts | 3
+group config q --paused true | /queue/config/paused | true
+node drain C | /nodes/2/state | "draining"
+node activate C | /nodes/2/state | "active"
+node drain B | /nodes/1/state | "draining"
+node activate B | /nodes/1/state | "active"
+"#;
 
 fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
@@ -12,82 +40,10 @@ fn words(command: &str) -> Vec<&str> {
 #[test]
 fn each_change_is_shown_in_its_own_response() {
     let (_directory, nodes) = cluster();
-    let cases: [(&str, &str, Value); 24] = [
-        ("topic create t", "/replication_factor", json!(3)),
-        ("topic config t --rf 2", "/replication_factor", json!(2)),
-        ("topic config t", "/effective/min_isr", json!(1)),
-        ("topic config t --rf 1", "/replication_factor", json!(1)),
-        (
-            "topic config t --rf default",
-            "/effective/min_isr",
-            json!(2),
-        ),
-        ("topic config t --min-isr 3", "/effective/min_isr", json!(3)),
-        (
-            "topic config t --min-isr default",
-            "/effective/min_isr",
-            json!(2),
-        ),
-        (
-            "topic config t --retention 1s",
-            "/effective/retention_ms",
-            json!(1000),
-        ),
-        (
-            "topic config t --cleanup compact",
-            "/effective/cleanup",
-            json!("compact"),
-        ),
-        (
-            "topic config t -p 2 --rf 2",
-            "/replication_factor",
-            json!(2),
-        ),
-        (
-            "topic config t -p 3 --min-isr 2",
-            "/effective/min_isr",
-            json!(2),
-        ),
-        ("topic config t -p 4", "/partitions/3/partition", json!(3)),
-        (
-            "topic config t --cleanup delete --min-isr 1",
-            "/effective/min_isr",
-            json!(1),
-        ),
-        ("topic mode t gossip", "/replication_factor", json!(2)),
-        ("topic config t --rf 1", "/replication_factor", json!(1)),
-        (
-            "topic config t --rf 3 --retention 2s",
-            "/replication_factor",
-            json!(3),
-        ),
-        (
-            "topic mode t leader",
-            "/effective/retention_ms",
-            json!(2000),
-        ),
-        (
-            "group create q --queue --max-attempts 2",
-            "/queue/config/max_attempts",
-            json!(2),
-        ),
-        (
-            "group config q --max-attempts 3",
-            "/queue/config/max_attempts",
-            json!(3),
-        ),
-        (
-            "group config q --paused true",
-            "/queue/config/paused",
-            json!(true),
-        ),
-        ("node drain C", "/nodes/2/state", json!("draining")),
-        ("node activate C", "/nodes/2/state", json!("active")),
-        ("node drain B", "/nodes/1/state", json!("draining")),
-        ("node activate B", "/nodes/1/state", json!("active")),
-    ];
     let mut node = &nodes[0];
-    for (turn, (command, pointer, expected)) in cases.into_iter().enumerate() {
+    for (turn, line) in CHANGES.trim().lines().enumerate() {
+        let [command, pointer, expected] = Vec::from_iter(line.split(" | ")).try_into().unwrap();
+        let expected: Value = serde_json::from_str(expected).unwrap();
         // A command without a change reads from the node that made the last one.
         if command != "topic config t" {
             node = &nodes[turn % nodes.len()];

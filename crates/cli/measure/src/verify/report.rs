@@ -130,7 +130,7 @@ impl Report {
                 .map(String::as_str)
         };
         let mut row = |name: &str, value: String| {
-            table.row([name, &redact::mentions::name_nodes(&value, name_of)])
+            table.row([name, &redact::mentions::name_nodes(&value, name_of)]);
         };
         row(
             "acknowledged",
