@@ -104,7 +104,9 @@ impl Cluster {
             .0
             .lock()
             .retain(|(_, kept)| !Arc::ptr_eq(kept, &gossip));
-        assert_eq!(Arc::strong_count(&gossip), 1);
+        // An exchange in flight holds a reference.
+        let is_last = || Arc::strong_count(&gossip) == 1;
+        eventually("the process is unused", TIMEOUT, is_last);
     }
 }
 
