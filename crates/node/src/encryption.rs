@@ -1,7 +1,6 @@
 //! Keeps the records of a cluster that encrypts off nodes that do not. Members refuse such a node when it joins.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use catalog::{Encryption, EncryptionRequired};
 use control::Control;
@@ -9,8 +8,7 @@ use futures_util::future::join_all;
 use peer::{Peers, Target};
 
 use crate::PeerAddress;
-
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::join::CLAIM_TIMEOUT;
 
 /// Fails if this node, which is about to found a cluster, has no key although one of its peers has. No member exists yet
 /// that could refuse it.

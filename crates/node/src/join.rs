@@ -47,7 +47,7 @@ const FENCED_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// still be unable to commit, for example on full disks.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for asking a peer for its claim (its id, boot and incarnation).
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
