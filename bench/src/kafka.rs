@@ -106,6 +106,8 @@ fn writing_runs(runs: &[Run]) -> Vec<Run> {
             writing.push(run);
         }
     }
+    // Servers delete a large topic in the background, which would add to the latencies measured after it.
+    writing.sort_by_key(|run| run.load != Load::Delivery);
     writing
 }
 
@@ -211,7 +213,7 @@ mod tests {
     use super::{Kind, Load, Run, writing_runs};
 
     #[test]
-    fn both_consumers_share_one_producer() {
+    fn delivery_comes_first_and_both_consumers_share_one_producer() {
         let run = |load| Run::servers(Kind::Kafka, 3).with_load(load);
         let runs = [
             Load::ConsumeNew,
@@ -221,7 +223,7 @@ mod tests {
         ];
         assert_eq!(
             writing_runs(&runs.map(run)),
-            [Load::Produce, Load::Delivery].map(run)
+            [Load::Delivery, Load::Produce].map(run)
         );
     }
 }
